@@ -89,7 +89,7 @@ async fn temporary_tables_can_neither_borrow_nor_mislead_a_trigger() {
 #[tokio::test]
 async fn migrating_revokes_the_rights_from_default_privileges() {
     let (url, owner_url) = ledger::private::test_database("hostiledefaults").await.unwrap();
-    raw_sql("grant all on all tables in schema public to petrel")
+    raw_sql("grant all on all tables in schema public to petrel; grant all on all functions in schema public to petrel")
         .execute(&owner(&owner_url).await)
         .await
         .unwrap();
@@ -97,6 +97,23 @@ async fn migrating_revokes_the_rights_from_default_privileges() {
     let pool = owner(&url).await;
     assert_not_permitted(&pool, "delete from used_passkey_id").await;
     assert_not_permitted(&pool, "delete from _sqlx_migrations").await;
+    assert_not_permitted(&pool, "select forget_plan()").await;
+}
+
+#[tokio::test]
+async fn a_schema_with_the_name_of_a_role_replaces_no_table() {
+    let (url, owner_url) = ledger::private::test_database("hostileschema").await.unwrap();
+    let pool = owner(&owner_url).await;
+    for role in ["petrel", "petrel_owner"] {
+        write(&pool, &format!("create schema {role} create table _sqlx_migrations ()")).await;
+        write(&pool, &format!("grant usage on schema {role} to petrel")).await;
+    }
+    Ledger::migrate(&owner_url, "petrel").await.unwrap();
+    let ledger = connect(url).await;
+    write(&pool, "drop schema petrel, petrel_owner cascade; grant create on schema public to petrel").await;
+    let rights = ledger.unsafe_audit_log_rights().await.unwrap();
+    write(&pool, "revoke create on schema public from petrel").await;
+    assert_eq!(rights, ["CREATE on schema public"]);
 }
 
 #[tokio::test]

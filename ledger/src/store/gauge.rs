@@ -64,7 +64,7 @@ impl Ledger {
                     where failure in ('unverified_unhealthy', 'undone_unhealthy', 'partly_undone_unhealthy')
                     and updated_at > now() - interval '1 hour') as "unhealthy_undos!",
                 (select count(*) from run where ended_at is null and (undo_is_late
-                    or phase = 'undo' and question is not null
+                    or (phase = 'undo' and question is not null)
                     -- A temporary change has ended or was cancelled, and no worker has claimed its run.
                     or aside and phase = 'act' and question is null and coalesce(waits_until < now(), true)))
                     as "overdue_undos!",
@@ -126,6 +126,16 @@ impl Ledger {
              union all
              select 'owner of ' || relname from pg_class
              where oid in ('entry'::regclass, 'seal'::regclass) and pg_has_role(relowner, 'USAGE')
+             union all
+             -- The owner's functions could call a function that the role has created.
+             select 'CREATE on schema public' where has_schema_privilege('public', 'CREATE')
+             union all
+             select 'owner of function ' || proname from pg_proc
+             where pronamespace = 'public'::regnamespace and pg_has_role(proowner, 'USAGE')
+               and proowner <> (select relowner from pg_class where oid = 'entry'::regclass)
+             union all
+             select 'owner of the database' from pg_database
+             where datname = current_database() and pg_has_role(datdba, 'USAGE')
              order by 1"#
         );
         query.fetch_all(&self.pool).await.map_err(sql("read the role's rights"))

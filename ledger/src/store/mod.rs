@@ -262,6 +262,8 @@ fn with_session_settings(options: PgConnectOptions) -> PgConnectOptions {
         // longer than running it. The generic plan assumes that a bound `LIMIT` selects 10 % of
         // a table, so some long lists write their limit into the text of the statement.
         .options([("plan_cache_mode", "force_generic_plan")])
+        // Ignore other schemas, in which an attacker could imitate tables.
+        .options([("search_path", "public")])
         // Avoid sequential scans. Generic plans are cached, so a scan that was chosen for a
         // small table would stay in use after the table has grown.
         .options([("enable_seqscan", "off")])

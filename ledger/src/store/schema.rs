@@ -205,12 +205,14 @@ fn schema_version(applied: &[i64]) -> i64 {
 pub(super) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
     let db_error = sql("migrate the database");
     let mut owner = PgConnection::connect(owner_url).await.map_err(db_error)?;
+    // By default, a schema with the name of the role comes first. An attacker could create it.
+    owner.execute("set search_path = public").await.map_err(db_error)?;
     // Only one process migrates at a time. The lock is released when the connection closes.
     let query = sqlx::query("select pg_advisory_lock(hashtext('petrel.migrate'))");
     query.execute(&mut owner).await.map_err(db_error)?;
     apply_migrations(&mut owner).await?;
     let database = owned_database(&mut owner).await?;
-    let script = grant_script(serving_role, database.as_deref(), &owned_tables(&mut owner).await?);
+    let script = grant_script(serving_role, database.as_deref(), &protected_objects(&mut owner).await?);
     owner.execute(AssertSqlSafe(script)).await.map_err(db_error)?;
     owner.close().await.map_err(db_error)
 }
@@ -244,34 +246,37 @@ async fn owned_database(owner: &mut PgConnection) -> Result<Option<String>> {
     query.fetch_optional(owner).await.map_err(sql("migrate the database"))
 }
 
-/// Returns the quoted names of the migrating role's tables, separated by commas.
-async fn owned_tables(owner: &mut PgConnection) -> Result<String> {
+/// Lists the migrating role's tables, and the functions that run with its rights.
+async fn protected_objects(owner: &mut PgConnection) -> Result<Vec<String>> {
     let query = sqlx::query_scalar(
-        "select string_agg(oid::regclass::text, ', ') from pg_class
-         where relnamespace = 'public'::regnamespace and relkind in ('r', 'p') and pg_has_role(relowner, 'usage')",
+        "select oid::regclass::text from pg_class
+         where relnamespace = 'public'::regnamespace and relkind in ('r', 'p') and pg_has_role(relowner, 'usage')
+         union all
+         select 'routine ' || oid::regprocedure::text from pg_proc
+         where pronamespace = 'public'::regnamespace and prosecdef and pg_has_role(proowner, 'usage')",
     );
-    query.fetch_one(owner).await.map_err(sql("migrate the database"))
+    query.fetch_all(owner).await.map_err(sql("migrate the database"))
 }
 
 /// Returns one transaction that gives the serving role the rights in [`GRANTS`] and no others.
-fn grant_script(serving_role: &str, owned_database: Option<&str>, tables: &str) -> String {
+fn grant_script(serving_role: &str, owned_database: Option<&str>, protected: &[String]) -> String {
     let role = quote_identifier(serving_role);
     let mut statements = vec![
         format!("revoke create on schema public from {role}, public"),
         format!("grant usage on schema public to {role}"),
         format!("revoke all on all sequences in schema public from {role}, public"),
-        // Default privileges can give the role rights on tables that `GRANTS` does not list.
-        format!("revoke all on {tables} from {role}, public"),
-        format!("grant select on _sqlx_migrations to {role}"),
     ];
+    // Default privileges can give the role rights on objects that `GRANTS` does not list.
+    statements.extend(protected.iter().map(|object| format!("revoke all on {object} from {role}, public")));
+    statements.push(format!("grant select on _sqlx_migrations to {role}"));
     for (object, rights) in GRANTS {
         statements.push(format!("revoke all on {object} from {role}, public"));
         statements.push(format!("grant {rights} on {object} to {role}"));
     }
     // A temporary table can shadow a real table in functions and triggers. Only the owner of the
-    // database can revoke the right to create temporary tables.
+    // database can revoke the rights to create temporary tables and schemas.
     if let Some(database) = owned_database {
-        statements.push(format!("revoke temporary on database {database} from {role}, public"));
+        statements.push(format!("revoke create, temporary on database {database} from {role}, public"));
     }
     format!("begin; {}; commit", statements.join("; "))
 }
