@@ -7,6 +7,7 @@ use crate::cluster::Cluster;
 use crate::objects::{pods_of, requests};
 
 const CAPACITY: &str = "Capacity";
+const HAS_ROOM: &str = "the nodes have room for all new pods";
 
 /// Adds to `blast` whether there is room for `wanted` replicas, and returns their risk.
 /// The risk is low if the workload already has as many. `pods` are its current pods.
@@ -18,13 +19,25 @@ pub async fn assess(subject: &LiveTarget, pods: &[Value], wanted: u32, blast: &m
     growth.assess(&subject.cluster, &subject.object, pods, blast).await
 }
 
-/// Like [`assess`], for the objects of a file or a chart. Checks the room only for the workload
-/// that gets the most pods, because each check can read all pods of the cluster.
+/// Like [`assess`], for the objects of a file or a chart.
 pub async fn assess_changes(cluster: &Cluster, changes: &[ObjectChange], blast: &mut BlastRadius) -> Risk {
+    let mut risk = assess_workloads(cluster, changes, blast).await;
+    for change in changes {
+        if let Some(growth) = Growth::of_setting(change) {
+            risk = risk.max(growth.warn_unchecked(&name_of(change), blast));
+        }
+    }
+    risk
+}
+
+/// Checks the room only for the workload that gets the most pods, because each check can read all
+/// pods of the cluster.
+async fn assess_workloads(cluster: &Cluster, changes: &[ObjectChange], blast: &mut BlastRadius) -> Risk {
     let mut growing: Vec<(Growth, &ObjectChange)> =
         changes.iter().filter_map(|change| Some((Growth::of(change)?, change))).collect();
     growing.sort_by_key(|(growth, _)| growth.added());
-    let Some((largest, ObjectChange { object, before, after })) = growing.pop() else { return Risk::Low };
+    let Some((largest, change)) = growing.pop() else { return Risk::Low };
+    let ObjectChange { object, before, after } = change;
     let mut pods = Vec::new();
     if before["spec"]["template"] == after["spec"]["template"] {
         // If the pods cannot be read, the check of the room reports that.
@@ -33,16 +46,30 @@ pub async fn assess_changes(cluster: &Cluster, changes: &[ObjectChange], blast: 
     // A manifest of Helm can lack its namespace.
     let workload = json!({"metadata": {"namespace": object.namespace}, "spec": after["spec"], "status": before["status"]});
     let mut own = BlastRadius::default();
-    let risk = largest.assess(cluster, &workload, &pods, &mut own).await;
-    let name = format!("{} {}", object.kind, object.name);
+    let mut risk = largest.assess(cluster, &workload, &pods, &mut own).await;
+    let name = name_of(change);
     add_missing(&mut blast.notes, own.notes.iter().map(|note| format!("{name}: {note}")).collect());
     let unchecked = if growing.is_empty() { "" } else { "; other workloads were not checked" };
-    if let Some((label, has_room)) = own.facts.pop() {
-        blast.facts.push((label, format!("{has_room} of {name}{unchecked}")));
+    if own.facts.iter().any(|(label, _)| label == CAPACITY) {
+        blast.facts.push((CAPACITY.into(), format!("{HAS_ROOM} of {name}{unchecked}")));
     } else if !growing.is_empty() {
         blast.facts.push((CAPACITY.into(), format!("checked only for {name}")));
     }
-    if growing.iter().any(|(growth, _)| growth.is_leap()) { Risk::High } else { risk }
+    let mut sum = Growth { now: 0, wanted: 0 };
+    for (growth, change) in growing {
+        risk = risk.max(growth.warn_unchecked(&name_of(change), blast));
+        if !growth.is_jump() {
+            sum = Growth {
+                now: sum.now.saturating_add(growth.now),
+                wanted: sum.wanted.saturating_add(growth.wanted),
+            };
+        }
+    }
+    risk.max(sum.warn_unchecked("the smaller workloads", blast))
+}
+
+fn name_of(change: &ObjectChange) -> String {
+    format!("{} {}", change.object.kind, change.object.name)
 }
 
 /// The replicas of a workload before and after a change.
@@ -65,6 +92,31 @@ impl Growth {
         (has_replicas && wanted > now).then_some(Growth { now, wanted })
     }
 
+    /// Returns the change of an autoscaler's minimum, or of the parallel pods of a job.
+    fn of_setting(change: &ObjectChange) -> Option<Growth> {
+        let field = match change.object.kind.as_str() {
+            "HorizontalPodAutoscaler" => "/spec/minReplicas",
+            "Job" => "/spec/parallelism",
+            "CronJob" => "/spec/jobTemplate/spec/parallelism",
+            _ => return None,
+        };
+        let count = |object: &Value| object.pointer(field).and_then(Value::as_f64).unwrap_or(0.0) as u32;
+        let ObjectChange { before, after, .. } = change;
+        let has_same_target = before["spec"]["scaleTargetRef"] == after["spec"]["scaleTargetRef"];
+        Some(Growth { now: if has_same_target { count(before) } else { 0 }, wanted: count(after) })
+    }
+
+    /// Returns the risk if the room is unknown, and warns of a jump.
+    fn warn_unchecked(self, name: &str, blast: &mut BlastRadius) -> Risk {
+        if !self.is_jump() {
+            return Risk::Low;
+        }
+        blast
+            .notes
+            .push(format!("{name} can add {} pods; Petrel has not checked the room for them", self.added()));
+        Risk::High
+    }
+
     fn added(self) -> u32 {
         self.wanted.saturating_sub(self.now)
     }
@@ -85,24 +137,24 @@ impl Growth {
         }
         match shortage(&room, added) {
             Some(warning) => blast.notes.push(warning),
-            None => blast.facts.push((CAPACITY.into(), "the nodes have room for all new pods".into())),
+            None => blast.facts.push((CAPACITY.into(), HAS_ROOM.into())),
         }
         quota::warn_of_more(cluster, workload, like, added, blast).await;
-        if now > 0 && self.is_leap() {
+        if now > 0 && self.is_jump() {
             blast.notes.push(format!("{wanted} replicas are {} times the current number", wanted / now));
         }
         self.risk(&room)
     }
 
     /// Returns true if the increase is large enough to overload a dependency, such as a database.
-    fn is_leap(self) -> bool {
+    fn is_jump(self) -> bool {
         self.wanted >= 20 && self.wanted / self.now.max(1) >= 5
     }
 
     /// More replicas are easy to revert, but can take resources from others or overload services.
     fn risk(self, room: &FreeCapacity) -> Risk {
         let fits = room.holds(self.added());
-        match (self.is_leap(), room) {
+        match (self.is_jump(), room) {
             (true, _) if !fits => Risk::High,
             (true, _) => Risk::Medium,
             (false, FreeCapacity::For(_)) if !fits => Risk::Medium,

@@ -100,6 +100,7 @@ pub async fn add_impact(
             add_workload_impact(context, change, blast, verify).await?;
         }
     }
+    // Ignore the returned risk, because a Helm change is always high risk.
     super::growth::assess_changes(context.cluster, changes, blast).await;
     blast.notes.extend(new_autoscaler_warnings(changes));
     blast.facts.push((BlastRadius::OBJECTS.into(), count_by_effect(changes)));

@@ -115,9 +115,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let (object, before) = (subject.reference.clone(), subject.object.clone());
     let change = ObjectChange { object, before, after: draft.after.clone() };
     let is_high = is_workload || warning.is_some() || is_high_risk(&change);
-    draft.risk = Some(if is_high { Risk::High } else { Risk::Medium });
     draft.blast.notes.extend(new_privileges(&change).into_iter().chain(warning));
-    super::growth::assess_changes(context.cluster, &[change], &mut draft.blast).await;
+    let growth_risk = super::growth::assess_changes(context.cluster, &[change], &mut draft.blast).await;
+    draft.risk = Some(if is_high { Risk::High } else { growth_risk.max(Risk::Medium) });
     draft.plan(context, &subject)
 }
 

@@ -97,7 +97,8 @@ impl Endpoint {
             Some(secret) => login::header(self.config.user.as_deref(), secret).map(Some),
             None => login.authorization().await,
         };
-        if let Some(header) = header.map_err(CallError::Failed)? {
+        let header = header.map_err(CallError::Failed)?;
+        if let Some(header) = &header {
             request = request.header(AUTHORIZATION, header);
         }
         if !body.is_null() {
@@ -127,7 +128,8 @@ impl Endpoint {
         if status.is_success() {
             return Ok(EndpointResponse { headers: headers(&response), body: read(&text) });
         }
-        let said: String = hide(String::from_utf8_lossy(&text).trim()).chars().take(300).collect();
+        let text = login::hide_credentials(&String::from_utf8_lossy(&text), header.as_ref());
+        let said: String = hide(text.trim()).chars().take(300).collect();
         let why = format!("answered {} {said}", status.as_u16()).trim_end().to_string();
         Err(match status {
             StatusCode::TOO_MANY_REQUESTS => CallError::NotSent(why),

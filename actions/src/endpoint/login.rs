@@ -83,6 +83,17 @@ pub(super) fn header(user: Option<&str>, secret: &str) -> Result<HeaderValue, St
     Ok(header)
 }
 
+/// Hides the token or the password of an `Authorization` header in a text.
+pub(super) fn hide_credentials(text: &str, header: Option<&HeaderValue>) -> String {
+    let Some((_, token)) = header.and_then(|header| header.to_str().ok()?.split_once(' ')) else {
+        return text.into();
+    };
+    let decoded = BASE64_STANDARD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    let password = decoded.as_deref().and_then(|pair| pair.split_once(':')).unwrap_or_default().1;
+    let secrets = [token, password].into_iter().filter(|secret| !secret.is_empty());
+    secrets.fold(text.into(), |text: String, secret| text.replace(secret, crate::secret::HIDDEN))
+}
+
 async fn read(file: &Path) -> Result<String, String> {
     let text = tokio::fs::read_to_string(file).await;
     text.map_err(|error| format!("cannot read {}: {error}", file.display()))

@@ -147,10 +147,15 @@ impl RunLease {
         Ok(self.cancelled())
     }
 
+    /// Releases the concurrency permit, so that a slow call delays no other run.
+    pub fn release_permit(&self) {
+        drop(self.turn.lock().unwrap_or_else(PoisonError::into_inner).take());
+    }
+
     /// Sleeps, and releases the concurrency permit so that another run can be active. Fails early
     /// if this process must stop.
     pub async fn pause(&self, wait: Duration) -> Result<()> {
-        drop(self.turn.lock().unwrap_or_else(PoisonError::into_inner).take());
+        self.release_permit();
         tokio::select! {
             () = self.stop.cancelled() => {}
             () = sleep(wait) => {}

@@ -294,6 +294,7 @@ pub(super) fn changed_by_others(
         .unwrap_or_default();
     let how = match changed {
         Some(_) => format!("with `{}`", describe_command(&plan.target, changed)),
+        // Only the undo of a service call has no object.
         None => "in the service's settings".into(),
     };
     let advice = format!(

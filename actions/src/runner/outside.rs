@@ -144,6 +144,7 @@ impl<'a> Attempt<'a> {
         };
         let give_up = Instant::now() + self.cluster_timeout();
         let (mut backoff, mut reported) = (backoff(), ReportedError::default());
+        self.lease.release_permit();
         let mut is_retry = may_have_happened;
         loop {
             if phase == Phase::Undo

@@ -44,12 +44,13 @@ impl Attempt<'_> {
         }
         let Ok(step) = self.with_answers(step) else { return false };
         let Step::Http { address, body, .. } = &*step else { return false };
-        self.read_setting(address).await.is_ok_and(|now| shows(&now, body))
+        self.read_setting(address).await.is_ok_and(|seen| shows(&seen, body))
     }
 
     async fn read_setting(&self, address: &Formula) -> Result<Value, CallError> {
         let address = address.value(&LiveValues::new()).map_err(CallError::Failed)?;
         let address = address.as_str().unwrap_or_default();
+        self.lease.release_permit();
         Ok(self.cluster.call_service(Method::GET, address, &Value::Null).await?.body)
     }
 
@@ -96,11 +97,7 @@ impl Attempt<'_> {
                     let why = format!("the service already has the values that \"{what}\" would set");
                     return Ok(UndoStepResult::Needless(why));
                 }
-                // The new value can include the temporary one, so people must check it (G6).
-                Setting::Changed if self.must_undo() => {
-                    return Ok(UndoStepResult::ChangedInPart(self.why_setting_stays(undo)));
-                }
-                Setting::Changed => return Ok(UndoStepResult::ChangedByOthers(self.why_setting_stays(undo))),
+                Setting::Changed => StepResult::NotSent(self.why_setting_stays(undo)),
                 Setting::Unclear(why) => {
                     self.begin_undo(start).await?;
                     self.store_external_intent(Phase::Undo, index).await?;
@@ -111,19 +108,23 @@ impl Attempt<'_> {
         };
         Ok(match result {
             StepResult::Unknown(why) => UndoStepResult::Undecided(why),
+            // Somebody's new value can include the temporary one, so people must check it (G6).
+            StepResult::NotSent(why) if self.must_undo() => UndoStepResult::ChangedInPart(why),
+            StepResult::NotSent(why) => UndoStepResult::ChangedByOthers(why),
             result => result.into(),
         })
     }
 
     /// Compares a setting again before its undo step is repeated. Returns the step's result if the
-    /// undo must not be sent.
+    /// undo must not be sent. `NotSent` means that somebody else has changed the setting.
     pub async fn recheck_setting(&self, index: u32, known: &Step) -> Result<Option<StepResult>> {
         let undo = self.plan().step(Phase::Undo, index).unwrap_or(known);
         Ok(match self.compare(undo, known).await? {
             Setting::Ours => None,
+            // A gateway's own answer also lacks the field. Removing it twice does no harm.
+            Setting::Old if matches!(known, Step::Http { body, .. } if !has_values(body)) => None,
             Setting::Old => Some(StepResult::Done),
-            Setting::Changed if self.must_undo() => Some(StepResult::Failed(self.why_setting_stays(undo))),
-            Setting::Changed => Some(StepResult::Denied(self.why_setting_stays(undo))),
+            Setting::Changed => Some(StepResult::NotSent(self.why_setting_stays(undo))),
             Setting::Unclear(why) => Some(StepResult::Unknown(why)),
         })
     }
@@ -150,11 +151,11 @@ impl Attempt<'_> {
             let can_arrive = writes.settle_at.is_some_and(|at| Timestamp::now() < at);
             let outage = match self.read_setting(address).await {
                 // A gateway can answer with a page of its own, and the status 200.
-                Ok(Value::String(_)) if writes.are_visible && writes.all.is_object() => {
+                Ok(Value::String(_)) if writes.was_shown && writes.all.is_object() => {
                     Some("the service answers with a text instead of JSON".to_string())
                 }
-                Ok(now) if can_arrive && writes.is_one_missing(&now, old) => None,
-                Ok(now) => return Ok(writes.classify(&now, old)),
+                Ok(seen) if can_arrive && writes.lacks_unconfirmed_write(&seen, old) => None,
+                Ok(seen) => return Ok(writes.classify(&seen, old)),
                 Err(CallError::NotSent(why) | CallError::Lost(why)) => Some(why),
                 Err(CallError::Failed(why)) => return Ok(Setting::Unclear(why)),
             };
@@ -174,7 +175,7 @@ impl Attempt<'_> {
             let Some(Ok(written)) = written else { continue };
             let Step::Http { body, .. } = &*written else { continue };
             writes.all = overlaid(writes.all, body);
-            writes.are_visible |=
+            writes.was_shown |=
                 has_values(body) && StepOutcome::of(record).is_some_and(|outcome| outcome.is_visible);
             if record.state == StepState::Done {
                 writes.confirmed = Some(overlaid(writes.confirmed.unwrap_or_default(), body));
@@ -218,34 +219,34 @@ struct SettingWrites {
     all: Value,
     confirmed: Option<Value>,
     /// Whether the service has shown a written value.
-    are_visible: bool,
+    was_shown: bool,
     /// The time until which an unconfirmed write can arrive.
     settle_at: Option<Timestamp>,
 }
 
 impl SettingWrites {
-    /// Returns the state of the setting. `now` is the service's answer, and `old` the undo's body.
-    fn classify(&self, now: &Value, old: &Value) -> Setting {
+    /// Returns the state of the setting. `seen` is the service's answer, and `old` the undo's body.
+    fn classify(&self, seen: &Value, old: &Value) -> Setting {
         let hidden =
             || Setting::Unclear("the service does not show whether others have changed this setting".into());
-        let unless_overwriting = |written: &Value| match overwrites_other_fields(now, old, written) {
+        let unless_overwriting = |written: &Value| match overwrites_other_fields(seen, old, written) {
             true => Setting::Unclear("the undo would also change a field that this run has not set".into()),
             false => Setting::Ours,
         };
-        if self.all.is_object() && !now.is_object() {
+        if self.all.is_object() && !seen.is_object() {
             hidden()
-        } else if shows(now, &self.all) {
+        } else if shows(seen, &self.all) {
             unless_overwriting(&self.all)
-        } else if shows(now, old) {
+        } else if shows(seen, old) {
             // A missing field proves nothing if the service did not show it after the write either.
-            if has_values(old) || self.are_visible || self.confirmed.is_none() {
+            if has_values(old) || self.was_shown || self.confirmed.is_none() {
                 Setting::Old
             } else {
                 hidden()
             }
-        } else if let Some(confirmed) = self.confirmed_in(now) {
+        } else if let Some(confirmed) = self.confirmed_in(seen) {
             unless_overwriting(confirmed)
-        } else if self.are_visible {
+        } else if self.was_shown {
             Setting::Changed
         } else {
             hidden()
@@ -253,12 +254,12 @@ impl SettingWrites {
     }
 
     /// Returns true if the setting still has its value from before an unconfirmed write.
-    fn is_one_missing(&self, now: &Value, old: &Value) -> bool {
-        !shows(now, &self.all) && (shows(now, old) || self.confirmed_in(now).is_some())
+    fn lacks_unconfirmed_write(&self, seen: &Value, old: &Value) -> bool {
+        !shows(seen, &self.all) && (shows(seen, old) || self.confirmed_in(seen).is_some())
     }
 
-    fn confirmed_in(&self, now: &Value) -> Option<&Value> {
-        self.confirmed.as_ref().filter(|confirmed| !confirmed.is_null() && shows(now, confirmed))
+    fn confirmed_in(&self, seen: &Value) -> Option<&Value> {
+        self.confirmed.as_ref().filter(|confirmed| !confirmed.is_null() && shows(seen, confirmed))
     }
 }
 
@@ -268,11 +269,11 @@ fn has_values(body: &Value) -> bool {
 }
 
 /// Returns true if the undo `old` would replace a value in a field that the run has not written.
-fn overwrites_other_fields(now: &Value, old: &Value, written: &Value) -> bool {
+fn overwrites_other_fields(seen: &Value, old: &Value, written: &Value) -> bool {
     let (Value::Object(old), Value::Object(written)) = (old, written) else { return false };
     old.iter().any(|(name, old)| match written.get(name) {
-        Some(written) => overwrites_other_fields(&now[name], old, written),
-        None => !now[name].is_null() && !shows(&now[name], old),
+        Some(written) => overwrites_other_fields(&seen[name], old, written),
+        None => !seen[name].is_null() && !shows(&seen[name], old),
     })
 }
 
@@ -322,7 +323,7 @@ mod tests {
 
     #[test]
     fn an_answer_counts_only_if_it_proves_the_state_of_the_setting() {
-        for (written, are_visible, old, now, expected) in [
+        for (written, was_shown, old, seen, expected) in [
             (json!({"a": 1}), true, json!({"a": null}), json!({}), "old"),
             (json!({"a.b": 1}), false, json!({"a.b": null}), json!({"a": {"b": 1}}), "unclear"),
             (json!({"a": 1}), true, json!({"a": null}), Value::Null, "unclear"),
@@ -332,14 +333,14 @@ mod tests {
             (json!({"m": {}}), false, json!({"m": {"a": 1}}), json!({"m": {"b": 7}}), "unclear"),
         ] {
             let confirmed = Some(written.clone());
-            let writes = SettingWrites { all: written, confirmed, are_visible, settle_at: None };
-            let found = match writes.classify(&now, &old) {
+            let writes = SettingWrites { all: written, confirmed, was_shown, settle_at: None };
+            let found = match writes.classify(&seen, &old) {
                 Setting::Ours => "ours",
                 Setting::Old => "old",
                 Setting::Changed => "changed",
                 Setting::Unclear(_) => "unclear",
             };
-            assert_eq!(found, expected, "{} is now {now}", writes.all);
+            assert_eq!(found, expected, "{} is now {seen}", writes.all);
         }
     }
 }

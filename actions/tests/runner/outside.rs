@@ -112,6 +112,37 @@ async fn an_address_that_leaves_its_path_is_refused_in_the_plan() {
 }
 
 #[tokio::test]
+async fn an_error_of_a_service_does_not_show_petrels_credentials() {
+    let stand_in = StandIn::start(|_| (503, "swordfish is wrong".into())).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "swordfish").unwrap();
+    let mut env = Environment::new("outside_echo").await;
+    for login in ["token_file", "user = 'ann'\npassword_file"] {
+        let endpoint =
+            format!("name = 'es'\nurl = '{}'\n{login} = '{}'", stand_in.url, file.path().display());
+        env = env.configured(|config| config.endpoints = vec![toml::from_str(&endpoint).unwrap()]);
+        let error = env.cluster().call_service(::http::Method::GET, "es", &Value::Null).await.unwrap_err();
+        assert_eq!(error.to_string(), "es: answered 503 (hidden) is wrong");
+    }
+}
+
+#[tokio::test]
+async fn a_service_that_hangs_delays_no_other_run() {
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let runbook = runbook("hang-it", "Deployment", vec![http("POST", "es/_flush")]);
+    let env = environment("outside_hangs", &url, runbook).await;
+    let (_runner, mut open) = (env.runner("w1").await, Vec::new());
+    // Start more runs than the runner's concurrency allows.
+    for number in 0..17 {
+        env.deployment(&format!("app-{number}"), 0).await;
+        env.ask(&format!("hang-it deploy/app-{number}")).await;
+        let call = tokio::time::timeout(std::time::Duration::from_secs(30), silent.accept());
+        open.push(call.await.expect("the run starts while the others wait"));
+    }
+}
+
+#[tokio::test]
 async fn a_hidden_value_in_a_body_is_sent_as_the_value() {
     let stand_in = StandIn::start(|_| (200, "{}".into())).await;
     let body = object([("a", at("it.metadata.annotations>db-password"))]);

@@ -162,7 +162,7 @@ async fn a_repeated_undo_does_not_overwrite_a_newer_value() {
     let (env, id, stand_in, _runner) = changed_setting("setting_retry", 429, shows).await;
     let (state, note) = env.end(id).await;
     assert_eq!((state, count(&stand_in, "PUT")), (RequestState::Failed, 2), "{note}");
-    assert!(note.contains("somebody else has changed what"), "{note}");
+    assert!(note.contains("can discard the later change"), "{note}");
 }
 
 #[tokio::test]
@@ -211,4 +211,11 @@ async fn the_undo_of_the_first_call_is_last_even_if_a_later_undo_is_identical() 
     let plan = env.view(env.ask("toggle-it deploy/checkout").await).await.request.plan;
     let last = json!(plan.undo.last()).to_string();
     assert!(last.contains(r#""on":true"#), "{last}");
+}
+
+#[tokio::test]
+async fn a_missing_field_does_not_end_the_retries_of_an_undo() {
+    let shows = |changes, _| (200, if changes == 1 { json!({"enable": "primaries"}) } else { json!({}) });
+    let (_env, _, stand_in, _runner) = changed_setting("setting_missing", 429, shows).await;
+    eventually("a second undo", async || (count(&stand_in, "PUT") > 2).then_some(())).await;
 }
