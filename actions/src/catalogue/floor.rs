@@ -5,7 +5,7 @@
 use super::hpa::{SCALABLE, conditions, dry_run};
 use super::prelude::*;
 use crate::autoscaler::{self, FLOORS, Floors};
-use crate::cluster::{NODE_METRICS, NODES};
+use crate::cluster::{LIMIT_RANGES, NODE_METRICS, NODES};
 use crate::objects::diff;
 use ledger::PodChange;
 
@@ -20,7 +20,7 @@ const DEFINITION: Definition = Definition {
     risk: Risk::Low,
     rights: &[
         (&[Get], &[DEPLOYMENTS, STATEFUL_SETS]),
-        (&[List], &[PODS, NODES, QUOTAS, REPLICA_SETS, NODE_METRICS]),
+        (&[List], &[PODS, NODES, QUOTAS, LIMIT_RANGES, REPLICA_SETS, NODE_METRICS]),
         (&[Get, List, Patch], &[AUTOSCALERS]),
     ],
 };

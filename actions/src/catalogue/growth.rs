@@ -135,6 +135,12 @@ impl Growth {
         if room.holds(added) && workload["spec"]["template"]["spec"]["nodeName"].is_string() {
             room = FreeCapacity::Unknown("its pods must all run on one node".into());
         }
+        if room.holds(added)
+            && pods.is_empty()
+            && quota::may_get_default_requests(cluster, workload, blast).await
+        {
+            room = FreeCapacity::Unknown("a LimitRange sets the size of its pods".into());
+        }
         match shortage(&room, added) {
             Some(warning) => blast.notes.push(warning),
             None => blast.facts.push((CAPACITY.into(), HAS_ROOM.into())),

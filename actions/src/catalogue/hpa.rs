@@ -6,7 +6,7 @@ use super::{growth, loss, prelude::*};
 use crate::autoscaler::{
     self, ExplainedProposal, FLOORS, Floors, PREVIOUS, ProposalOptions, RESOURCE, compute_proposal,
 };
-use crate::cluster::{ClusterError, NODE_METRICS, NODES, WriteMode};
+use crate::cluster::{ClusterError, LIMIT_RANGES, NODE_METRICS, NODES, WriteMode};
 use crate::objects::{diff, diff_new, diff_removed, text};
 use forecast::capacity::hpa::{Proposal, ReasonToKeep};
 use forecast::capacity::replay::Autoscaler;
@@ -49,7 +49,7 @@ const DEFINITION: Definition = Definition {
     risk: Risk::Medium,
     rights: &[
         (&[Get], &[DEPLOYMENTS, STATEFUL_SETS]),
-        (&[List], &[PODS, NODES, QUOTAS, REPLICA_SETS, NODE_METRICS]),
+        (&[List], &[PODS, NODES, QUOTAS, LIMIT_RANGES, REPLICA_SETS, NODE_METRICS]),
         (&[Get, List, Create, Patch, Delete], &[AUTOSCALERS]),
     ],
 };

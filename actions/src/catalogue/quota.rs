@@ -3,6 +3,7 @@
 
 use super::limit_range;
 use crate::cluster::Cluster;
+use crate::json::items;
 use crate::objects::{amount, limits, requests, share_of, text};
 use ledger::BlastRadius;
 use serde_json::Value;
@@ -22,6 +23,17 @@ pub async fn warn_of_more(
 ) {
     let quotas = list(cluster, "ResourceQuota", workload, blast).await;
     blast.notes.extend(quotas.iter().filter_map(|quota| shortage(quota, pod_spec, added)));
+}
+
+/// Returns true if a LimitRange has a default for a request that a workload's container lacks.
+pub async fn may_get_default_requests(cluster: &Cluster, workload: &Value, blast: &mut BlastRadius) -> bool {
+    let ranges = list(cluster, "LimitRange", workload, blast).await;
+    let limits = ranges.iter().flat_map(|range| items(&range["spec"]["limits"]));
+    let mut defaults = limits.filter_map(|limit| limit["defaultRequest"].as_object()).flatten();
+    defaults.any(|(resource, _)| {
+        let mut containers = items(&workload["spec"]["template"]["spec"]["containers"]);
+        containers.any(|container| container["resources"]["requests"][resource].is_null())
+    })
 }
 
 /// Returns a warning for each quota that is already exceeded, and so refuses to replace a pod.

@@ -1,7 +1,7 @@
 //! `scale` sets or changes the number of replicas.
 
 use super::{growth, prelude::*, workload::budgets};
-use crate::cluster::{ClusterError, NODES};
+use crate::cluster::{ClusterError, LIMIT_RANGES, NODES};
 use crate::json::{has_condition, items};
 use crate::objects::{container_statuses, in_trouble};
 use futures::{
@@ -41,7 +41,7 @@ const DEFINITION: Definition = Definition {
     risk: Risk::Medium,
     rights: &[
         (&[Get, Patch], &[DEPLOYMENTS, STATEFUL_SETS]),
-        (&[List], &[PODS, NODES, REPLICA_SETS, DISRUPTION_BUDGETS, AUTOSCALERS, QUOTAS]),
+        (&[List], &[PODS, NODES, REPLICA_SETS, DISRUPTION_BUDGETS, AUTOSCALERS, QUOTAS, LIMIT_RANGES]),
     ],
 };
 

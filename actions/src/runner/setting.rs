@@ -75,8 +75,7 @@ impl Attempt<'_> {
             }
             Some(StepState::Unknown) => match self.chosen(Phase::Undo, index) {
                 Some(given) if given.choice == RunChoice::Undo => {
-                    self.store_external_intent(Phase::Undo, index).await?;
-                    Box::pin(self.execute_external_step(Phase::Undo, index, &known)).await?
+                    Box::pin(self.send_chosen_undo(index, undo, &known)).await?
                 }
                 Some(given) => {
                     let denied =
@@ -113,6 +112,21 @@ impl Attempt<'_> {
             StepResult::NotSent(why) => UndoStepResult::ChangedByOthers(why),
             result => result.into(),
         })
+    }
+
+    /// Sends an undo that people have chosen, unless the service now shows somebody else's value.
+    async fn send_chosen_undo(&mut self, index: u32, undo: &Step, known: &Step) -> Result<StepResult> {
+        self.store_external_intent(Phase::Undo, index).await?;
+        let writes = self.writes_to(undo);
+        if let Step::Http { address, body, .. } = known
+            && let Ok(seen) = self.read_setting(address).await
+            && matches!(writes.classify(&seen, body), Setting::Changed)
+        {
+            let result = StepResult::NotSent(self.why_setting_stays(undo));
+            self.store_result(Phase::Undo, index, &result, StepOutcome::default()).await?;
+            return Ok(result);
+        }
+        Box::pin(self.execute_external_step(Phase::Undo, index, known)).await
     }
 
     /// Compares a setting again before its undo step is repeated. Returns the step's result if the
@@ -239,11 +253,8 @@ impl SettingWrites {
             unless_overwriting(&self.all)
         } else if shows(seen, old) {
             // A missing field proves nothing if the service did not show it after the write either.
-            if has_values(old) || self.was_shown || self.confirmed.is_none() {
-                Setting::Old
-            } else {
-                hidden()
-            }
+            let is_removed = has_sections(seen, old) && (self.was_shown || self.confirmed.is_none());
+            if has_values(old) || is_removed { Setting::Old } else { hidden() }
         } else if let Some(confirmed) = self.confirmed_in(seen) {
             unless_overwriting(confirmed)
         } else if self.was_shown {
@@ -266,6 +277,12 @@ impl SettingWrites {
 /// Returns false if a body only removes fields, so that even an empty answer matches it.
 fn has_values(body: &Value) -> bool {
     !contains(&json!({}), body)
+}
+
+/// Returns true if an answer has the outermost maps of a body, such as `persistent` in
+/// Elasticsearch. An answer without them may come from a gateway.
+fn has_sections(seen: &Value, body: &Value) -> bool {
+    body.as_object().into_iter().flatten().all(|(name, value)| !value.is_object() || seen[name].is_object())
 }
 
 /// Returns true if the undo `old` would replace a value in a field that the run has not written.
@@ -325,6 +342,8 @@ mod tests {
     fn an_answer_counts_only_if_it_proves_the_state_of_the_setting() {
         for (written, was_shown, old, seen, expected) in [
             (json!({"a": 1}), true, json!({"a": null}), json!({}), "old"),
+            (json!({"m": {"a": 1}}), true, json!({"m": {"a": null}}), json!({"m": {}}), "old"),
+            (json!({"m": {"a": 1}}), true, json!({"m": {"a": null}}), json!({"down": 1}), "unclear"),
             (json!({"a.b": 1}), false, json!({"a.b": null}), json!({"a": {"b": 1}}), "unclear"),
             (json!({"a": 1}), true, json!({"a": null}), Value::Null, "unclear"),
             (json!({"a": 1}), true, json!({"a": 0, "b": 0}), json!({"a": 1, "b": 0}), "ours"),

@@ -133,6 +133,11 @@ impl Attempt<'_> {
                 results.why_needless.push("the manifests contain the change now".into());
                 continue;
             }
+            // Keep the order of a setting's undo steps, because only the last restores its value.
+            if results.undecided.iter().any(|earlier| plan.undo[earlier.index as usize].has_same_target(step))
+            {
+                continue;
+            }
             let has_begun = self.record(Phase::Undo, index as u32).is_some();
             if !self.is_temporary() && !has_begun && results.deletes_needed_object(step) {
                 results.kept_as_needed.push(object_name(step));

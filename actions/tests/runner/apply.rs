@@ -548,3 +548,15 @@ async fn the_risk_of_more_replicas_in_a_file_depends_on_the_room_of_the_nodes() 
         assert!(request.plan.risk == risk && impact.contains(says), "{}: {impact}", request.plan.risk);
     }
 }
+
+#[tokio::test]
+async fn the_room_for_a_new_workload_is_unknown_if_a_limit_range_sets_its_size() {
+    let env = Environment::new("runner_apply_defaults").await;
+    env.practice.apply(
+        json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "size", "namespace": NAMESPACE},
+        "spec": {"limits": [{"type": "Container", "defaultRequest": {"cpu": "2"}}]}}),
+    );
+    let file = [deployment("web", 100, "registry.example/web:1")];
+    let SubmitOutcome::Request { request, .. } = apply(&env, &file).await else { panic!("no request") };
+    assert_eq!(request.plan.risk, Risk::High, "{:?}", request.plan.blast);
+}

@@ -219,3 +219,39 @@ async fn a_missing_field_does_not_end_the_retries_of_an_undo() {
     let (_env, _, stand_in, _runner) = changed_setting("setting_missing", 429, shows).await;
     eventually("a second undo", async || (count(&stand_in, "PUT") > 2).then_some(())).await;
 }
+
+#[tokio::test]
+async fn a_chosen_undo_does_not_overwrite_a_value_that_the_service_shows_by_then() {
+    let shows = |_, looks| match looks {
+        0 => (200, json!({"enable": "primaries"})),
+        1 => (401, json!({})),
+        _ => (200, json!({"enable": "none"})),
+    };
+    let (env, id, stand_in, _runner) = changed_setting("setting_chosen", 200, shows).await;
+    asked(&env, id).await;
+    answer(&env, id, "ann", RunChoice::Undo, Some("nobody else uses it")).await;
+    let (state, note) = env.end(id).await;
+    assert_eq!((state, count(&stand_in, "PUT")), (RequestState::Failed, 1), "{note}");
+}
+
+#[tokio::test]
+async fn later_undos_of_a_setting_wait_for_the_decision_about_an_earlier_one() {
+    let calls = AtomicU32::new(0);
+    // Each write is followed by a read. Then the flush fails, and the undo's first read too.
+    let stand_in = StandIn::start(move |_| match calls.fetch_add(1, Ordering::Relaxed) {
+        4 | 5 => (401, "{}".into()),
+        ..8 => (200, json!({"a": 1, "b": 1}).to_string()),
+        _ => (200, json!({"a": 0, "b": 0}).to_string()),
+    });
+    let stand_in = stand_in.await;
+    let steps =
+        vec![write_setting("PUT", &["a"]), write_setting("PUT", &["a", "b"]), http("POST", "es/_flush")];
+    let runbook = Runbook { undo_on_failure: true, ..runbook("set-in-order", "Deployment", steps) };
+    let env = environment("setting_order", &stand_in.url, runbook).await;
+    let (id, _runner) = (env.ask("set-in-order deploy/checkout").await, env.runner("w1").await);
+    asked(&env, id).await;
+    assert_eq!(stand_in.asked().len(), 6);
+    answer(&env, id, "ann", RunChoice::Undo, Some("nobody else uses it")).await;
+    let (state, note) = env.end(id).await;
+    assert_eq!((state, count(&stand_in, "PUT")), (RequestState::RolledBack, 4), "{note}");
+}

@@ -265,7 +265,7 @@ impl Step {
     }
 
     /// Whether this undo step changes the same object, release or address as the step `done`.
-    pub(super) fn has_same_target(&self, done: &Step) -> bool {
+    pub fn has_same_target(&self, done: &Step) -> bool {
         match (self, done) {
             (Step::Http { address, .. }, Step::Http { method, address: called, .. }) => {
                 address == called && method != "GET"
