@@ -30,7 +30,7 @@ rules:
   - {apiGroups: [""], resources: [endpoints], verbs: [get, list]}
   # describe, events, get, watching
   - {apiGroups: [""], resources: [events], verbs: [get, list, watch]}
-  # apply, config-set, describe, get, restart, restore, rollback, set-image, set-resources
+  # most commands
   - {apiGroups: [""], resources: [limitranges], verbs: [get, list]}
   # describe, drill, forecast, get, inspect, watching
   - {apiGroups: [""], resources: [namespaces], verbs: [get, list, watch]}
