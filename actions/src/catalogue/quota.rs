@@ -31,8 +31,11 @@ pub async fn may_get_default_requests(cluster: &Cluster, workload: &Value, blast
     let limits = ranges.iter().flat_map(|range| items(&range["spec"]["limits"]));
     let mut defaults = limits.filter_map(|limit| limit["defaultRequest"].as_object()).flatten();
     defaults.any(|(resource, _)| {
-        let mut containers = items(&workload["spec"]["template"]["spec"]["containers"]);
-        containers.any(|container| container["resources"]["requests"][resource].is_null())
+        let pod = &workload["spec"]["template"]["spec"];
+        let mut containers = items(&pod["containers"]).chain(items(&pod["initContainers"]));
+        // If a container has only a limit, Kubernetes uses it as the request.
+        containers
+            .any(|one| ["requests", "limits"].iter().all(|field| one["resources"][field][resource].is_null()))
     })
 }
 

@@ -127,6 +127,7 @@ impl Attempt<'_> {
             results.add(index, step, UndoStepResult::Failed(why));
         }
         let mut missing = Vec::new();
+        let mut held_back: Vec<&Step> = Vec::new();
         for index in plan.undoable(&self.records) {
             let step = &plan.undo[index];
             if is_merged && step.object().is_some() {
@@ -134,8 +135,10 @@ impl Attempt<'_> {
                 continue;
             }
             // Keep the order of a setting's undo steps, because only the last restores its value.
-            if results.undecided.iter().any(|earlier| plan.undo[earlier.index as usize].has_same_target(step))
-            {
+            let undecided = results.undecided.iter().map(|earlier| &plan.undo[earlier.index as usize]);
+            let mut waiting = undecided.chain(held_back.iter().copied());
+            if waiting.any(|earlier| earlier.has_same_target(step) && earlier.shares_fields(step)) {
+                held_back.push(step);
                 continue;
             }
             let has_begun = self.record(Phase::Undo, index as u32).is_some();

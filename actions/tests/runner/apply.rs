@@ -556,7 +556,14 @@ async fn the_room_for_a_new_workload_is_unknown_if_a_limit_range_sets_its_size()
         json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "size", "namespace": NAMESPACE},
         "spec": {"limits": [{"type": "Container", "defaultRequest": {"cpu": "2"}}]}}),
     );
-    let file = [deployment("web", 100, "registry.example/web:1")];
-    let SubmitOutcome::Request { request, .. } = apply(&env, &file).await else { panic!("no request") };
-    assert_eq!(request.plan.risk, Risk::High, "{:?}", request.plan.blast);
+    let mut sized = deployment("web", 100, "registry.example/web:1");
+    sized["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "1m"}});
+    let mut with_setup = sized.clone();
+    with_setup["spec"]["template"]["spec"]["initContainers"] = json!([{"name": "setup", "image": "setup:1"}]);
+    for (workload, risk) in [(sized, Risk::Medium), (with_setup, Risk::High)] {
+        let SubmitOutcome::Request { request, .. } = apply(&env, &[workload]).await else {
+            panic!("no request")
+        };
+        assert_eq!(request.plan.risk, risk, "{:?}", request.plan.blast);
+    }
 }

@@ -255,3 +255,18 @@ async fn later_undos_of_a_setting_wait_for_the_decision_about_an_earlier_one() {
     let (state, note) = env.end(id).await;
     assert_eq!((state, count(&stand_in, "PUT")), (RequestState::RolledBack, 4), "{note}");
 }
+
+#[tokio::test]
+async fn the_undo_of_another_field_does_not_wait_for_a_decision() {
+    let stand_in = StandIn::start(|line| {
+        (if line.starts_with("POST") { 400 } else { 200 }, json!({"a": 1}).to_string())
+    });
+    let stand_in = stand_in.await;
+    let steps =
+        vec![write_setting("PUT", &["a"]), write_setting("PUT", &["hidden"]), http("POST", "es/_flush")];
+    let runbook = Runbook { undo_on_failure: true, ..runbook("set-both", "Deployment", steps) };
+    let env = environment("setting_other_field", &stand_in.url, runbook).await;
+    let (id, _runner) = (env.ask("set-both deploy/checkout").await, env.runner("w1").await);
+    asked(&env, id).await;
+    assert_eq!(count(&stand_in, "PUT"), 3);
+}

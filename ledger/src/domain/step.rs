@@ -230,7 +230,7 @@ impl Step {
     }
 
     /// Returns false if both steps call a service, and their bodies have no field in common.
-    pub(super) fn shares_fields(&self, other: &Step) -> bool {
+    pub fn shares_fields(&self, other: &Step) -> bool {
         fn overlap(one: &Value, other: &Value) -> bool {
             let (Value::Object(one), Value::Object(other)) = (one, other) else { return true };
             let is_placeholder = one.contains_key("$") || other.contains_key("$");
