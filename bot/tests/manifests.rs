@@ -224,10 +224,10 @@ async fn restoring_a_privileged_cron_job_is_a_high_risk_with_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn restoring_a_smaller_stateful_set_waits_for_its_surplus_pods() {
+async fn restoring_fewer_replicas_waits_for_surplus_pods_and_restoring_more_checks_the_room() {
     let env = Environment::new("manifests_surplus").await;
     let all = VersionFilter::of(&Target::new("prod-eu", Some("shop"), "StatefulSet", "db"), 9);
-    for replicas in [1, 2] {
+    for (count, replicas) in [(1, 1), (2, 3), (3, 2)] {
         let labels = json!({"app": "db"});
         let pod = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "db", "image": "db:1"}]}});
         env.apply(json!({
@@ -235,12 +235,14 @@ async fn restoring_a_smaller_stateful_set_waits_for_its_surplus_pods() {
             "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": pod},
         }));
         testing::eventually("a version", async || {
-            env.app.ledger.versions(&all).await.unwrap().len() == replicas
+            env.app.ledger.versions(&all).await.unwrap().len() == count
         })
         .await;
     }
     let reply = env.said("ann", "restore sts/db 1").await;
     assert!(reply.contains("NoSurplusPods"), "{reply}");
+    let reply = env.said("ann", "restore sts/db 2").await;
+    assert!(reply.contains("room for all new pods of StatefulSet db"), "{reply}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -136,6 +136,8 @@ async fn approved_floors_are_set_when_they_are_due_and_restored_at_the_end() {
     }
     shop.look(*hours.last().unwrap()).await;
     assert_eq!(shop.requests("floor").await.len(), 3, "once each");
+    let impacts: Vec<_> = shop.requests("floor").await.iter().map(|floor| floor.plan.blast.clone()).collect();
+    assert!(format!("{impacts:?}").contains("the nodes have room"), "{impacts:?}");
     assert_eq!(shop.requests("floor").await[0].ask.actor.as_str(), "forecast:checkout");
     // The last floor of the schedule is due less than 24 hours after the change.
     proposal_monitor::check_all(&shop.watcher, &mut shop.monitors, floors.last().unwrap().0).await.unwrap();

@@ -117,6 +117,29 @@ async fn a_schema_with_the_name_of_a_role_replaces_no_table() {
 }
 
 #[tokio::test]
+async fn nothing_is_migrated_while_the_serving_role_can_plant_code_for_the_owner() {
+    let (url, owner_url) = ledger::private::test_database("hostileplanted").await.unwrap();
+    let (attacker, admin) = (owner(&url).await, owner(&owner_url.replace("petrel_owner", "postgres")).await);
+    let refusal = async || Ledger::migrate(&owner_url, "petrel").await.unwrap_err().to_string();
+
+    // These are the defaults of PostgreSQL 14, which an upgrade keeps.
+    write(&admin, "alter schema public owner to postgres; grant create on schema public to public").await;
+    assert!(refusal().await.contains("CREATE on schema public"));
+
+    write(&attacker, "create operator = (leftarg = text, rightarg = int, function = repeat)").await;
+    write(&admin, "alter schema public owner to petrel_owner").await;
+    assert!(refusal().await.contains("rights: owner of operator public.="));
+    let rights = connect(url).await.unsafe_audit_log_rights().await.unwrap();
+    assert!(matches!(&rights[..], [right] if right.contains("operator")), "{rights:?}");
+
+    write(&admin, "drop owned by petrel cascade").await;
+    // Every role may create large objects, so they must not prevent an upgrade.
+    write(&attacker, "select lo_create(0)").await;
+    Ledger::migrate(&owner_url, "petrel").await.unwrap();
+    write(&attacker, "select from entry").await;
+}
+
+#[tokio::test]
 async fn sealing_in_a_writing_transaction_cannot_hide_an_entry() {
     let (ledger, pool) = fresh_with_sql("hostilehide").await;
     record(&ledger, 1).await;

@@ -21,13 +21,9 @@ pub async fn assess(subject: &LiveTarget, pods: &[Value], wanted: u32, blast: &m
 
 /// Like [`assess`], for the objects of a file or a chart.
 pub async fn assess_changes(cluster: &Cluster, changes: &[ObjectChange], blast: &mut BlastRadius) -> Risk {
-    let mut risk = assess_workloads(cluster, changes, blast).await;
-    for change in changes {
-        if let Some(growth) = Growth::of_setting(change) {
-            risk = risk.max(growth.warn_unchecked(&name_of(change), blast));
-        }
-    }
-    risk
+    let risk = assess_workloads(cluster, changes, blast).await;
+    let settings = changes.iter().filter_map(|change| Some((Growth::of_setting(change)?, change)));
+    risk.max(assess_unchecked(settings, "the autoscalers and jobs", blast))
 }
 
 /// Checks the room only for the workload that gets the most pods, because each check can read all
@@ -46,7 +42,7 @@ async fn assess_workloads(cluster: &Cluster, changes: &[ObjectChange], blast: &m
     // A manifest of Helm can lack its namespace.
     let workload = json!({"metadata": {"namespace": object.namespace}, "spec": after["spec"], "status": before["status"]});
     let mut own = BlastRadius::default();
-    let mut risk = largest.assess(cluster, &workload, &pods, &mut own).await;
+    let risk = largest.assess(cluster, &workload, &pods, &mut own).await;
     let name = name_of(change);
     add_missing(&mut blast.notes, own.notes.iter().map(|note| format!("{name}: {note}")).collect());
     let unchecked = if growing.is_empty() { "" } else { "; other workloads were not checked" };
@@ -55,17 +51,26 @@ async fn assess_workloads(cluster: &Cluster, changes: &[ObjectChange], blast: &m
     } else if !growing.is_empty() {
         blast.facts.push((CAPACITY.into(), format!("checked only for {name}")));
     }
-    let mut sum = Growth { now: 0, wanted: 0 };
+    risk.max(assess_unchecked(growing, "the smaller workloads", blast))
+}
+
+/// Returns the risk of objects whose room is unknown: each alone, and the small ones together.
+/// `group` names them in the warning about their sum.
+fn assess_unchecked<'a>(
+    growing: impl IntoIterator<Item = (Growth, &'a ObjectChange)>,
+    group: &str,
+    blast: &mut BlastRadius,
+) -> Risk {
+    let (mut risk, mut sum) = (Risk::Low, Growth { now: 0, wanted: 0 });
     for (growth, change) in growing {
         risk = risk.max(growth.warn_unchecked(&name_of(change), blast));
-        if !growth.is_jump() {
-            sum = Growth {
-                now: sum.now.saturating_add(growth.now),
-                wanted: sum.wanted.saturating_add(growth.wanted),
-            };
+        // Leave out objects that grow only a little. A large one would hide many new pods.
+        if growth.is_steep() && !growth.is_jump() {
+            sum.now = sum.now.saturating_add(growth.now);
+            sum.wanted = sum.wanted.saturating_add(growth.wanted);
         }
     }
-    risk.max(sum.warn_unchecked("the smaller workloads", blast))
+    risk.max(sum.warn_unchecked(group, blast))
 }
 
 fn name_of(change: &ObjectChange) -> String {
@@ -154,7 +159,12 @@ impl Growth {
 
     /// Returns true if the increase is large enough to overload a dependency, such as a database.
     fn is_jump(self) -> bool {
-        self.wanted >= 20 && self.wanted / self.now.max(1) >= 5
+        self.wanted >= 20 && self.is_steep()
+    }
+
+    /// Returns true if the workload gets its first pods, or at least five times as many.
+    fn is_steep(self) -> bool {
+        self.wanted >= self.now.saturating_mul(5)
     }
 
     /// More replicas are easy to revert, but can take resources from others or overload services.

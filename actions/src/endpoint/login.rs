@@ -2,8 +2,10 @@
 //! `[cluster.prometheus]` and `[[cluster.endpoint]]` use the same settings.
 
 use crate::cluster::error_chain;
+use crate::secret::HIDDEN;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::HeaderValue;
+use regex::Regex;
 use std::path::Path;
 
 pub struct Login<'a> {
@@ -83,7 +85,7 @@ pub(super) fn header(user: Option<&str>, secret: &str) -> Result<HeaderValue, St
     Ok(header)
 }
 
-/// Hides the token or the password of an `Authorization` header in a text.
+/// Hides the token or the password of an `Authorization` header in a text, also if it is escaped.
 pub(super) fn hide_credentials(text: &str, header: Option<&HeaderValue>) -> String {
     let Some((_, token)) = header.and_then(|header| header.to_str().ok()?.split_once(' ')) else {
         return text.into();
@@ -91,10 +93,47 @@ pub(super) fn hide_credentials(text: &str, header: Option<&HeaderValue>) -> Stri
     let decoded = BASE64_STANDARD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let password = decoded.as_deref().and_then(|pair| pair.split_once(':')).unwrap_or_default().1;
     let secrets = [token, password].into_iter().filter(|secret| !secret.is_empty());
-    secrets.fold(text.into(), |text: String, secret| text.replace(secret, crate::secret::HIDDEN))
+    secrets.fold(text.into(), |text: String, secret| match pattern_with_escapes(secret) {
+        Ok(pattern) => pattern.replace_all(&text, HIDDEN).into_owned(),
+        // Only a very long secret exceeds the size limit of a pattern.
+        Err(_) => HIDDEN.into(),
+    })
+}
+
+/// Returns a pattern that finds a secret even if JSON, HTML or a URL has escaped its punctuation.
+fn pattern_with_escapes(secret: &str) -> Result<Regex, regex::Error> {
+    const ESCAPE: &str = r"(?:\\+[ux][[:xdigit:]]{2,4}|%(?:25)*[[:xdigit:]]{2}){1,4}|&#?[[:alnum:]]{1,8};";
+    let part = |character: char| match character {
+        _ if character.is_ascii_alphanumeric() => character.to_string(),
+        ' ' => format!("(?:{ESCAPE}|[ +])"),
+        _ => format!(r"(?:{ESCAPE}|\\*{})", regex::escape(&character.to_string())),
+    };
+    Regex::new(&secret.chars().map(part).collect::<String>())
 }
 
 async fn read(file: &Path) -> Result<String, String> {
     let text = tokio::fs::read_to_string(file).await;
     text.map_err(|error| format!("cannot read {}: {error}", file.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_cannot_reveal_its_credentials_by_repeating_them_with_escapes() {
+        for (user, secret, repeated) in [
+            (None, "a/b+c=", "a/b+c="),
+            (None, "a/b+c=", r"a\/b+c\u003d"),
+            (None, "a/b+c=", r"a\\\/b\x2bc\\u003D"),
+            (None, "a/b+c=", "a%2Fb%2bc%253D"),
+            (None, "a/b+c=", "a&#x2F;b&plus;c&#61;"),
+            (Some("ann"), "gr\u{fc}n \"1", "gr%C3%BCn+%221"),
+            (Some("ann"), "gr\u{fc}n \"1", r#"gr\u00fcn \"1"#),
+            (Some("ann"), "pass", r"YW5uOnBhc3M\u003d"),
+        ] {
+            let header = header(user, secret).unwrap();
+            assert_eq!(hide_credentials(&format!("no {repeated}!"), Some(&header)), "no (hidden)!");
+        }
+    }
 }

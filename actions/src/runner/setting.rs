@@ -22,7 +22,12 @@ use ledger::{
     Formula, LiveValues, Phase, QuestionKind, RunChoice, Step, StepRecord, StepState, has_placeholder,
 };
 use serde_json::{Value, json};
+use std::time::Duration;
 use tokio::time::Instant;
+
+/// How long the runner tries to read a setting after people have chosen its undo. The time is
+/// short, because they have already accepted that the undo may overwrite a newer value.
+const WAIT_AFTER_DECISION: Duration = Duration::from_secs(30);
 
 /// The state of a setting before the runner restores it.
 enum Setting {
@@ -86,7 +91,7 @@ impl Attempt<'_> {
                 }
                 None => StepResult::Unknown(recorded_why(record)),
             },
-            None => match Box::pin(self.compare(undo, &known)).await? {
+            None => match Box::pin(self.compare(undo, &known, self.cluster_timeout())).await? {
                 Setting::Ours => {
                     self.begin_undo(start).await?;
                     self.store_external_intent(Phase::Undo, index).await?;
@@ -117,11 +122,7 @@ impl Attempt<'_> {
     /// Sends an undo that people have chosen, unless the service now shows somebody else's value.
     async fn send_chosen_undo(&mut self, index: u32, undo: &Step, known: &Step) -> Result<StepResult> {
         self.store_external_intent(Phase::Undo, index).await?;
-        let writes = self.writes_to(undo);
-        if let Step::Http { address, body, .. } = known
-            && let Ok(seen) = self.read_setting(address).await
-            && matches!(writes.classify(&seen, body), Setting::Changed)
-        {
+        if matches!(self.compare(undo, known, WAIT_AFTER_DECISION).await?, Setting::Changed) {
             let result = StepResult::NotSent(self.why_setting_stays(undo));
             self.store_result(Phase::Undo, index, &result, StepOutcome::default()).await?;
             return Ok(result);
@@ -133,7 +134,7 @@ impl Attempt<'_> {
     /// undo must not be sent. `NotSent` means that somebody else has changed the setting.
     pub async fn recheck_setting(&self, index: u32, known: &Step) -> Result<Option<StepResult>> {
         let undo = self.plan().step(Phase::Undo, index).unwrap_or(known);
-        Ok(match self.compare(undo, known).await? {
+        Ok(match self.compare(undo, known, self.cluster_timeout()).await? {
             Setting::Ours => None,
             // A gateway's own answer also lacks the field. Removing it twice does no harm.
             Setting::Old if matches!(known, Step::Http { body, .. } if !has_values(body)) => None,
@@ -148,8 +149,8 @@ impl Attempt<'_> {
     }
 
     /// Compares the setting with everything that this run has written to it.
-    /// Waits while the service does not respond, and while an unconfirmed write can still arrive.
-    async fn compare(&self, undo: &Step, known: &Step) -> Result<Setting> {
+    /// Waits up to `timeout` for a response, and also while an unconfirmed write can still arrive.
+    async fn compare(&self, undo: &Step, known: &Step, timeout: Duration) -> Result<Setting> {
         let Step::Http { address, body: old, .. } = known else {
             return Ok(Setting::Unclear("this version of Petrel cannot execute this step".into()));
         };
@@ -159,7 +160,7 @@ impl Attempt<'_> {
                 "the run computed the new value, so Petrel cannot compare it".into(),
             ));
         }
-        let give_up = Instant::now() + self.cluster_timeout();
+        let give_up = Instant::now() + timeout;
         let (mut backoff, mut reported) = (backoff(), ReportedError::default());
         loop {
             let can_arrive = writes.settle_at.is_some_and(|at| Timestamp::now() < at);

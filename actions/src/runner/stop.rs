@@ -22,9 +22,15 @@ enum IsCleanupNeeded {
     Unclear(String),
 }
 
+/// Why a cleanup is incomplete.
+pub(super) struct CleanupFailure {
+    why: String,
+    /// True if the run may have left something behind that the cleanup should have removed (G6).
+    needs_people: bool,
+}
+
 impl Attempt<'_> {
-    /// Executes the cleanup before a run ends.
-    /// If the cleanup fails, the run has failed, and its message says why.
+    /// Executes the cleanup before a run ends, and adds its result to the outcome.
     pub async fn settle(&mut self, mut ended: RunOutcome) -> Result<RunOutcome> {
         if ended.state() == RequestState::Succeeded {
             return Ok(ended);
@@ -41,8 +47,15 @@ impl Attempt<'_> {
 
     /// Executes the steps of `on stop`. Stops at the first failure and returns the reason. People
     /// must then check the remaining cleanup. After a crash, another worker continues.
-    pub async fn clean_up(&mut self) -> Result<Option<String>> {
+    pub async fn clean_up(&mut self) -> Result<Option<CleanupFailure>> {
         let may_have_changed = self.may_have_changed(None);
+        let failed = |why: String| Some(CleanupFailure { why, needs_people: may_have_changed });
+        let skipped = |why: &str| {
+            Some(CleanupFailure {
+                why: format!("Petrel skipped the cleanup, because {why}"),
+                needs_people: false,
+            })
+        };
         // A crash has interrupted the first change, which may never have arrived. So the cleanup
         // could be the run's only effect.
         let is_interrupted = |record: &StepRecord| {
@@ -67,7 +80,7 @@ impl Attempt<'_> {
                 continue;
             }
             if let Some(why) = too_late.as_ref().filter(|_| steps.iter().any(|(_, step)| step.is_change())) {
-                return Ok(Some(format!("Petrel skipped the cleanup, because {why}")));
+                return Ok(skipped(why));
             }
             let is_new = steps.iter().all(|(index, _)| self.record(Phase::Stop, *index).is_none());
             if let Some(when) = when.filter(|_| is_new) {
@@ -75,7 +88,7 @@ impl Attempt<'_> {
                     IsCleanupNeeded::Yes => {}
                     IsCleanupNeeded::No => continue,
                     IsCleanupNeeded::Unclear(why) => {
-                        return Ok(Some(format!("Cleanup was not possible: {why}")));
+                        return Ok(failed(format!("Cleanup was not possible: {why}")));
                     }
                 }
             }
@@ -85,7 +98,7 @@ impl Attempt<'_> {
                 if when.is_none() {
                     continue;
                 }
-                return Ok(Some("Petrel skipped a cleanup, because the undo had already begun".into()));
+                return Ok(failed("Petrel skipped a cleanup, because the undo had already begun".into()));
             }
             for (index, step) in steps {
                 // Check again, because a wait or a condition of the cleanup can take long.
@@ -94,11 +107,11 @@ impl Attempt<'_> {
                     && messages::cleaned_up(self.plan(), &self.records).is_none()
                     && let Some(why) = self.why_no_first_change().await?
                 {
-                    return Ok(Some(format!("Petrel skipped the cleanup, because {why}")));
+                    return Ok(skipped(&why));
                 }
                 if let Some(why) = Box::pin(self.clean_up_step(index, step)).await? {
                     let step = words::step(step, &self.plan().target);
-                    return Ok(Some(format!("Cleanup failed at \"{step}\": {why}")));
+                    return Ok(failed(format!("Cleanup failed at \"{step}\": {why}")));
                 }
             }
         }
@@ -210,11 +223,17 @@ impl Attempt<'_> {
     }
 }
 
-/// Appends a cleanup failure to the outcome. The run then fails, unless it is `unknown`.
-pub(super) fn with_cleanup_failure(mut ended: RunOutcome, failure: Option<String>) -> RunOutcome {
+/// Appends a cleanup failure to the outcome. The run then fails, or ends as `unknown`.
+pub(super) fn with_cleanup_failure(mut ended: RunOutcome, failure: Option<CleanupFailure>) -> RunOutcome {
     use RunFailure::{PartlyUndoneUnhealthy, UndoneUnhealthy, UnverifiedUndone, UnverifiedUnhealthy};
-    let Some(why) = failure else { return ended };
+    let Some(CleanupFailure { why, needs_people }) = failure else { return ended };
     append(&mut ended, &plain(&why));
+    if needs_people
+        && ended.state() != RequestState::Unknown
+        && let Some(note) = ended.note_mut()
+    {
+        return RunOutcome::FailedWith(RunFailure::CleanupFailed, std::mem::take(note));
+    }
     match ended {
         RunOutcome::RolledBack(note)
         | RunOutcome::Cancelled(note)

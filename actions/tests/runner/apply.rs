@@ -531,17 +531,22 @@ async fn the_risk_of_more_replicas_in_a_file_depends_on_the_room_of_the_nodes() 
     let env = Environment::new("runner_apply_room").await;
     let sized = |name: &str, replicas: u32| deployment(name, replicas, "registry.example/web:1");
     env.practice.apply(sized("web", 2));
+    env.practice.apply(sized("large", 12));
     env.practice.settled().await;
-    let hpa = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web"},
-        "spec": {"minReplicas": 500, "maxReplicas": 500,
-            "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}}});
+    let hpa = |name: &str, replicas: u32| {
+        json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": name},
+            "spec": {"minReplicas": replicas, "maxReplicas": replicas,
+                "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}}})
+    };
+    let beside_large = vec![sized("a", 19), sized("b", 19), sized("c", 19), sized("large", 13)];
     for (file, risk, says) in [
         (vec![sized("web", 4)], Risk::Medium, "room for all new pods of Deployment web"),
         (vec![sized("web", 50_000)], Risk::High, "will wait for other nodes"),
         (vec![sized("new", 50_000), sized("web", 3)], Risk::High, "checked only for Deployment new"),
         (vec![sized("new", 30), sized("web", 25)], Risk::High, "web can add 23 pods"),
-        (vec![sized("a", 19), sized("b", 19), sized("c", 19)], Risk::High, "workloads can add 38 pods"),
-        (vec![hpa], Risk::High, "web can add 500 pods"),
+        (beside_large, Risk::High, "workloads can add 38 pods"),
+        (vec![hpa("web", 500)], Risk::High, "web can add 500 pods"),
+        (vec![hpa("web", 19), hpa("large", 19)], Risk::High, "autoscalers and jobs can add 38 pods"),
     ] {
         let SubmitOutcome::Request { request, .. } = apply(&env, &file).await else { panic!("no request") };
         let impact = format!("{:?}", request.plan.blast);

@@ -94,6 +94,16 @@ async fn a_plan_hides_the_password_of_a_failed_revision_and_warns_about_its_obje
 }
 
 #[tokio::test]
+async fn a_plan_warns_if_the_pods_of_a_chart_do_not_fit_on_the_nodes() {
+    let Some(helm) = Helm::new("charts_room").await else { return };
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    let outcome = install(&helm.env, "ann", &chart, "{replicas: 50000, image: shop/app}").await;
+    let SubmitOutcome::Request { request, .. } = outcome else { panic!("{outcome:?}") };
+    let notes = request.plan.blast.notes.join("; ");
+    assert!(notes.contains("will wait for other nodes"), "{notes}");
+}
+
+#[tokio::test]
 async fn a_chart_cannot_hide_objects_in_a_list() {
     let Some(helm) = Helm::new("charts_items").await else { return };
     let hidden = "{apiVersion: v1, kind: ConfigMap, items: [{metadata: {name: unseen}}], \

@@ -176,7 +176,7 @@ async fn a_result_names_the_cleanup_and_does_not_say_that_the_change_remains() {
 async fn a_complete_undo_reports_the_result_of_the_cleanup() {
     for (status, end, text) in [
         (200, RequestState::RolledBack, "Undone. The runbook's cleanup did this: "),
-        (400, RequestState::Failed, "Undone. Cleanup failed at "),
+        (400, RequestState::Unknown, "Undone. Cleanup failed at "),
     ] {
         let service = StandIn::start(move |_| (status, "{}".into())).await;
         let steps = vec![set("it.spec.replicas", value(3)), on_stop_delete(), wait(600, value(false))];

@@ -225,6 +225,7 @@ async fn a_chosen_undo_does_not_overwrite_a_value_that_the_service_shows_by_then
     let shows = |_, looks| match looks {
         0 => (200, json!({"enable": "primaries"})),
         1 => (401, json!({})),
+        2 => (503, json!({})),
         _ => (200, json!({"enable": "none"})),
     };
     let (env, id, stand_in, _runner) = changed_setting("setting_chosen", 200, shows).await;

@@ -129,3 +129,10 @@ fn a_failing_undo_is_shown_after_a_cancellation() {
     undoing.run.as_mut().unwrap().undo_is_late = true;
     assert_eq!(card(&undoing).text.as_deref(), Some(line));
 }
+
+#[test]
+fn the_alarm_names_a_failed_cleanup() {
+    let end = RunOutcome::FailedWith(RunFailure::CleanupFailed, "Cleanup failed at step 1".into());
+    let alarm = draw::alarm(&view(verifying().end(end, at(100)).unwrap()), &labels(), at(100));
+    assert!(alarm.title.starts_with("Cleanup failed: Scale"), "{}", alarm.title);
+}

@@ -94,6 +94,8 @@ names! {
         /// Petrel gave up an undo. The request gets the state `Unknown`, so that Petrel alerts
         /// people.
         UndoFailed = "undo_failed",
+        /// The cleanup of a runbook failed after a change. The request also gets the state `Unknown`.
+        CleanupFailed = "cleanup_failed",
     }
 }
 
@@ -113,7 +115,7 @@ impl RunFailure {
             RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy | RunFailure::UndoneUnhealthy => {
                 RequestState::RolledBack
             }
-            RunFailure::UndoFailed => RequestState::Unknown,
+            RunFailure::UndoFailed | RunFailure::CleanupFailed => RequestState::Unknown,
         }
     }
 }

@@ -47,6 +47,12 @@ pub enum LedgerError {
     /// The database schema has another version than this program.
     #[error("the database schema is at version {found}, this build needs {needed}; {}", schema_advice(*.found, *.needed))]
     Schema { found: i64, needed: i64 },
+    #[error(
+        "the serving role {role} could gain the rights of the database's owner, because it has these rights: {}. \
+         Nothing was migrated. See \"An unsafe serving role\" in docs/OPERATIONS.md",
+        .rights.join(", ")
+    )]
+    UnsafeRole { role: String, rights: Vec<String> },
     #[error("the database is read-only: it is a standby, or default_transaction_read_only is on")]
     ReadOnly,
     #[error("commits have waited for more than 10 s for a synchronous standby or for the disk")]

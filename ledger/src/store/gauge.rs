@@ -124,20 +124,12 @@ impl Ledger {
              from unnest(array['entry', 'seal']) t, unnest(array['INSERT', 'UPDATE', 'DELETE', 'TRUNCATE']) p
              where has_table_privilege(t, p)
              union all
-             select 'owner of ' || relname from pg_class
-             where oid in ('entry'::regclass, 'seal'::regclass) and pg_has_role(relowner, 'USAGE')
-             union all
-             -- The owner's functions could call a function that the role has created.
-             select 'CREATE on schema public' where has_schema_privilege('public', 'CREATE')
-             union all
-             select 'owner of function ' || proname from pg_proc
-             where pronamespace = 'public'::regnamespace and pg_has_role(proowner, 'USAGE')
-               and proowner <> (select relowner from pg_class where oid = 'entry'::regclass)
-             union all
              select 'owner of the database' from pg_database
              where datname = current_database() and pg_has_role(datdba, 'USAGE')
              order by 1"#
         );
-        query.fetch_all(&self.pool).await.map_err(sql("read the role's rights"))
+        let mut rights = query.fetch_all(&self.pool).await.map_err(sql("read the role's rights"))?;
+        rights.extend(super::schema::rights_over_schema(&self.pool, None).await?);
+        Ok(rights)
     }
 }

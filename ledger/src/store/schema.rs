@@ -4,7 +4,7 @@ use super::error::{LedgerError, Result, sql};
 use sha2::{Digest as _, Sha256};
 use sqlx::migrate::{MigrateError, Migrator};
 use sqlx::postgres::PgConnection;
-use sqlx::{AssertSqlSafe, Connection, Executor, PgPool};
+use sqlx::{AssertSqlSafe, Connection, Executor, PgExecutor, PgPool};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -201,7 +201,8 @@ fn schema_version(applied: &[i64]) -> i64 {
     newest.unwrap_or(0)
 }
 
-/// Applies missing migrations, and replaces the rights of the serving role by [`GRANTS`].
+/// Applies missing migrations, and replaces the rights of the serving role by [`GRANTS`]. Fails
+/// before the first migration if the serving role could use it to gain the owner's rights.
 pub(super) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
     let db_error = sql("migrate the database");
     let mut owner = PgConnection::connect(owner_url).await.map_err(db_error)?;
@@ -210,11 +211,46 @@ pub(super) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
     // Only one process migrates at a time. The lock is released when the connection closes.
     let query = sqlx::query("select pg_advisory_lock(hashtext('petrel.migrate'))");
     query.execute(&mut owner).await.map_err(db_error)?;
+    // Revoke first, so that the role cannot create an object between the check and the migrations.
+    let revoke = format!("revoke create on schema public from {}, public", quote_identifier(serving_role));
+    owner.execute(AssertSqlSafe(revoke)).await.map_err(db_error)?;
+    let rights = rights_over_schema(&mut owner, Some(serving_role)).await?;
+    if !rights.is_empty() {
+        return Err(LedgerError::UnsafeRole { role: serving_role.into(), rights });
+    }
     apply_migrations(&mut owner).await?;
     let database = owned_database(&mut owner).await?;
     let script = grant_script(serving_role, database.as_deref(), &protected_objects(&mut owner).await?);
     owner.execute(AssertSqlSafe(script)).await.map_err(db_error)?;
     owner.close().await.map_err(db_error)
+}
+
+/// Lists the first rights with which a role could make the owner run its code, such as `owner of
+/// operator public.=(text,integer)`. Checks the connected role if `role` is `None`.
+pub(super) async fn rights_over_schema(
+    database: impl PgExecutor<'_>,
+    role: Option<&str>,
+) -> Result<Vec<String>> {
+    // The role may have created functions and operators. So every function has its schema here,
+    // and every operator has an exact match in `pg_catalog`, which takes precedence.
+    let query = sqlx::query_scalar(
+        "with checked as (select coalesce($1::name, current_user) as role),
+         -- The objects of this database. `pg_identify_object` must not get those of other databases.
+         owned as materialized (
+             select classid, objid, refobjid as owner from pg_shdepend join pg_database on oid = dbid
+             where deptype = 'o' and datname = pg_catalog.current_database())
+         select 'CREATE on schema public' from checked
+         where pg_catalog.has_schema_privilege(role, 'public', 'CREATE')
+         union all
+         select 'owner of schema public' from checked, pg_namespace
+         where nspname = 'public' and pg_catalog.pg_has_role(role, nspowner, 'member')
+         union all
+         select pg_catalog.format('owner of %s %s', object.type, object.identity)
+         from checked, owned, pg_catalog.pg_identify_object(classid, objid, 0) object
+         where object.schema = 'public' and pg_catalog.pg_has_role(role, owner, 'member')
+         limit 5",
+    );
+    query.bind(role).fetch_all(database).await.map_err(sql("read the role's rights"))
 }
 
 async fn apply_migrations(owner: &mut PgConnection) -> Result<()> {
@@ -262,7 +298,6 @@ async fn protected_objects(owner: &mut PgConnection) -> Result<Vec<String>> {
 fn grant_script(serving_role: &str, owned_database: Option<&str>, protected: &[String]) -> String {
     let role = quote_identifier(serving_role);
     let mut statements = vec![
-        format!("revoke create on schema public from {role}, public"),
         format!("grant usage on schema public to {role}"),
         format!("revoke all on all sequences in schema public from {role}, public"),
     ];

@@ -93,6 +93,7 @@ pub fn status(view: &RequestView, now: Timestamp) -> String {
         (RequestState::Running, _) if temporary_until(view).is_some() => "In effect".into(),
         (RequestState::Running, _) if waits(view) => "Waiting".into(),
         _ if is_not_undone(request) => "Not undone".into(),
+        _ if request.failure == Some(RunFailure::CleanupFailed) => "Cleanup failed".into(),
         (state, _) => state_words(state),
     }
 }

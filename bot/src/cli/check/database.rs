@@ -73,8 +73,7 @@ async fn check_ledger(ledger: &Ledger, report: &mut CheckReport) -> Result<(), L
         report.error(
             "audit log",
             &format!("Petrel's database role has rights to change the audit log: {}", rights.join(", ")),
-            "use a role in [database] url that owns nothing, let the migrating role own the database and its \
-             schema public, and run `petrel migrate` again",
+            "see \"An unsafe serving role\" in docs/OPERATIONS.md",
         );
     }
     Ok(())
