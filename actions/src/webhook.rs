@@ -1,6 +1,7 @@
 //! Sends signed messages to other services. The signature has the format of GitHub webhooks.
 
-use crate::{cluster::error_chain, endpoint::Login, outside, secret::hide};
+use crate::endpoint::{Login, hide_credentials};
+use crate::{cluster::error_chain, outside, secret::hide};
 use ring::hmac;
 use std::{path::PathBuf, time::Duration};
 
@@ -53,13 +54,17 @@ impl Webhook {
 /// The error never contains the URL, which can be secret.
 pub async fn send(request: reqwest::RequestBuilder) -> Result<Vec<u8>, String> {
     let failed = |error: reqwest::Error| error_chain(&error.without_url());
-    let mut response = request.timeout(WITHIN).send().await.map_err(failed)?;
+    let (client, request) = request.timeout(WITHIN).build_split();
+    let request = request.map_err(failed)?;
+    let sent = request.headers().get(http::header::AUTHORIZATION).cloned();
+    let mut response = client.execute(request).await.map_err(failed)?;
     let answer = outside::body(&mut response, MAX_RESPONSE_BYTES).await.map_err(failed)?;
     let answer =
         answer.ok_or_else(|| format!("the answer is larger than {} KiB", MAX_RESPONSE_BYTES / 1024))?;
     if response.status().is_success() {
         return Ok(answer);
     }
-    let said: String = hide(String::from_utf8_lossy(&answer).trim()).chars().take(200).collect();
+    let said = hide_credentials(&String::from_utf8_lossy(&answer), sent.as_ref());
+    let said: String = hide(said.trim()).chars().take(200).collect();
     Err(format!("the service answered {} {said}", response.status().as_u16()).trim_end().to_string())
 }

@@ -126,6 +126,11 @@ async fn nothing_is_migrated_while_the_serving_role_can_plant_code_for_the_owner
     write(&admin, "alter schema public owner to postgres; grant create on schema public to public").await;
     assert!(refusal().await.contains("CREATE on schema public"));
 
+    let planted = "create function pg_advisory_lock(int) returns int language sql as 'select 1 / 0'";
+    write(&attacker, planted).await;
+    assert!(refusal().await.contains("owner of function public.pg_advisory_lock"));
+    write(&attacker, "drop function public.pg_advisory_lock").await;
+
     write(&attacker, "create operator = (leftarg = text, rightarg = int, function = repeat)").await;
     write(&admin, "alter schema public owner to petrel_owner").await;
     assert!(refusal().await.contains("rights: owner of operator public.="));
@@ -137,6 +142,25 @@ async fn nothing_is_migrated_while_the_serving_role_can_plant_code_for_the_owner
     write(&attacker, "select lo_create(0)").await;
     Ledger::migrate(&owner_url, "petrel").await.unwrap();
     write(&attacker, "select from entry").await;
+}
+
+#[tokio::test]
+async fn nothing_is_migrated_for_a_serving_role_that_can_become_a_powerful_role() {
+    let (_, owner_url) = ledger::private::test_database("hostilepowers").await.unwrap();
+    let admin = owner(&owner_url.replace("petrel_owner", "postgres")).await;
+    // Roles belong to the whole server, which other tests share.
+    let role = format!("powerful_{}", std::process::id());
+    for (options, right) in [
+        ("createrole", "CREATEROLE"),
+        ("noinherit in role postgres", "SUPERUSER"),
+        ("noinherit in role pg_execute_server_program", "member of pg_execute_server_program"),
+        ("noinherit in role petrel_owner", "CREATE on schema public"),
+    ] {
+        write(&admin, &format!("create role {role} {options}")).await;
+        let refusal = Ledger::migrate(&owner_url, &role).await.unwrap_err().to_string();
+        write(&admin, &format!("drop role {role}")).await;
+        assert!(refusal.contains(right), "{refusal}");
+    }
 }
 
 #[tokio::test]

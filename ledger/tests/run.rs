@@ -264,6 +264,24 @@ async fn runs_on_the_same_node_exclude_each_other_however_their_targets_are_writ
 }
 
 #[tokio::test]
+async fn a_run_also_locks_the_workloads_that_it_changes_besides_its_target() {
+    let (ledger, _) = fresh("workloads").await;
+    let mut plan = plan("checkout");
+    plan.target = Target::new(&plan.target.cluster, None, "Namespace", "shop");
+    let ask = Ask { action: "apply".into(), target: plan.target.clone(), ..ask("file") };
+    let file = Request::new(RequestId::new(), ask, masked_plan(&plan), allow(), "policy-1".into(), NOW);
+    store(&ledger, &file, &plan).await;
+    let first = claimed(&ledger, "w1", LEASE).await;
+    let (same, other) =
+        (submitted(&ledger, "checkout", allow()).await, submitted(&ledger, "cart", allow()).await);
+    let claim = async || ledger.claim_runs("w1", LEASE, 9, at(2)).await.unwrap();
+    let ids = |claims: &[Claim]| claims.iter().map(|claim| claim.request.id).collect::<Vec<_>>();
+    assert_eq!(ids(&claim().await), [other.id]);
+    ledger.end_run(&first.fence, &failed(), at(3)).await.unwrap();
+    assert_eq!(ids(&claim().await), [same.id]);
+}
+
+#[tokio::test]
 async fn rebuilds_in_one_namespace_run_one_at_a_time() {
     let (ledger, _) = fresh("rebuilds").await;
     let submit = async |action: &str, namespace: &str, name: &str| {

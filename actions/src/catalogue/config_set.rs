@@ -138,9 +138,17 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let at = context.at.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
     let (mut restarted, mut others, mut is_read) = (Vec::new(), Vec::new(), false);
     for kind in WORKLOADS {
-        for object in
-            subject.cluster.list("apps/v1", kind, namespace.as_deref(), None, None, MAX_WORKLOADS).await?
-        {
+        let all_of_kind = subject
+            .cluster
+            .list("apps/v1", kind, namespace.as_deref(), None, None, MAX_WORKLOADS + 1)
+            .await?;
+        if all_of_kind.len() > MAX_WORKLOADS as usize {
+            return Err(PlanError::Invalid(format!(
+                "the namespace has more than {MAX_WORKLOADS} {kind}s, so Petrel cannot find all readers; \
+                 use `apply` and `restart` instead"
+            )));
+        }
+        for object in all_of_kind {
             let reads = reads(&object["spec"]["template"], &map.name, &keys);
             let name = text(&object, "/metadata/name");
             let uid = Some(text(&object, "/metadata/uid"));
@@ -150,6 +158,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             is_read |= reads != Reads::Never;
             match reads {
                 Reads::Never => continue,
+                _ if workload.object["metadata"]["deletionTimestamp"].is_string() => {
+                    let words = workload.kind_and_name();
+                    plan.blast.notes.push(format!("{words} is being deleted, so Petrel does not restart it"));
+                }
                 Reads::Always if !all => others.push(workload.kind_and_name()),
                 _ if workload.is_paused() || workload.updates_on_delete() => {
                     let words = workload.kind_and_name();

@@ -47,11 +47,18 @@ impl Clusters {
 impl Cluster {
     /// Returns true if the API server accepts the token and can read its storage.
     pub async fn answers(&self) -> bool {
+        self.probe().await.is_ok()
+    }
+
+    /// Like [`Cluster::answers`], but returns the error.
+    pub async fn probe(&self) -> Result<(), ClusterError> {
+        self.version().await?;
         // The API server returns its version even if etcd hangs, so also look for a node. Use a
         // list, because Petrel has that right in every watched cluster.
-        let find_node = || self.list("v1", "Node", None, None, Some("metadata.name=petrel-probe"), 1);
-        self.version().await.is_ok()
-            && matches!(find_node().await, Ok(_) | Err(ClusterError::Forbidden { .. }))
+        match self.list("v1", "Node", None, None, Some("metadata.name=petrel-probe"), 1).await {
+            Ok(_) | Err(ClusterError::Forbidden { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the rights that `watch = true` needs and Petrel lacks.

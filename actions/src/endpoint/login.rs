@@ -86,7 +86,7 @@ pub(super) fn header(user: Option<&str>, secret: &str) -> Result<HeaderValue, St
 }
 
 /// Hides the token or the password of an `Authorization` header in a text, also if it is escaped.
-pub(super) fn hide_credentials(text: &str, header: Option<&HeaderValue>) -> String {
+pub fn hide_credentials(text: &str, header: Option<&HeaderValue>) -> String {
     let Some((_, token)) = header.and_then(|header| header.to_str().ok()?.split_once(' ')) else {
         return text.into();
     };

@@ -3,6 +3,7 @@
 use super::source::{Source, UPLOAD, settings};
 use crate::cluster::error_chain;
 use crate::compute::run_cpu_bound;
+use crate::endpoint::hide_credentials;
 use crate::json;
 use crate::json::items;
 use crate::outside::{body, is_loopback};
@@ -268,7 +269,9 @@ impl ChartClient {
         let status = response.status();
         let answer = body(&mut response, MAX_TOKEN_RESPONSE_BYTES).await?;
         if !status.is_success() {
-            let text = hide(String::from_utf8_lossy(&answer.unwrap_or_default()).trim());
+            let text =
+                hide_credentials(&String::from_utf8_lossy(&answer.unwrap_or_default()), self.login.as_ref());
+            let text = hide(text.trim());
             let quote: String = text.chars().take(QUOTED_CHARS).collect();
             let why = format!("the service answered {} {quote}", status.as_u16());
             return Err(FetchError::from_status(status, why.trim_end().to_string()));

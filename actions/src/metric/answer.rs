@@ -1,7 +1,8 @@
 //! Parses responses of the Prometheus API.
 
 use super::error::MetricError;
-use crate::secret::hide;
+use crate::{endpoint::hide_credentials, secret::hide};
+use http::HeaderValue;
 use prometheus_http_query::response;
 use prometheus_http_query::response::Data;
 use serde::Deserialize;
@@ -74,7 +75,14 @@ pub(super) struct QueryOrigin<'a> {
 }
 
 impl QueryOrigin<'_> {
-    pub fn read(&self, status: u16, body: &[u8]) -> Result<(Data, Vec<String>), MetricError> {
+    /// Parses a response. `sent` is the request's header `Authorization`, which errors may repeat.
+    pub fn read(
+        &self,
+        status: u16,
+        body: &[u8],
+        sent: Option<&HeaderValue>,
+    ) -> Result<(Data, Vec<String>), MetricError> {
+        let hide = |text: &str| hide(&hide_credentials(text, sent));
         let cluster = self.cluster.to_string();
         if matches!(status, 401 | 403) {
             return Err(MetricError::SignIn { cluster, status });
@@ -85,7 +93,7 @@ impl QueryOrigin<'_> {
                 let text: String =
                     hide(&String::from_utf8_lossy(&body[..body.len().min(4096)])).chars().take(120).collect();
                 return Err(match status {
-                    200 => MetricError::Unreadable { cluster, why: error.to_string() },
+                    200 => MetricError::Unreadable { cluster, why: hide(&error.to_string()) },
                     500.. => MetricError::Unavailable { cluster, why: format!("{status} {}", text.trim()) },
                     _ => MetricError::Unreadable { cluster, why: format!("{status} {}", text.trim()) },
                 });
@@ -157,7 +165,7 @@ mod tests {
 
     fn value(result: &str) -> Result<Reading, MetricError> {
         let body = format!(r#"{{"status":"success","data":{{"resultType":"vector","result":[{result}]}}}}"#);
-        let (data, _) = ASKED.read(200, body.as_bytes())?;
+        let (data, _) = ASKED.read(200, body.as_bytes(), None)?;
         reading(&samples(data).unwrap(), "up")
     }
 
@@ -176,14 +184,15 @@ mod tests {
     #[test]
     fn a_partial_answer_keeps_its_warnings() {
         let body = r#"{"status":"success","warnings":["store eu-2 is down"],"data":{"resultType":"scalar","result":[1,"4"]}}"#;
-        let (data, warnings) = ASKED.read(200, body.as_bytes()).unwrap();
+        let (data, warnings) = ASKED.read(200, body.as_bytes(), None).unwrap();
         assert_eq!(samples(data).unwrap()[0].value, 4.0);
         assert_eq!(warnings, ["store eu-2 is down"]);
     }
 
     #[test]
     fn every_refusal_says_what_to_do() {
-        let said = |status: u16, body: &str| ASKED.read(status, body.as_bytes()).unwrap_err().to_string();
+        let said =
+            |status: u16, body: &str| ASKED.read(status, body.as_bytes(), None).unwrap_err().to_string();
         let refused = |kind: &str| format!(r#"{{"status":"error","errorType":"{kind}","error":"why"}}"#);
         assert!(!said(502, "no route to http://app:hunter2@thanos").contains("hunter2"));
         insta::assert_snapshot!(

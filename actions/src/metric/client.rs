@@ -100,18 +100,24 @@ impl Prometheus {
             // Waiting for the semaphore cannot fail, because nobody closes it.
             let _turn = self.0.turns.acquire().await;
             let client = self.0.client.get_or_try_init(|| self.connect()).await?;
-            let response = self.send(client, query, moment).await?;
+            let header = self.authorization().await?;
+            let response = self.send(client, header.clone(), query, moment).await?;
             let status = response.status().as_u16();
             let body = self.body(response, query, room).await?;
-            asked.read(status, &body)
+            asked.read(status, &body, header.as_ref())
         };
         let late = |_| MetricError::Timeout { cluster: self.cluster().to_string(), seconds: asked.seconds };
         tokio::time::timeout(self.timeout(), asking).await.map_err(late)?
     }
 
     /// Sends a query with GET, because some tokens do not allow POST.
-    async fn send(&self, client: &Client, query: &str, moment: QueryTime) -> Result<reqwest::Response> {
-        let header = self.authorization().await?;
+    async fn send(
+        &self,
+        client: &Client,
+        header: Option<HeaderValue>,
+        query: &str,
+        moment: QueryTime,
+    ) -> Result<reqwest::Response> {
         let milliseconds = i64::try_from(self.timeout().as_millis()).unwrap_or(i64::MAX);
         let sent = match moment {
             QueryTime::At(at) => {

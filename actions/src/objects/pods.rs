@@ -83,6 +83,9 @@ fn node_access_of(pod: &Value) -> Vec<String> {
         volumes.filter_map(|volume| volume["hostPath"]["path"].as_str().or(volume["local"]["path"].as_str()));
     let mut access: Vec<String> = shared.map(String::from).collect();
     access.extend(folders.map(|path| format!("hostPath {path}")));
+    // The kubelet runs the hooks of such a repository on the node.
+    access
+        .extend(items(&pod["volumes"]).any(|volume| volume["gitRepo"].is_object()).then(|| "gitRepo".into()));
     for container in ["initContainers", "containers"].into_iter().flat_map(|list| items(&pod[list])) {
         let context = &container["securityContext"];
         let added = items(&context["capabilities"]["add"]).filter_map(Value::as_str);
@@ -268,6 +271,7 @@ mod tests {
         for object in [json!({"spec": pod}), json!({"spec": {"template": {"spec": pod}}}), cron_job] {
             assert_eq!(node_access(&object), ["hostPID", "a: privileged"]);
         }
+        assert_eq!(node_access(&json!({"spec": {"volumes": [{"gitRepo": {}}]}})), ["gitRepo"]);
         let context = json!({"capabilities": {"add": ["NET_BIND_SERVICE", "all"]}});
         let pod = json!({"spec": {"containers": [{"name": "a", "securityContext": context}]}});
         assert_eq!(node_access(&pod), ["a: all"]);

@@ -347,7 +347,7 @@ impl Attempt<'_> {
 
     /// Returns true if somebody else has overwritten this run's last change of a workload. The
     /// rollout then says nothing about the run's change. Ignores the metadata and the number of
-    /// replicas, which controllers and autoscalers change.
+    /// replicas, which controllers and autoscalers change, and a later restart.
     pub fn is_overwritten(&self, object: &ObjectRef, seen: &Value) -> bool {
         let Some(change) = self.changes_of(object).next() else { return false };
         let step = self.step_of(change);
@@ -360,7 +360,9 @@ impl Attempt<'_> {
             && !is_subresource(step)
             && (!is_manifest || knows_stored_values(change))
             && self.compare_with_run(step, object, seen) == ObjectComparison::ChangedByOthers
-            && self.written_values(change, seen).is_some_and(|values| values.differ_in_unscaled_spec())
+            && self.written_values(change, seen).is_some_and(|values| {
+                values.without_restart_after(change.intended_at).differ_in_unscaled_spec()
+            })
     }
 
     /// Returns true if somebody else has scaled a workload to 0 since this run's last change of it.

@@ -6,7 +6,8 @@
 use super::json_patch::{FieldLocation, ItemNames};
 use crate::catalogue::change::{are_unique, merge_key};
 use crate::json::{IF_EMPTY, escape, items};
-use crate::objects::{WORKLOADS, quantity};
+use crate::objects::{RESTARTED_AT, WORKLOADS, quantity};
+use jiff::Timestamp;
 use ledger::{Keys, PatchKind, Plan, Step};
 use serde_json::{Value, json};
 
@@ -114,6 +115,17 @@ impl WrittenValues {
             let is_signed = signatures.iter().any(|signature| keys.verify(MUTATED, &signed, signature));
             field.is_same = is_signed;
         }
+        self
+    }
+
+    /// Leaves out the time of a restart if somebody has restarted the workload again after `time`.
+    /// The later restart also replaces all pods. An earlier time means that somebody has rolled back.
+    pub fn without_restart_after(mut self, time: Timestamp) -> WrittenValues {
+        let path = child(&format!("{TEMPLATE}/metadata/annotations"), RESTARTED_AT);
+        // kubectl writes whole seconds.
+        let is_later = |at: Timestamp| at.as_second() >= time.as_second();
+        let restarted_at = |field: &WrittenField| field.found.as_str()?.parse().ok();
+        self.fields.retain(|field| field.path != path || !restarted_at(field).is_some_and(is_later));
         self
     }
 
@@ -390,6 +402,24 @@ mod tests {
         assert_eq!(state("k", &pod("mirror/app:2", "2")), (false, true));
         assert_eq!(state("k", &pod("mirror/app:3", "2")), (false, false));
         assert!(!state("another step", &stored).0);
+    }
+
+    #[test]
+    fn a_later_restart_does_not_overwrite_a_restart_but_a_rollback_does() {
+        let restarted =
+            |at: Value| json!({"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: at}}}}});
+        let ours = "2026-12-01T10:00:00.500Z";
+        for (seen, is_overwritten) in [
+            (json!("2026-12-01T11:00:00+01:00"), false),
+            (json!("2026-12-01T09:59:59Z"), true),
+            (Value::Null, true),
+        ] {
+            let values = WrittenValues::of_manifest(&restarted(ours.into()), &restarted(seen));
+            assert_eq!(
+                values.without_restart_after(ours.parse().unwrap()).differ_in_unscaled_spec(),
+                is_overwritten
+            );
+        }
     }
 
     #[test]

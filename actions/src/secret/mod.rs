@@ -182,6 +182,8 @@ fn is_secret_word(words: &[&str], at: usize) -> bool {
         "key" => at == 0 || !PUBLIC_KEYS.contains(&words[at - 1]),
         "apikey" | "accesskey" | "secretkey" | "privatekey" | "authkey" | "sshkey" => true,
         "authorization" | "cookie" | "jwt" | "signature" => true,
+        // The final `s` of `pgpass` is already removed.
+        "pgpas" => true,
         "id" => at > 0 && words[at - 1] == "session",
         word if LAST.contains(&word) => at + 1 == words.len(),
         _ => ["password", "passwd", "passphrase", "secret", "token", "credential"]
@@ -271,6 +273,8 @@ mod tests {
             "DBPASS",
             "LDAP_BINDPW",
             "DB_CREDS",
+            ".pgpass",
+            "pgpass.conf",
             "--requirepass",
             "REDIS_AUTH",
             "keycloakToken",

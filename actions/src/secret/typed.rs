@@ -5,7 +5,7 @@ use super::text::hide_in_prose;
 use super::{HIDDEN, is_secret_name, last_name};
 
 /// Commands whose `--key` is the name of a label or taint, not a secret.
-const WITH_PUBLIC_KEY: [&str; 3] = ["label", "taint", "switch-services"];
+const WITH_PUBLIC_KEY: [&str; 4] = ["label", "taint", "untaint", "switch-services"];
 
 /// Hides the secrets in a typed line, so that Petrel can record and show it. The end of a typed
 /// secret is unknown. So this function hides all text from a secret's name up to the closing quote,

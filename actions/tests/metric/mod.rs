@@ -82,6 +82,16 @@ async fn credentials_are_sent_and_read_again_for_each_query() {
 }
 
 #[tokio::test]
+async fn an_error_that_repeats_the_token_does_not_reveal_it() {
+    let server = StandIn::start(|_| (400, "unknown tenant sw0rdfish".into())).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "sw0rdfish").unwrap();
+    let client = prometheus(&server.url, &format!("token_file = '{}'", file.path().display()));
+    let error = client.value("up", now()).await.unwrap_err().to_string();
+    assert!(error.contains("unknown tenant (hidden)"), "{error}");
+}
+
+#[tokio::test]
 async fn an_endless_answer_is_cut_off() {
     let server = StandIn::start(|_| (200, " ".repeat(33 << 20))).await;
     let error = patient(&server.url).value("up", now()).await.unwrap_err();

@@ -176,6 +176,18 @@ async fn a_change_that_kubernetes_cannot_undo_is_a_high_risk() {
 }
 
 #[tokio::test]
+async fn a_value_that_is_secret_only_because_of_the_live_object_is_not_stored() {
+    let env = Environment::new("runner_apply_context").await;
+    let with = |data: Value| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "db", "namespace": NAMESPACE}, "data": data});
+    env.practice.apply(with(json!({"name": "DB_PASSWORD", "value": "old"})));
+    let _runner = env.runner("w1").await;
+    let (id, state, note) = applied(&env, &[with(json!({"value": "sw0rdfish"}))]).await;
+    assert_eq!(state, RequestState::Succeeded, "{note}");
+    let stored = format!("{:?}", env.view(id).await);
+    assert!(stored.contains("(hidden") && !stored.contains("sw0rdfish"), "{stored}");
+}
+
+#[tokio::test]
 async fn pods_that_can_take_over_their_node_are_a_high_risk() {
     let env = Environment::new("runner_apply_privileged").await;
     let mut web = deployment("web", 1, "shop/app:1");
@@ -424,6 +436,57 @@ async fn the_undo_of_a_value_names_readers_whose_pods_started_with_it() {
     assert!(note.contains("pods of Deployment b started during the change"), "{note}");
 }
 
+/// Cordons or uncordons all nodes. No rollout can end while they are cordoned.
+async fn cordon_all(env: &Environment, unschedulable: bool) {
+    let nodes: Api<Node> = Api::all(env.client().await);
+    let patch = Patch::Merge(json!({"spec": {"unschedulable": unschedulable}}));
+    for node in nodes.list(&Default::default()).await.expect("nodes").items {
+        let name = node.metadata.name.expect("a name");
+        nodes.patch(&name, &PatchParams::default(), &patch).await.expect("patched");
+    }
+}
+
+#[tokio::test]
+async fn a_change_succeeds_although_somebody_restarts_the_workload_during_its_rollout() {
+    for (name, command) in
+        [("value", "config-set cm/settings LOG_LEVEL=debug"), ("plain", "restart deploy/a")]
+    {
+        let env = Environment::new(&format!("runner_second_restart_{name}")).await;
+        let mut map = settings(json!({"LOG_LEVEL": "info"}));
+        map["metadata"]["namespace"] = NAMESPACE.into();
+        for object in [map, reader("a", "shop/app:1")] {
+            env.practice.apply(object);
+        }
+        env.practice.settled().await;
+        cordon_all(&env, true).await;
+        let (id, _runner) = (env.ask(command).await, env.runner("w1").await);
+        let has_step =
+            async || env.get("Deployment", "a").expect("it")["metadata"]["annotations"][STEP].is_string();
+        eventually("the restart", has_step).await;
+        let annotations = json!({"kubectl.kubernetes.io/restartedAt": Timestamp::now()});
+        let restart = Patch::Merge(json!({"spec": {"template": {"metadata": {"annotations": annotations}}}}));
+        let deployments: Api<Deployment> = Api::namespaced(env.client().await, NAMESPACE);
+        deployments.patch("a", &PatchParams::default(), &restart).await.expect("restarted");
+        cordon_all(&env, false).await;
+        env.ends(id, RequestState::Succeeded).await;
+    }
+}
+
+#[tokio::test]
+async fn a_new_value_does_not_restart_a_reader_that_is_being_deleted() {
+    let env = Environment::new("runner_config_set_deleted").await;
+    let (mut map, mut leaving) = (settings(json!({"LOG_LEVEL": "info"})), reader("a", "shop/app:1"));
+    map["metadata"]["namespace"] = NAMESPACE.into();
+    leaving["metadata"]["finalizers"] = json!(["example.org/slow"]);
+    for object in [map, leaving, reader("b", "shop/app:1")] {
+        env.practice.apply(object);
+    }
+    env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "a");
+    let plan = env.view(env.ask("config-set cm/settings LOG_LEVEL=debug").await).await.request.plan;
+    assert!(plan.summary.ends_with("and restart Deployment b"), "{}", plan.summary);
+    assert!(plan.blast.notes.join("; ").contains("Deployment a is being deleted"), "{:?}", plan.blast.notes);
+}
+
 #[tokio::test]
 async fn a_new_value_does_not_succeed_if_somebody_pauses_a_reader_before_its_turn() {
     let env = Environment::new("runner_config_set_paused").await;
@@ -433,16 +496,7 @@ async fn a_new_value_does_not_succeed_if_somebody_pauses_a_reader_before_its_tur
         env.practice.apply(object);
     }
     env.practice.settled().await;
-    let nodes: Api<Node> = Api::all(env.client().await);
-    let cordon = async |unschedulable: bool| {
-        let patch = Patch::Merge(json!({"spec": {"unschedulable": unschedulable}}));
-        for node in nodes.list(&Default::default()).await.expect("nodes").items {
-            let name = node.metadata.name.expect("a name");
-            nodes.patch(&name, &PatchParams::default(), &patch).await.expect("patched");
-        }
-    };
-    // The restart of `a` cannot end while all nodes are cordoned.
-    cordon(true).await;
+    cordon_all(&env, true).await;
     let _runner = env.runner("w1").await;
     let id = env.ask("config-set configmap/settings LOG_LEVEL=debug").await;
     eventually("the restart of the first reader", || async {
@@ -452,7 +506,7 @@ async fn a_new_value_does_not_succeed_if_somebody_pauses_a_reader_before_its_tur
     let deployments: Api<Deployment> = Api::namespaced(env.client().await, NAMESPACE);
     let pause = Patch::Merge(json!({"spec": {"paused": true}}));
     deployments.patch("b", &PatchParams::default(), &pause).await.expect("paused");
-    cordon(false).await;
+    cordon_all(&env, false).await;
     let (state, note) = env.end(id).await;
     assert_ne!(state, RequestState::Succeeded, "{note}");
     assert!(note.contains("has paused Deployment b"), "{note}");

@@ -56,16 +56,19 @@ pub async fn count_unreachable(app: App) {
     let mut answered_at: HashMap<String, Instant> = HashMap::new();
     while ticker.next().await {
         let clusters = app.clusters.all();
-        let asked = join_all(clusters.iter().map(Cluster::answers));
+        let asked = join_all(clusters.iter().map(Cluster::probe));
         // Stop waiting for a slow cluster when Petrel stops.
         let Some(answers) = app.stop.run_until_cancelled(asked).await else { return };
-        let silent = clusters.iter().zip(&answers).filter(|(_, answers)| !**answers);
-        let unreachable: Vec<String> = silent.map(|(cluster, _)| cluster.name().into()).collect();
-        app.metrics.set_unreachable_clusters(unreachable.len());
-        // The metric names no clusters, so the log does.
-        for cluster in unreachable.iter().filter(|cluster| !logged.contains(cluster)) {
-            tracing::warn!(cluster, "the cluster does not answer");
+        let mut unreachable: Vec<String> = Vec::new();
+        for (cluster, answer) in clusters.iter().map(Cluster::name).zip(&answers) {
+            let Err(error) = answer else { continue };
+            // The metric names no clusters, so the log does.
+            if !logged.iter().any(|known| known == cluster) {
+                tracing::warn!(cluster, %error, "the cluster does not answer");
+            }
+            unreachable.push(cluster.into());
         }
+        app.metrics.set_unreachable_clusters(unreachable.len());
         for cluster in logged.iter().filter(|cluster| !unreachable.contains(cluster)) {
             tracing::info!(cluster, "the cluster answers again, or was removed");
         }
@@ -76,7 +79,7 @@ pub async fn count_unreachable(app: App) {
         // Other alerts cover a database or a cluster that does not answer.
         let mut stale = watched.unwrap_or_default();
         stale.retain(|one| Timestamp::now().duration_since(one.at) > STALE_AFTER);
-        let answering = clusters.iter().zip(answers).filter(|(_, answers)| *answers);
+        let answering = clusters.iter().zip(answers).filter(|(_, answer)| answer.is_ok());
         answered_at.extend(answering.map(|(cluster, _)| (cluster.name().into(), Instant::now())));
         answered_at.retain(|_, at| at.elapsed() < SHORT_OUTAGE);
         let unwatchable = clusters.iter().zip(missing).filter(|(cluster, rights)| {

@@ -987,6 +987,19 @@ spec:
                     required:
                     - target
                     type: object
+                  untaint:
+                    description: Remove the taints with a key from nodes
+                    properties:
+                      key:
+                        description: Name of the taint, such as dedicated
+                        type: string
+                      target:
+                        description: The target in the namespace of this object, such as deploy/checkout
+                        type: string
+                    required:
+                    - key
+                    - target
+                    type: object
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               requestedBy:

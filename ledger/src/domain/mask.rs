@@ -1,6 +1,6 @@
 //! Removes the secrets from plans, so that people can read them.
 
-use crate::{Condition, Formula, ObjectRef, Step};
+use crate::{Condition, Formula, ObjectRef, PatchKind, Step};
 use serde_json::{Value, json};
 
 /// Replaces the secrets in a JSON value and keeps its structure. Recognises secrets by names, such
@@ -51,6 +51,9 @@ impl Mask<'_> {
     pub fn step(&self, step: &Step) -> Step {
         let mut step = step.clone();
         match &mut step {
+            // A file can lack the fields that mark a value as secret, such as the `name` next to a
+            // `value`. People read the diff instead, which is masked with the whole object.
+            Step::Patch { kind: PatchKind::Apply, body, .. } => remove_values(body),
             Step::Patch { object, body, .. }
             | Step::Subresource { object, body, .. }
             | Step::Create { object, body } => *body = self.body(object, body),
@@ -80,5 +83,13 @@ impl Mask<'_> {
             Step::NoUndo | Step::Suspend { .. } => {}
         }
         step
+    }
+}
+
+/// Replaces all values by null, and keeps the names of the fields.
+fn remove_values(value: &mut Value) {
+    match value {
+        Value::Object(fields) => fields.values_mut().for_each(remove_values),
+        _ => *value = Value::Null,
     }
 }

@@ -4,11 +4,13 @@ use super::entry_body::body_text;
 use super::signed::SignedApproval;
 use crate::store::time::utc;
 use crate::{
-    Decision, Keys, Request, RequestId, Result, RunFailure, RunId, Target, Wait, action_name, entry_kind, sql,
+    Decision, Keys, Request, RequestId, Result, RunFailure, RunId, Step, Target, Wait, action_name,
+    entry_kind, sql,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use sqlx::PgConnection;
+use std::collections::BTreeSet;
 
 /// Writes the log entry of a change (G10). The trigger `card_changed` then schedules an update of
 /// the request's card in every room.
@@ -86,21 +88,37 @@ pub(super) async fn queue_run(
 /// normal run can repair the target during a drill.
 fn locked_target(request: &Request) -> String {
     let target = request.plan.target.key();
-    match request.ask.action.as_str() {
-        action_name::DRILL | action_name::INJECT_DELAY => format!("drill {target}"),
-        _ => target,
-    }
+    if is_drill(request) { format!("drill {target}") } else { target }
+}
+
+fn is_drill(request: &Request) -> bool {
+    matches!(request.ask.action.as_str(), action_name::DRILL | action_name::INJECT_DELAY)
 }
 
 /// Returns the keys to lock if one is not enough. Rebuilds in a namespace share a further key,
 /// because two of them at once can delete all copies of the same data.
 fn locked_keys(request: &Request) -> Option<Vec<String>> {
-    let (target, keys) = (&request.plan.target, single_targets(request));
-    if !action_name::is_rebuild(&request.ask.action) {
-        return keys;
+    let target = &request.plan.target;
+    let mut keys: BTreeSet<String> = single_targets(request).into_iter().flatten().collect();
+    if !is_drill(request) {
+        keys.extend(changed_workloads(request).filter(|key| *key != target.key()));
     }
-    let shared = format!("rebuild {}/{}", target.cluster, target.namespace.as_deref().unwrap_or("-"));
-    Some([keys.unwrap_or_else(|| vec![target.key()]), vec![shared]].concat())
+    if action_name::is_rebuild(&request.ask.action) {
+        keys.insert(format!("rebuild {}/{}", target.cluster, target.namespace.as_deref().unwrap_or("-")));
+    }
+    (!keys.is_empty()).then(|| keys.into_iter().collect())
+}
+
+/// Returns the keys of the workloads that a plan changes. Without a lock, a second run could take
+/// an unverified change for the previous state, and restore it in its undo (G7).
+fn changed_workloads(request: &Request) -> impl Iterator<Item = String> {
+    let steps = request.plan.steps.iter().flat_map(|step| step.for_display().with_inner());
+    (steps.filter(|step| step.is_change()).flat_map(Step::changes))
+        .filter(|object| matches!(object.kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet"))
+        .map(|object| {
+            Target::new(&request.plan.target.cluster, object.namespace.as_deref(), &object.kind, &object.name)
+                .key()
+        })
 }
 
 /// Returns the objects to lock if the target names several, as in `node/a,b` or `node/pool=gpu`.

@@ -122,14 +122,11 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"select p || ' on ' || t as "right!"
              from unnest(array['entry', 'seal']) t, unnest(array['INSERT', 'UPDATE', 'DELETE', 'TRUNCATE']) p
-             where has_table_privilege(t, p)
-             union all
-             select 'owner of the database' from pg_database
-             where datname = current_database() and pg_has_role(datdba, 'USAGE')
+             where exists (select from pg_roles where pg_has_role(oid, 'member') and has_table_privilege(oid, t, p))
              order by 1"#
         );
         let mut rights = query.fetch_all(&self.pool).await.map_err(sql("read the role's rights"))?;
-        rights.extend(super::schema::rights_over_schema(&self.pool, None).await?);
+        rights.extend(super::schema::unsafe_rights(&self.pool, None).await?);
         Ok(rights)
     }
 }

@@ -218,6 +218,7 @@ async fn open_pool(settings: &ConnectSettings) -> sqlx::Result<PgPool> {
     let pool = PgPoolOptions::new()
         .max_connections(settings.connections)
         .acquire_timeout(CONNECT_TIMEOUT)
+        .after_connect(|connection, _| Box::pin(restore_durable_commits(connection)))
         .test_before_acquire(false)
         .before_acquire(|connection, meta| Box::pin(health::is_reusable(connection, meta.age, meta.idle_for)))
         .connect_lazy_with(options);
@@ -226,6 +227,14 @@ async fn open_pool(settings: &ConnectSettings) -> sqlx::Result<PgPool> {
         tokio::spawn(async move { closed.do_until(relay.serve()).await });
     }
     Ok(pool)
+}
+
+/// Overrides a weak `synchronous_commit` of the role, which everybody with its password can set. A
+/// crash or a failover could otherwise lose votes and the records of steps.
+async fn restore_durable_commits(connection: &mut PgConnection) -> sqlx::Result<()> {
+    let statement = "select set_config(name, 'on', false) from pg_settings
+        where name = 'synchronous_commit' and source in ('user', 'database user') and setting <> 'remote_apply'";
+    sqlx::Executor::execute(connection, statement).await.map(drop)
 }
 
 /// Connects once without a pool, because a pool hides the reason of a failure.
@@ -269,4 +278,27 @@ fn with_session_settings(options: PgConnectOptions) -> PgConnectOptions {
         .options([("enable_seqscan", "off")])
         // JIT compilation would take longer than running these queries.
         .options([("jit", "off")])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_serving_role_cannot_switch_off_durable_commits() {
+        let (url, _) = crate::private::test_database("durable_commits").await.unwrap();
+        let attacker = PgPool::connect(&url).await.unwrap();
+        let alter = async |change: &str| {
+            let statement = format!(
+                "do $$ begin execute format('alter role petrel in database %I {change}', current_database()); end $$"
+            );
+            sqlx::raw_sql(sqlx::AssertSqlSafe(statement)).execute(&attacker).await.unwrap();
+        };
+        alter("set synchronous_commit = local").await;
+        let settings = ConnectSettings { url, connections: 1, keys: crate::private::test_keys() };
+        let pool = open_pool(&settings).await.unwrap();
+        let setting: String = sqlx::query_scalar("show synchronous_commit").fetch_one(&pool).await.unwrap();
+        alter("reset all").await;
+        assert_eq!(setting, "on");
+    }
 }

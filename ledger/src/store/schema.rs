@@ -206,18 +206,21 @@ fn schema_version(applied: &[i64]) -> i64 {
 pub(super) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
     let db_error = sql("migrate the database");
     let mut owner = PgConnection::connect(owner_url).await.map_err(db_error)?;
-    // By default, a schema with the name of the role comes first. An attacker could create it.
-    owner.execute("set search_path = public").await.map_err(db_error)?;
+    // Use nothing from the schema `public` before the check, because an attacker could have put a
+    // function there that matches a call better than the built-in one.
+    owner.execute("set search_path = pg_catalog").await.map_err(db_error)?;
     // Only one process migrates at a time. The lock is released when the connection closes.
     let query = sqlx::query("select pg_advisory_lock(hashtext('petrel.migrate'))");
     query.execute(&mut owner).await.map_err(db_error)?;
     // Revoke first, so that the role cannot create an object between the check and the migrations.
     let revoke = format!("revoke create on schema public from {}, public", quote_identifier(serving_role));
     owner.execute(AssertSqlSafe(revoke)).await.map_err(db_error)?;
-    let rights = rights_over_schema(&mut owner, Some(serving_role)).await?;
+    let rights = unsafe_rights(&mut owner, Some(serving_role)).await?;
     if !rights.is_empty() {
         return Err(LedgerError::UnsafeRole { role: serving_role.into(), rights });
     }
+    // By default, a schema with the name of the role comes first. An attacker could create it.
+    owner.execute("set search_path = public").await.map_err(db_error)?;
     apply_migrations(&mut owner).await?;
     let database = owned_database(&mut owner).await?;
     let script = grant_script(serving_role, database.as_deref(), &protected_objects(&mut owner).await?);
@@ -225,29 +228,38 @@ pub(super) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
     owner.close().await.map_err(db_error)
 }
 
-/// Lists the first rights with which a role could make the owner run its code, such as `owner of
-/// operator public.=(text,integer)`. Checks the connected role if `role` is `None`.
-pub(super) async fn rights_over_schema(
-    database: impl PgExecutor<'_>,
-    role: Option<&str>,
-) -> Result<Vec<String>> {
+/// Lists the first rights with which a role could gain those of the owner, such as `CREATEROLE` or
+/// `owner of operator public.=(text,integer)`. Checks the connected role if `role` is `None`.
+pub(super) async fn unsafe_rights(database: impl PgExecutor<'_>, role: Option<&str>) -> Result<Vec<String>> {
     // The role may have created functions and operators. So every function has its schema here,
     // and every operator has an exact match in `pg_catalog`, which takes precedence.
     let query = sqlx::query_scalar(
-        "with checked as (select coalesce($1::name, current_user) as role),
+        "-- The role, and all roles that it can become.
+         with roles as materialized (
+             select * from pg_roles where pg_catalog.pg_has_role(coalesce($1::name, current_user), oid, 'member')),
          -- The objects of this database. `pg_identify_object` must not get those of other databases.
          owned as materialized (
-             select classid, objid, refobjid as owner from pg_shdepend join pg_database on oid = dbid
-             where deptype = 'o' and datname = pg_catalog.current_database())
-         select 'CREATE on schema public' from checked
-         where pg_catalog.has_schema_privilege(role, 'public', 'CREATE')
+             select classid, objid from pg_shdepend
+             where deptype = 'o' and refobjid in (select oid from roles)
+                 and dbid = (select oid from pg_database where datname = pg_catalog.current_database()))
+         select 'SUPERUSER' where exists (select from roles where rolsuper)
          union all
-         select 'owner of schema public' from checked, pg_namespace
-         where nspname = 'public' and pg_catalog.pg_has_role(role, nspowner, 'member')
+         select 'CREATEROLE' where exists (select from roles where rolcreaterole)
+         union all
+         select pg_catalog.format('member of %s', rolname) from roles
+         where rolname = 'pg_execute_server_program' or rolname = 'pg_write_server_files' or rolname = 'pg_write_all_data'
+         union all
+         select 'CREATE on schema public'
+         where exists (select from roles where pg_catalog.has_schema_privilege(oid, 'public', 'CREATE'))
+         union all
+         select 'owner of schema public' from pg_namespace
+         where nspname = 'public' and nspowner in (select oid from roles)
+         union all
+         select 'owner of the database' from pg_database
+         where datname = pg_catalog.current_database() and datdba in (select oid from roles)
          union all
          select pg_catalog.format('owner of %s %s', object.type, object.identity)
-         from checked, owned, pg_catalog.pg_identify_object(classid, objid, 0) object
-         where object.schema = 'public' and pg_catalog.pg_has_role(role, owner, 'member')
+         from owned, pg_catalog.pg_identify_object(classid, objid, 0) object where object.schema = 'public'
          limit 5",
     );
     query.bind(role).fetch_all(database).await.map_err(sql("read the role's rights"))

@@ -66,10 +66,11 @@ impl Pager {
     }
 
     async fn send(&self, event: Value) -> Result<(), String> {
-        let address = match &self.to {
-            call::PagerSettings::PagerDuty { url, .. } => format!("{url}/v2/enqueue"),
-            call::PagerSettings::Webhook(address) => address.expose_secret().to_string(),
+        let (address, secret) = match &self.to {
+            call::PagerSettings::PagerDuty { url, key } => (format!("{url}/v2/enqueue"), key),
+            call::PagerSettings::Webhook(address) => (address.expose_secret().to_string(), address),
         };
-        webhook::send(self.http.post(address).json(&event)).await.map(drop)
+        let sent = webhook::send(self.http.post(address).json(&event)).await;
+        sent.map(drop).map_err(|why| why.replace(secret.expose_secret(), actions::secret::HIDDEN))
     }
 }

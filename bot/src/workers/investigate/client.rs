@@ -1,6 +1,7 @@
 //! A client for language models with the API `POST /chat/completions`, which most servers support.
 
 use crate::config::LanguageModel;
+use actions::endpoint::hide_credentials;
 use actions::{outside, secret::hide};
 use axum::http::header::{AUTHORIZATION, RETRY_AFTER};
 use axum::http::{HeaderMap, StatusCode};
@@ -98,7 +99,9 @@ impl<'a> ModelClient<'a> {
             return Err(ModelFailure { why: "The model's answer is too long.".into(), again: None });
         };
         if !status.is_success() {
-            let said: String = hide(&String::from_utf8_lossy(&text)).chars().take(500).collect();
+            let sent = self.model.login().authorization().await.unwrap_or_default();
+            let said = hide_credentials(&String::from_utf8_lossy(&text), sent.as_ref());
+            let said: String = hide(&said).chars().take(500).collect();
             tracing::warn!(status = status.as_u16(), said, "the language model's server returned an error");
             let is_passing = status.is_server_error()
                 || matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT);

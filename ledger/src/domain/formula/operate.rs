@@ -98,6 +98,10 @@ pub(super) fn call(name: &str, arguments: &[Formula], values: &[Value]) -> Resul
                 None => return Err(format!("{} is not a list of at least {count} numbers", arguments[0])),
             }
         }
+        ("without", [Value::Array(items), Value::Object(fields)]) => {
+            let has_fields = |item: &Value| fields.iter().all(|(name, value)| same(&item[name], value));
+            items.iter().filter(|item| !has_fields(item)).cloned().collect()
+        }
         ("split", [Value::String(text), Value::String(by)]) if !by.is_empty() => {
             text.split(by.as_str()).map(str::trim).filter(|part| !part.is_empty()).collect()
         }

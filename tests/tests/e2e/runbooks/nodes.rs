@@ -89,15 +89,18 @@ async fn many_nodes_are_labelled_tainted_and_cordoned_at_once() {
     let first = async || runbooks.get("v1", "Node", "node-1").await;
     runbooks.succeeds("label node/node-1,node-2 --key tier --value fast").await;
     assert_eq!(first().await["metadata"]["labels"]["tier"], "fast");
+    runbooks.succeeds("taint node/node-1 --key dedicated --value web").await;
     runbooks.succeeds("taint node/tier=fast --key dedicated --value gpu").await;
     runbooks.succeeds("cordon node/tier=fast").await;
     let closed = first().await;
-    let has_taint = |taint: &Value| taint["key"] == "dedicated" && taint["value"] == "gpu";
-    assert!(
-        closed["spec"]["taints"].as_array().is_some_and(|taints| taints.iter().any(has_taint)),
-        "{closed:#}"
-    );
+    let values = |node: &Value| -> Vec<Value> {
+        let taints = node["spec"]["taints"].as_array().into_iter().flatten();
+        taints.filter(|taint| taint["key"] == "dedicated").map(|taint| taint["value"].clone()).collect()
+    };
+    assert_eq!(values(&closed), ["gpu"]);
     assert_eq!(closed["spec"]["unschedulable"], true);
     runbooks.succeeds("uncordon node/tier=fast").await;
     assert_eq!(first().await["spec"]["unschedulable"], Value::Null);
+    runbooks.succeeds("untaint node/tier=fast --key dedicated").await;
+    assert!(values(&first().await).is_empty());
 }

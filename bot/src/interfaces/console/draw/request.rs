@@ -204,6 +204,8 @@ fn timeline(view: &RequestView) -> Vec<RequestTimelineLine> {
 
 fn step_body(step: &Step) -> Option<String> {
     match step {
+        // The stored plan has no values for this step. The diff shows them.
+        Step::Patch { kind: ledger::PatchKind::Apply, .. } => None,
         // Mask the secrets in plans that were stored before migration 0047.
         Step::Patch { body, .. }
         | Step::Create { body, .. }

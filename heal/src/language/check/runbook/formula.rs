@@ -17,7 +17,7 @@ use crate::language::{
 use std::{ops::RangeInclusive, time::Duration};
 
 /// All functions, with the number of their arguments.
-static FUNCTIONS: [(&str, RangeInclusive<usize>); 13] = [
+static FUNCTIONS: [(&str, RangeInclusive<usize>); 14] = [
     ("now", 1..=1),
     ("object", 2..=3),
     ("pods", 1..=1),
@@ -26,6 +26,7 @@ static FUNCTIONS: [(&str, RangeInclusive<usize>); 13] = [
     ("header", 2..=2),
     ("count", 1..=1),
     ("highest", 2..=2),
+    ("without", 2..=2),
     ("split", 2..=2),
     ("matches", 2..=2),
     ("text", 1..=1),
