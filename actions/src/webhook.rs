@@ -1,7 +1,7 @@
 //! Sends signed messages to other services. The signature has the format of GitHub webhooks.
 
-use crate::endpoint::{Login, hide_credentials};
-use crate::{cluster::error_chain, outside, secret::hide};
+use crate::endpoint::{Login, hide_credentials, hide_secret};
+use crate::{cluster::error_chain, outside, secret::HIDDEN, secret::hide};
 use ring::hmac;
 use std::{path::PathBuf, time::Duration};
 
@@ -9,6 +9,8 @@ use std::{path::PathBuf, time::Duration};
 const WITHIN: Duration = Duration::from_secs(5);
 /// Maximum size of a response in bytes.
 const MAX_RESPONSE_BYTES: usize = 256 * 1024;
+/// Shorter parts of a URL's path or query are usually ordinary words.
+const MIN_SECRET_BYTES: usize = 8;
 
 /// The address of a service that receives signed messages.
 #[derive(Clone, Debug)]
@@ -45,18 +47,19 @@ impl Webhook {
     pub async fn post(&self, content_type: &str, body: String) -> Result<Vec<u8>, String> {
         let signature = hex::encode(hmac::sign(&self.key, body.as_bytes()));
         let post = self.http.post(&self.url).header("content-type", content_type);
-        send(post.header("x-hub-signature-256", format!("sha256={signature}")).body(body)).await
+        send(post.header("x-hub-signature-256", format!("sha256={signature}")).body(body), "").await
     }
 }
 
 /// Sends an HTTP request and returns the response body.
 /// Fails if the status code is not a success.
-/// The error never contains the URL, which can be secret.
-pub async fn send(request: reqwest::RequestBuilder) -> Result<Vec<u8>, String> {
+/// The error hides the URL, which can be secret, the credentials, and the text `secret_in_body`.
+pub async fn send(request: reqwest::RequestBuilder, secret_in_body: &str) -> Result<Vec<u8>, String> {
     let failed = |error: reqwest::Error| error_chain(&error.without_url());
     let (client, request) = request.timeout(WITHIN).build_split();
     let request = request.map_err(failed)?;
     let sent = request.headers().get(http::header::AUTHORIZATION).cloned();
+    let path = format!("{}?{}", request.url().path(), request.url().query().unwrap_or_default());
     let mut response = client.execute(request).await.map_err(failed)?;
     let answer = outside::body(&mut response, MAX_RESPONSE_BYTES).await.map_err(failed)?;
     let answer =
@@ -65,6 +68,9 @@ pub async fn send(request: reqwest::RequestBuilder) -> Result<Vec<u8>, String> {
         return Ok(answer);
     }
     let said = hide_credentials(&String::from_utf8_lossy(&answer), sent.as_ref());
+    // Errors often repeat the path, as in `Cannot POST /hooks/SECRET`.
+    let parts = path.split(['/', '?', '&', '=']).filter(|part| part.len() >= MIN_SECRET_BYTES);
+    let said = parts.fold(hide_secret(&said, secret_in_body), |said, part| said.replace(part, HIDDEN));
     let said: String = hide(said.trim()).chars().take(200).collect();
     Err(format!("the service answered {} {said}", response.status().as_u16()).trim_end().to_string())
 }

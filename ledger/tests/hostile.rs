@@ -89,7 +89,7 @@ async fn temporary_tables_can_neither_borrow_nor_mislead_a_trigger() {
 #[tokio::test]
 async fn migrating_revokes_the_rights_from_default_privileges() {
     let (url, owner_url) = ledger::private::test_database("hostiledefaults").await.unwrap();
-    raw_sql("grant all on all tables in schema public to petrel; grant all on all functions in schema public to petrel")
+    raw_sql("grant insert, delete on all tables in schema public to petrel; grant all on all functions in schema public to petrel")
         .execute(&owner(&owner_url).await)
         .await
         .unwrap();
@@ -133,6 +133,8 @@ async fn nothing_is_migrated_while_the_serving_role_can_plant_code_for_the_owner
 
     write(&attacker, "create operator = (leftarg = text, rightarg = int, function = repeat)").await;
     write(&admin, "alter schema public owner to petrel_owner").await;
+    assert!(refusal().await.contains("CREATE on schema public"), "an open transaction could still use it");
+    write(&admin, "revoke create on schema public from public").await;
     assert!(refusal().await.contains("rights: owner of operator public.="));
     let rights = connect(url).await.unsafe_audit_log_rights().await.unwrap();
     assert!(matches!(&rights[..], [right] if right.contains("operator")), "{rights:?}");
@@ -152,6 +154,7 @@ async fn nothing_is_migrated_for_a_serving_role_that_can_become_a_powerful_role(
     let role = format!("powerful_{}", std::process::id());
     for (options, right) in [
         ("createrole", "CREATEROLE"),
+        ("replication", "REPLICATION"),
         ("noinherit in role postgres", "SUPERUSER"),
         ("noinherit in role pg_execute_server_program", "member of pg_execute_server_program"),
         ("noinherit in role petrel_owner", "CREATE on schema public"),
@@ -160,6 +163,21 @@ async fn nothing_is_migrated_for_a_serving_role_that_can_become_a_powerful_role(
         let refusal = Ledger::migrate(&owner_url, &role).await.unwrap_err().to_string();
         write(&admin, &format!("drop role {role}")).await;
         assert!(refusal.contains(right), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn nothing_is_migrated_for_a_serving_role_that_may_create_triggers() {
+    let (url, owner_url) = ledger::private::test_database("hostiletriggerright").await.unwrap();
+    let (ledger, pool) = (connect(url).await, owner(&owner_url).await);
+    for (prefix, objects, right) in
+        [("", "seal", "TRIGGER on tables"), ("alter default privileges", "tables", "TRIGGER on new tables")]
+    {
+        write(&pool, &format!("{prefix} grant trigger on {objects} to public")).await;
+        let refusal = Ledger::migrate(&owner_url, "petrel").await.map_err(|error| error.to_string());
+        let rights = ledger.unsafe_audit_log_rights().await.unwrap();
+        write(&pool, &format!("{prefix} revoke trigger on {objects} from public")).await;
+        assert!(refusal.unwrap_err().contains(right) && rights == [right], "{rights:?}");
     }
 }
 

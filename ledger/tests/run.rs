@@ -263,22 +263,44 @@ async fn runs_on_the_same_node_exclude_each_other_however_their_targets_are_writ
     assert_eq!(ids(&claim().await), [single, selector]);
 }
 
+/// Submits an approved request whose target is a namespace, and which changes the object `name`.
+async fn submit_file(ledger: &Ledger, namespace: &str, name: &str) -> RequestId {
+    let mut plan = plan(name);
+    plan.target = Target::new(&plan.target.cluster, None, "Namespace", namespace);
+    let ask = Ask { action: "apply".into(), target: plan.target.clone(), ..ask(name) };
+    let request = Request::new(RequestId::new(), ask, masked_plan(&plan), allow(), "policy-1".into(), NOW);
+    store(ledger, &request, &plan).await;
+    request.id
+}
+
 #[tokio::test]
-async fn a_run_also_locks_the_workloads_that_it_changes_besides_its_target() {
-    let (ledger, _) = fresh("workloads").await;
-    let mut plan = plan("checkout");
-    plan.target = Target::new(&plan.target.cluster, None, "Namespace", "shop");
-    let ask = Ask { action: "apply".into(), target: plan.target.clone(), ..ask("file") };
-    let file = Request::new(RequestId::new(), ask, masked_plan(&plan), allow(), "policy-1".into(), NOW);
-    store(&ledger, &file, &plan).await;
-    let first = claimed(&ledger, "w1", LEASE).await;
-    let (same, other) =
-        (submitted(&ledger, "checkout", allow()).await, submitted(&ledger, "cart", allow()).await);
+async fn a_run_locks_the_objects_that_it_changes_but_not_against_break_glass() {
+    let (ledger, _) = fresh("objects").await;
     let claim = async || ledger.claim_runs("w1", LEASE, 9, at(2)).await.unwrap();
     let ids = |claims: &[Claim]| claims.iter().map(|claim| claim.request.id).collect::<Vec<_>>();
-    assert_eq!(ids(&claim().await), [other.id]);
-    ledger.end_run(&first.fence, &failed(), at(3)).await.unwrap();
-    assert_eq!(ids(&claim().await), [same.id]);
+    let file = submit_file(&ledger, "shop", "checkout").await;
+    let (second_file, direct) =
+        (submit_file(&ledger, "default", "checkout").await, submitted(&ledger, "checkout", allow()).await.id);
+    let third_file = submit_file(&ledger, "other", "checkout").await;
+    let elsewhere = submitted(&ledger, "cart", allow()).await.id;
+    let mut held = claim().await;
+    assert_eq!(ids(&held), [file, elsewhere]);
+    let beside = ledger.running_beside(direct, &plan("checkout").target).await.unwrap();
+    assert_eq!(beside.iter().map(|request| request.id).collect::<Vec<_>>(), [file]);
+
+    let mut urgent = request("checkout", allow());
+    urgent.ask.break_glass = true;
+    store(&ledger, &urgent, &plan("checkout")).await;
+    held.extend(claim().await);
+    assert_eq!(ids(&held), [file, elsewhere, urgent.id]);
+
+    for next in [second_file, direct, third_file] {
+        for claim in &held {
+            ledger.end_run(&claim.fence, &failed(), at(3)).await.unwrap();
+        }
+        held = claim().await;
+        assert_eq!(ids(&held), [next]);
+    }
 }
 
 #[tokio::test]
@@ -310,6 +332,19 @@ async fn claims_at_the_same_moment_start_no_two_runs_on_a_node() {
     let (ledger, pool) = fresh_with_sql("moment").await;
     submit_drain(&ledger, "a,b", &["a", "b"]).await;
     let single = submit_drain(&ledger, "a", &["a"]).await;
+    assert_no_claim_beside(&ledger, &pool, single).await;
+}
+
+#[tokio::test]
+async fn claims_at_the_same_moment_start_no_two_runs_on_an_object_of_a_file() {
+    let (ledger, pool) = fresh_with_sql("momentfile").await;
+    submit_file(&ledger, "shop", "checkout").await;
+    let single = submitted(&ledger, "checkout", allow()).await;
+    assert_no_claim_beside(&ledger, &pool, single.id).await;
+}
+
+/// Claims the run of `single`, and asserts that a concurrent claim gets no other run.
+async fn assert_no_claim_beside(ledger: &Ledger, pool: &sqlx::PgPool, single: RequestId) {
     // This claim is not committed yet, so the next claim cannot see it.
     let mut first = pool.begin().await.unwrap();
     let claim = "update run set started_at = now(), attempt = 1, token = token + 1, worker = 'w1',
@@ -319,12 +354,12 @@ async fn claims_at_the_same_moment_start_no_two_runs_on_a_node() {
         let waiting_lock = "select true from pg_locks where locktype = 'advisory' and not granted
                      and database = (select oid from pg_database where datname = current_database())";
         let is_blocked =
-            async || sqlx::query_scalar::<_, bool>(waiting_lock).fetch_optional(&pool).await.unwrap();
+            async || sqlx::query_scalar::<_, bool>(waiting_lock).fetch_optional(pool).await.unwrap();
         eventually("the second claim", is_blocked).await;
         first.commit().await.unwrap();
     };
     let (second, ()) = tokio::join!(ledger.claim_runs("w2", LEASE, 9, at(2)), commit);
-    assert!(second.unwrap().is_empty(), "node a is in use");
+    assert!(second.unwrap().is_empty(), "the object is in use");
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ pub async fn assess(subject: &LiveTarget, pods: &[Value], wanted: u32, blast: &m
 pub async fn assess_changes(cluster: &Cluster, changes: &[ObjectChange], blast: &mut BlastRadius) -> Risk {
     let risk = assess_workloads(cluster, changes, blast).await;
     let settings = changes.iter().filter_map(|change| Some((Growth::of_setting(change)?, change)));
-    risk.max(assess_unchecked(settings, "the autoscalers and jobs", blast))
+    risk.max(assess_unchecked(settings, "the other objects", blast))
 }
 
 /// Checks the room only for the workload that gets the most pods, because each check can read all
@@ -97,15 +97,20 @@ impl Growth {
         (has_replicas && wanted > now).then_some(Growth { now, wanted })
     }
 
-    /// Returns the change of an autoscaler's minimum, or of the parallel pods of a job.
+    /// Returns the change of an autoscaler's minimum, or of the parallel pods of a job. A new Pod
+    /// or DaemonSet counts as one pod.
     fn of_setting(change: &ObjectChange) -> Option<Growth> {
         let field = match change.object.kind.as_str() {
             "HorizontalPodAutoscaler" => "/spec/minReplicas",
             "Job" => "/spec/parallelism",
             "CronJob" => "/spec/jobTemplate/spec/parallelism",
+            "Pod" | "DaemonSet" => return change.creates().then_some(Growth { now: 0, wanted: 1 }),
             _ => return None,
         };
-        let count = |object: &Value| object.pointer(field).and_then(Value::as_f64).unwrap_or(0.0) as u32;
+        let count = |object: &Value| match object {
+            Value::Null => 0,
+            _ => object.pointer(field).and_then(Value::as_f64).map_or(1, |count| count as u32),
+        };
         let ObjectChange { before, after, .. } = change;
         let has_same_target = before["spec"]["scaleTargetRef"] == after["spec"]["scaleTargetRef"];
         Some(Growth { now: if has_same_target { count(before) } else { 0 }, wanted: count(after) })

@@ -1,14 +1,17 @@
 //! Creates a client from the configuration of a cluster.
 
 use super::{answer::error_chain, bounded::BoundedBody, config::ClusterConfig};
+use crate::endpoint::hide_secret;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{Request, Response, StatusCode};
+use http_body_util::BodyExt;
 use hyper_util::client::proxy::matcher::Matcher;
 use jiff::Timestamp;
 use kube::client::{AuthError, Body};
 use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use rustix::process::{Pid, Signal, kill_process_group};
+use secrecy::{ExposeSecret, SecretString};
 use serde_json::{Value, json};
 use std::process::Stdio;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -28,6 +31,8 @@ pub(crate) const WATCH_S: u32 = 60;
 const SILENCE: Duration = Duration::from_secs(WATCH_S as u64 + 4);
 /// A credentials plugin may take this many times as long as a call.
 const PLUGIN_TAKES: u32 = 6;
+/// Petrel does not hide a shorter token in errors, because it can be an ordinary word.
+const MIN_TOKEN_BYTES: usize = 12;
 
 /// Installs ring as the TLS provider of the process. Repeated calls do nothing.
 /// `main` and tests call this before they create a client.
@@ -88,7 +93,7 @@ struct Connection {
     silence: Option<Duration>,
     /// The number of times that the credentials were read, and the client with the newest
     /// credentials.
-    current: RwLock<(u64, Client)>,
+    current: RwLock<(u64, SignedIn)>,
     /// Allows only one renewal of credentials at a time.
     renewal: Arc<tokio::sync::Mutex<()>>,
 }
@@ -98,7 +103,7 @@ impl Connection {
         let (parts, body) = request.into_parts();
         let again = body.try_clone().map(|body| Request::from_parts(parts.clone(), body));
         let (version, client) = self.current();
-        if client.valid_until().is_some_and(|until| until <= Timestamp::now()) {
+        if client.client.valid_until().is_some_and(|until| until <= Timestamp::now()) {
             return self.renew_with_timeout(version).await?.send(Request::from_parts(parts, body)).await;
         }
         let answer = client.send(Request::from_parts(parts, body)).await?;
@@ -110,19 +115,19 @@ impl Connection {
 
     /// Returns a client with new credentials, like [`Connection::renew`], but waits at most half
     /// the timeout of a call.
-    async fn renew_with_timeout(self: &Arc<Self>, version: u64) -> Result<Client, kube::Error> {
+    async fn renew_with_timeout(self: &Arc<Self>, version: u64) -> Result<SignedIn, kube::Error> {
         let patience = Duration::from_secs(self.config.timeout_s.max(1)) / 2;
         let renewed = timeout(patience, self.renew(version)).await;
         let renewed = renewed.unwrap_or_else(|_| Err("cannot sign in: still waiting for credentials".into()));
         renewed.map_err(|why| kube::Error::Service(AuthError::AuthExec(why).into()))
     }
 
-    fn current(&self) -> (u64, Client) {
+    fn current(&self) -> (u64, SignedIn) {
         self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Renews the credentials, unless another caller has renewed them since `version`.
-    async fn renew(self: &Arc<Self>, version: u64) -> Result<Client, String> {
+    async fn renew(self: &Arc<Self>, version: u64) -> Result<SignedIn, String> {
         let renewal = self.renewal.clone().lock_owned().await;
         let (newest, client) = self.current();
         if newest > version {
@@ -140,7 +145,40 @@ impl Connection {
     }
 }
 
-fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) -> Result<Client, String> {
+/// A client, with the token that it sends.
+#[derive(Clone)]
+struct SignedIn {
+    client: Client,
+    token: Option<SecretString>,
+    /// kube reads this file again from time to time.
+    token_file: Option<String>,
+}
+
+impl SignedIn {
+    /// Sends a request. Hides the token in an error response, because a gateway can repeat it (G12).
+    async fn send(&self, request: Request<Body>) -> Result<Response<Body>, kube::Error> {
+        let answer = self.client.send(request).await?;
+        if answer.status().as_u16() < 300 {
+            return Ok(answer);
+        }
+        let token = match (&self.token, &self.token_file) {
+            (Some(token), _) => token.expose_secret().to_string(),
+            (None, Some(file)) => tokio::fs::read_to_string(file).await.unwrap_or_default(),
+            (None, None) => String::new(),
+        };
+        if token.trim().len() < MIN_TOKEN_BYTES {
+            return Ok(answer);
+        }
+        let (mut parts, body) = answer.into_parts();
+        let body = BoundedBody::new(body, false).collect().await.map_err(kube::Error::Service)?.to_bytes();
+        // Leave binary responses alone, such as those in Protobuf that `helm` asks for.
+        let hidden = std::str::from_utf8(&body).map(|text| hide_secret(text, token.trim()).into_bytes());
+        parts.headers.remove(http::header::CONTENT_LENGTH);
+        Ok(Response::from_parts(parts, hidden.unwrap_or_else(|_| body.to_vec()).into()))
+    }
+}
+
+fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) -> Result<SignedIn, String> {
     let _entered = runtime.enter();
     let mut kube = read(config, runtime)?;
     let takes = Duration::from_secs(config.timeout_s.max(1)) * PLUGIN_TAKES;
@@ -150,11 +188,12 @@ fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) 
     kube.read_timeout = silence;
     // Restart the read timeout with each call, so that idle connections stay open.
     kube.reset_reader_on_write = true;
+    let AuthInfo { token, token_file, .. } = kube.auth_info.clone();
     let client = Client::try_from(kube).map_err(|error| match error {
         kube::Error::Auth(error) => sign_in_failed(&error),
         error => format!("cannot connect: {}", error_chain(&error)),
     })?;
-    Ok(client.with_valid_until(valid_until))
+    Ok(SignedIn { client: client.with_valid_until(valid_until), token, token_file })
 }
 
 /// Runs the credentials plugin of a kubeconfig, and uses its output as the credentials.

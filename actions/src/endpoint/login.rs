@@ -92,12 +92,21 @@ pub fn hide_credentials(text: &str, header: Option<&HeaderValue>) -> String {
     };
     let decoded = BASE64_STANDARD.decode(token).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let password = decoded.as_deref().and_then(|pair| pair.split_once(':')).unwrap_or_default().1;
-    let secrets = [token, password].into_iter().filter(|secret| !secret.is_empty());
-    secrets.fold(text.into(), |text: String, secret| match pattern_with_escapes(secret) {
-        Ok(pattern) => pattern.replace_all(&text, HIDDEN).into_owned(),
+    hide_secret(&hide_secret(text, token), password)
+}
+
+/// Hides a known secret in a text, also if it is escaped.
+pub fn hide_secret(text: &str, secret: &str) -> String {
+    // Building the pattern takes milliseconds, and most texts do not contain the secret.
+    let mut words = secret.split(|character: char| !character.is_ascii_alphanumeric());
+    if secret.is_empty() || !words.all(|word| text.contains(word)) {
+        return text.into();
+    }
+    match pattern_with_escapes(secret) {
+        Ok(pattern) => pattern.replace_all(text, HIDDEN).into_owned(),
         // Only a very long secret exceeds the size limit of a pattern.
         Err(_) => HIDDEN.into(),
-    })
+    }
 }
 
 /// Returns a pattern that finds a secret even if JSON, HTML or a URL has escaped its punctuation.

@@ -8,6 +8,9 @@ use prometheus_http_query::response::Data;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
+/// Maximum number of warnings that Petrel keeps of one response. Hiding their secrets takes time.
+const MAX_WARNINGS: usize = 10;
+
 /// The result of a Prometheus query, which may be incomplete.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Measurement<T> {
@@ -100,7 +103,9 @@ impl QueryOrigin<'_> {
             }
         };
         match (envelope.status.as_str(), envelope.data) {
-            ("success", Some(data)) => Ok((data, envelope.warnings.iter().map(|text| hide(text)).collect())),
+            ("success", Some(data)) => {
+                Ok((data, envelope.warnings.iter().take(MAX_WARNINGS).map(|text| hide(text)).collect()))
+            }
             ("success", None) => Err(MetricError::Unreadable { cluster, why: "no data".into() }),
             _ => Err(self.refused(&envelope.error_type, hide(&envelope.error))),
         }

@@ -233,6 +233,10 @@ impl Attempt<'_> {
                     self.end_untried(index, StepState::Failed, &why).await?;
                     return Ok(StepResult::NotSent(why));
                 }
+                if step.object().is_some_and(|object| self.is_deleted_reader(object, seen.as_ref())) {
+                    self.end_untried(index, StepState::Skipped, "somebody has deleted the workload").await?;
+                    return Ok(StepResult::Done);
+                }
                 if let Some(why) = why_unusable(step, seen.as_ref()) {
                     return self.give_up(index, why).await;
                 }

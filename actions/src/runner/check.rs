@@ -232,6 +232,9 @@ impl<'a> Verifier<'a> {
         seen: Option<&Value>,
         due_at: Option<Duration>,
     ) -> ConditionVerdict {
+        if !self.attempt.is_undoing && self.attempt.is_deleted_reader(object, seen) {
+            return ConditionVerdict::new(ConditionState::Holds);
+        }
         let writes = self.attempt.last_writes(object, Timestamp::now());
         let narrowed = seen
             .filter(|_| matches!(condition, Condition::Changed { .. }))
@@ -242,6 +245,11 @@ impl<'a> Verifier<'a> {
             return Box::pin(self.check_ordinals(object, workload, state)).await;
         }
         let checked = match (condition, state, due_at) {
+            (Condition::RolloutComplete { .. }, ConditionState::Waiting(_), _)
+                if is_terminating(workload) =>
+            {
+                Ok(ConditionState::Waiting(format!("{} {} is being deleted", object.kind, object.name)))
+            }
             (Condition::RolloutComplete { .. }, ConditionState::Waiting(why), Some(elapsed)) => {
                 Ok(Box::pin(self.attempt.unblock(object, workload, why, elapsed)).await)
             }

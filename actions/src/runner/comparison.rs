@@ -375,6 +375,14 @@ impl Attempt<'_> {
             && seen["spec"]["replicas"] == 0
     }
 
+    /// Returns true if a workload that `config-set` restarts is gone or being deleted. It needs no
+    /// restart then, and says nothing about the new values.
+    pub fn is_deleted_reader(&self, object: &ObjectRef, seen: Option<&Value>) -> bool {
+        self.plan().action == ledger::action_name::CONFIG_SET
+            && is_workload(object)
+            && seen.is_none_or(effect::is_terminating)
+    }
+
     /// Returns true if verification must fail when somebody else overwrites or halts the rollout.
     pub fn checks_for_interference(&self) -> bool {
         !self.is_undoing && !self.plan().is_drill()

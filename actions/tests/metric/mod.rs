@@ -92,6 +92,14 @@ async fn an_error_that_repeats_the_token_does_not_reveal_it() {
 }
 
 #[tokio::test]
+async fn only_the_first_warnings_of_an_answer_are_kept() {
+    let warnings: Vec<String> = (0..1000).map(|number| format!("warning {number}")).collect();
+    let answer = NOTHING.replacen('{', &format!(r#"{{"warnings":{warnings:?},"#), 1);
+    let server = StandIn::start(move |_| (200, answer.clone())).await;
+    assert_eq!(patient(&server.url).value("up", now()).await.unwrap().warnings, warnings[..10]);
+}
+
+#[tokio::test]
 async fn an_endless_answer_is_cut_off() {
     let server = StandIn::start(|_| (200, " ".repeat(33 << 20))).await;
     let error = patient(&server.url).value("up", now()).await.unwrap_err();

@@ -431,6 +431,9 @@ async fn the_undo_of_a_value_names_readers_whose_pods_started_with_it() {
     assert!(env.practice.delete("v1", "Pod", Some(NAMESPACE), &env.pod("b").await));
     env.practice.settled().await;
     next_second().await;
+    env.cancel(id).await;
+    eventually("the undo", async || data(&env) == Some(json!({"LOG_LEVEL": "info"}))).await;
+    // The undo would wait for the pods of `a`, which never start.
     assert!(env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "a"));
     let note = env.ends(id, RequestState::Unknown).await;
     assert!(note.contains("pods of Deployment b started during the change"), "{note}");
@@ -470,6 +473,31 @@ async fn a_change_succeeds_although_somebody_restarts_the_workload_during_its_ro
         cordon_all(&env, false).await;
         env.ends(id, RequestState::Succeeded).await;
     }
+}
+
+#[tokio::test]
+async fn a_new_value_stays_if_somebody_deletes_readers_during_the_run() {
+    let env = Environment::new("runner_config_set_gone").await;
+    let mut map = settings(json!({"LOG_LEVEL": "info"}));
+    map["metadata"]["namespace"] = NAMESPACE.into();
+    env.practice.apply(map);
+    for name in ["a", "b", "c", "d"] {
+        let mut reader = reader(name, "shop/app:1");
+        reader["metadata"]["finalizers"] = if name == "c" { json!(["example.org/slow"]) } else { json!([]) };
+        env.practice.apply(reader);
+    }
+    env.practice.settled().await;
+    cordon_all(&env, true).await;
+    let (id, _runner) = (env.ask("config-set cm/settings LOG_LEVEL=debug").await, env.runner("w1").await);
+    let is_restarted =
+        |name: &str| env.get("Deployment", name).expect("it")["metadata"]["annotations"][STEP].is_string();
+    eventually("the first restart", async || is_restarted("a")).await;
+    for name in ["c", "b", "a"] {
+        env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), name);
+    }
+    cordon_all(&env, false).await;
+    let note = env.ends(id, RequestState::Succeeded).await;
+    assert!(is_restarted("d") && !is_restarted("c") && note.contains("skipped"), "{note}");
 }
 
 #[tokio::test]
@@ -592,6 +620,11 @@ async fn the_risk_of_more_replicas_in_a_file_depends_on_the_room_of_the_nodes() 
             "spec": {"minReplicas": replicas, "maxReplicas": replicas,
                 "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}}})
     };
+    let agent = |number: u32| {
+        let Value::Object(mut spec) = sized("agent", 1)["spec"].take() else { panic!("no spec") };
+        spec.retain(|field, _| field == "selector" || field == "template");
+        json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": format!("agent-{number}")}, "spec": spec})
+    };
     let beside_large = vec![sized("a", 19), sized("b", 19), sized("c", 19), sized("large", 13)];
     for (file, risk, says) in [
         (vec![sized("web", 4)], Risk::Medium, "room for all new pods of Deployment web"),
@@ -600,7 +633,8 @@ async fn the_risk_of_more_replicas_in_a_file_depends_on_the_room_of_the_nodes() 
         (vec![sized("new", 30), sized("web", 25)], Risk::High, "web can add 23 pods"),
         (beside_large, Risk::High, "workloads can add 38 pods"),
         (vec![hpa("web", 500)], Risk::High, "web can add 500 pods"),
-        (vec![hpa("web", 19), hpa("large", 19)], Risk::High, "autoscalers and jobs can add 38 pods"),
+        (vec![hpa("web", 19), hpa("large", 19)], Risk::High, "other objects can add 38 pods"),
+        ((0..20).map(agent).collect(), Risk::High, "other objects can add 20 pods"),
     ] {
         let SubmitOutcome::Request { request, .. } = apply(&env, &file).await else { panic!("no request") };
         let impact = format!("{:?}", request.plan.blast);

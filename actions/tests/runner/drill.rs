@@ -105,6 +105,19 @@ async fn the_undo_of_a_repair_does_not_leave_the_fault_of_a_drill_behind() {
 }
 
 #[tokio::test]
+async fn the_undo_of_a_file_does_not_leave_the_fault_of_a_drill_behind() {
+    let (env, id, before) = broken("drill_late_apply", "drill bad-image deploy/checkout --for 10m").await;
+    let _runner = env.runner("w1").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    let repair =
+        super::apply::verifying(&env, &[super::environment::deployment("checkout", 2, "crash")]).await;
+    env.cancel(id).await;
+    env.end(repair).await;
+    env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(template(&env)["containers"][0]["image"], before["containers"][0]["image"]);
+}
+
+#[tokio::test]
 async fn a_fault_that_stays_in_paused_pods_ends_as_unknown() {
     let check = async |fault: &str, is_repaired: bool| {
         let env = Environment::new(&format!("drill_paused_{is_repaired}")).await;

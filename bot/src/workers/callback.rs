@@ -116,7 +116,7 @@ async fn post(app: &App, http: &reqwest::Client, id: RequestId) -> Result<()> {
     let (key, body) = (checkpoint::signing_key(&audit.signing_key_file)?, serde_json::to_vec(&approval)?);
     let signature = hex::encode(key.sign(&body).to_bytes());
     let call = http.post(address).header("Content-Type", "application/json");
-    webhook::send(call.header("Petrel-Signature", signature).body(body)).await.map_err(Error::msg)?;
+    webhook::send(call.header("Petrel-Signature", signature).body(body), "").await.map_err(Error::msg)?;
     let entry = json!({ "state": approval.state });
     app.ledger.record(POSTED, "petrel", Some(id), &entry, Timestamp::now()).await?;
     Ok(())

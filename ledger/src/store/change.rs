@@ -61,14 +61,16 @@ pub(super) async fn queue_run(
     let planned = request.planned_wait(request.updated_at);
     let wait = planned.as_ref().or(wait);
     let targets = locked_keys(request);
+    let objects = other_objects(request, targets.as_deref().unwrap_or_default());
     // A request that needs no votes keeps its place in the queue when it gets a new plan. Otherwise
     // it would run after newer requests for the same target, and overwrite their changes.
     let needs_no_votes = matches!(request.decision, Decision::Allow { .. });
     let queued_at = if needs_no_votes { request.created_at } else { request.updated_at };
     let query = sqlx::query!(
         "insert into run
-             (id, request, revision, target, targets, urgent, phase, queued_at, start_by, approval, waits_for, waits_until)
-         values ($1, $2, $3, $4, $5, $6, 'act', $7, $8, $9, $10, $11)",
+             (id, request, revision, target, targets, urgent, phase, queued_at, start_by, approval, waits_for, waits_until,
+              objects)
+         values ($1, $2, $3, $4, $5, $6, 'act', $7, $8, $9, $10, $11, $12)",
         run.0,
         request.id.0,
         request.revision as i32,
@@ -79,7 +81,8 @@ pub(super) async fn queue_run(
         request.expires_at.map(utc),
         keys.sign("approval", &approval),
         wait.map(|wait| wait.until.as_str()),
-        wait.and_then(|wait| wait.at).map(utc)
+        wait.and_then(|wait| wait.at).map(utc),
+        objects.as_deref()
     );
     query.execute(tx).await.map(drop).map_err(sql("queue a run"))
 }
@@ -98,27 +101,28 @@ fn is_drill(request: &Request) -> bool {
 /// Returns the keys to lock if one is not enough. Rebuilds in a namespace share a further key,
 /// because two of them at once can delete all copies of the same data.
 fn locked_keys(request: &Request) -> Option<Vec<String>> {
-    let target = &request.plan.target;
-    let mut keys: BTreeSet<String> = single_targets(request).into_iter().flatten().collect();
-    if !is_drill(request) {
-        keys.extend(changed_workloads(request).filter(|key| *key != target.key()));
+    let (target, keys) = (&request.plan.target, single_targets(request));
+    if !action_name::is_rebuild(&request.ask.action) {
+        return keys;
     }
-    if action_name::is_rebuild(&request.ask.action) {
-        keys.insert(format!("rebuild {}/{}", target.cluster, target.namespace.as_deref().unwrap_or("-")));
-    }
-    (!keys.is_empty()).then(|| keys.into_iter().collect())
+    let shared = format!("rebuild {}/{}", target.cluster, target.namespace.as_deref().unwrap_or("-"));
+    Some([keys.unwrap_or_else(|| vec![target.key()]), vec![shared]].concat())
 }
 
-/// Returns the keys of the workloads that a plan changes. Without a lock, a second run could take
-/// an unverified change for the previous state, and restore it in its undo (G7).
-fn changed_workloads(request: &Request) -> impl Iterator<Item = String> {
+/// Returns the keys of the objects that a plan changes besides its targets. The run locks them too,
+/// so that no other run takes its unverified change for the previous state (G7).
+fn other_objects(request: &Request, targets: &[String]) -> Option<Vec<String>> {
+    let target = &request.plan.target;
     let steps = request.plan.steps.iter().flat_map(|step| step.for_display().with_inner());
-    (steps.filter(|step| step.is_change()).flat_map(Step::changes))
-        .filter(|object| matches!(object.kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet"))
+    let mut keys: BTreeSet<String> = (steps.filter(|step| step.is_change()).flat_map(Step::changes))
         .map(|object| {
-            Target::new(&request.plan.target.cluster, object.namespace.as_deref(), &object.kind, &object.name)
-                .key()
+            Target::new(&target.cluster, object.namespace.as_deref(), &object.kind, &object.name).key()
         })
+        .collect();
+    for locked in targets.iter().chain([&target.key()]) {
+        keys.remove(locked);
+    }
+    (!keys.is_empty() && !is_drill(request)).then(|| keys.into_iter().collect())
 }
 
 /// Returns the objects to lock if the target names several, as in `node/a,b` or `node/pool=gpu`.

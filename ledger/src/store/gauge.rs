@@ -122,7 +122,8 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"select p || ' on ' || t as "right!"
              from unnest(array['entry', 'seal']) t, unnest(array['INSERT', 'UPDATE', 'DELETE', 'TRUNCATE']) p
-             where exists (select from pg_roles where pg_has_role(oid, 'member') and has_table_privilege(oid, t, p))
+             where exists (select from pg_roles where pg_has_role(oid, 'member') and (has_table_privilege(oid, t, p)
+                 or p = 'UPDATE' and has_any_column_privilege(oid, t, 'UPDATE')))
              order by 1"#
         );
         let mut rights = query.fetch_all(&self.pool).await.map_err(sql("read the role's rights"))?;

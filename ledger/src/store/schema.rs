@@ -40,7 +40,7 @@ const GRANTS: &[(&str, &str)] = &[
     (
         "run",
         "select, insert (id, request, revision, target, targets, urgent, phase, queued_at, start_by, approval, waits_for,
-             waits_until), update",
+             waits_until, objects), update",
     ),
     (
         "step",
@@ -212,9 +212,7 @@ pub(super) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
     // Only one process migrates at a time. The lock is released when the connection closes.
     let query = sqlx::query("select pg_advisory_lock(hashtext('petrel.migrate'))");
     query.execute(&mut owner).await.map_err(db_error)?;
-    // Revoke first, so that the role cannot create an object between the check and the migrations.
-    let revoke = format!("revoke create on schema public from {}, public", quote_identifier(serving_role));
-    owner.execute(AssertSqlSafe(revoke)).await.map_err(db_error)?;
+    // Do not simply revoke such rights: an open transaction of the role may already have used them.
     let rights = unsafe_rights(&mut owner, Some(serving_role)).await?;
     if !rights.is_empty() {
         return Err(LedgerError::UnsafeRole { role: serving_role.into(), rights });
@@ -246,11 +244,25 @@ pub(super) async fn unsafe_rights(database: impl PgExecutor<'_>, role: Option<&s
          union all
          select 'CREATEROLE' where exists (select from roles where rolcreaterole)
          union all
+         select 'REPLICATION' where exists (select from roles where rolreplication)
+         union all
          select pg_catalog.format('member of %s', rolname) from roles
-         where rolname = 'pg_execute_server_program' or rolname = 'pg_write_server_files' or rolname = 'pg_write_all_data'
+         where rolname ~ '^pg_(execute_server_program|(read|write)_(server_files|all_data))$'::text
          union all
          select 'CREATE on schema public'
          where exists (select from roles where pg_catalog.has_schema_privilege(oid, 'public', 'CREATE'))
+         union all
+         select 'TRIGGER on tables' where exists (
+             select from roles, pg_class
+             where relnamespace = 'public'::regnamespace::oid and pg_catalog.has_table_privilege(roles.oid, pg_class.oid, 'TRIGGER'))
+         union all
+         select 'TRIGGER on new tables' where exists (
+             select from pg_default_acl, pg_catalog.aclexplode(defaclacl)
+             where privilege_type = 'TRIGGER' and (grantee = 0::oid or grantee in (select oid from roles))
+                 -- Only the defaults of the owner apply to the tables of migrations.
+                 and defaclrole = coalesce(
+                     (select relowner from pg_class where oid = pg_catalog.to_regclass('public.entry')::oid),
+                     (select oid from pg_roles where rolname = current_user)))
          union all
          select 'owner of schema public' from pg_namespace
          where nspname = 'public' and nspowner in (select oid from roles)
@@ -259,7 +271,7 @@ pub(super) async fn unsafe_rights(database: impl PgExecutor<'_>, role: Option<&s
          where datname = pg_catalog.current_database() and datdba in (select oid from roles)
          union all
          select pg_catalog.format('owner of %s %s', object.type, object.identity)
-         from owned, pg_catalog.pg_identify_object(classid, objid, 0) object where object.schema = 'public'
+         from owned, pg_catalog.pg_identify_object(classid, objid, 0) object where object.schema !~ '^pg_'
          limit 5",
     );
     query.bind(role).fetch_all(database).await.map_err(sql("read the role's rights"))
@@ -288,7 +300,7 @@ async fn apply_migrations(owner: &mut PgConnection) -> Result<()> {
 /// Returns the quoted name of the database, or `None` if the migrating role does not own it.
 async fn owned_database(owner: &mut PgConnection) -> Result<Option<String>> {
     let query = sqlx::query_scalar(
-        "select quote_ident(datname) from pg_database
+        "select pg_catalog.quote_ident(datname) from pg_database
          where datname = current_database() and pg_has_role(datdba, 'usage')",
     );
     query.fetch_optional(owner).await.map_err(sql("migrate the database"))

@@ -198,7 +198,8 @@ impl Ledger {
         Ok(found)
     }
 
-    /// Returns the requests other than `own` that are running or verifying on a target.
+    /// Returns the requests other than `own` that are running or verifying on a target, or
+    /// that change it besides their own target.
     pub async fn running_beside(&self, own: RequestId, target: &Target) -> Result<Vec<Request>> {
         let filter = RequestFilter {
             states: vec![RequestState::Running, RequestState::Verifying],
@@ -207,6 +208,17 @@ impl Ledger {
             ..RequestFilter::default()
         };
         let mut running = self.requests(&filter).await?;
+        let query = sqlx::query_scalar(
+            "select row_to_json(r)::text from run u join request r on r.id = u.request
+             where u.ended_at is null and u.objects is not null and u.started_at is not null and $1 = any(u.objects)
+             limit 20",
+        );
+        let rows: Vec<String> = query
+            .bind(target.key())
+            .fetch_all(&self.pool)
+            .await
+            .map_err(sql("list the runs on an object"))?;
+        running.extend(rows.iter().filter_map(|row| self.parse_signed_request(row)));
         running.retain(|other| other.id != own);
         Ok(running)
     }

@@ -67,10 +67,9 @@ impl Pager {
 
     async fn send(&self, event: Value) -> Result<(), String> {
         let (address, secret) = match &self.to {
-            call::PagerSettings::PagerDuty { url, key } => (format!("{url}/v2/enqueue"), key),
-            call::PagerSettings::Webhook(address) => (address.expose_secret().to_string(), address),
+            call::PagerSettings::PagerDuty { url, key } => (format!("{url}/v2/enqueue"), key.expose_secret()),
+            call::PagerSettings::Webhook(address) => (address.expose_secret().to_string(), ""),
         };
-        let sent = webhook::send(self.http.post(address).json(&event)).await;
-        sent.map(drop).map_err(|why| why.replace(secret.expose_secret(), actions::secret::HIDDEN))
+        webhook::send(self.http.post(address).json(&event), secret).await.map(drop)
     }
 }

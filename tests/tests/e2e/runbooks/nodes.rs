@@ -103,4 +103,6 @@ async fn many_nodes_are_labelled_tainted_and_cordoned_at_once() {
     assert_eq!(first().await["spec"]["unschedulable"], Value::Null);
     runbooks.succeeds("untaint node/tier=fast --key dedicated").await;
     assert!(values(&first().await).is_empty());
+    let refused = runbooks.refused("untaint node/node-1 --key node.kubernetes.io/unschedulable").await;
+    assert!(refused.contains("use cordon and uncordon"), "{refused}");
 }

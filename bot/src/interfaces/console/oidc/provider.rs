@@ -135,7 +135,7 @@ fn client() -> Result<Client, String> {
 }
 
 async fn read<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
-    json::read(&send(request).await?).map_err(|error| format!("invalid provider response: {error}"))
+    json::read(&send(request, "").await?).map_err(|error| format!("invalid provider response: {error}"))
 }
 
 /// Escapes a text as in an HTML form (RFC 6749, section 2.3.1).
