@@ -1,6 +1,7 @@
 -- A run also excludes other runs on the objects that it changes besides its targets, such as the
 -- objects of a file. Otherwise a second run could take an unverified change for the previous state,
--- and restore it in its undo. Break-glass requests do not wait because of these objects.
+-- and restore it in its undo. A break-glass request starts without waiting for these objects.
+-- The end of its temporary change does wait, because the other run's undo could bring it back.
 
 -- The keys of these objects, or null if there are none.
 alter table run add column objects text[]
@@ -45,11 +46,11 @@ begin
       and (u.targets is null or not exists (
           select from run other
           where other.target = any(u.targets) and other.id <> u.id and other.ended_at is null and goes_first(other, u)))
-      and (u.urgent or not exists (
+      and (u.urgent and u.started_at is null or not exists (
           select from run other
           where other.objects is not null and other.id <> u.id and other.ended_at is null
             and shares_object(other, u) and goes_first(other, u)))
-      and (u.urgent or u.objects is null or not exists (
+      and (u.urgent and u.started_at is null or u.objects is null or not exists (
           select from run other
           where other.id <> u.id and other.ended_at is null and shares_object(other, u) and goes_first(other, u)))
     order by u.urgent desc, u.queued_at limit most - found_so_far
@@ -61,6 +62,7 @@ create or replace function run_overlap_guard() returns trigger
 language plpgsql set search_path = public, pg_temp as $$
 declare
     cluster text := split_part(regexp_replace(new.target, '^drill ', ''), '/', 1);
+    is_emergency boolean := new.urgent and old.started_at is null;
 begin
     -- Runs with one target can start at the same time. A run with several targets waits until other
     -- claims in its cluster are committed.
@@ -81,11 +83,11 @@ begin
            select from run other
            where other.target = any(new.targets) and other.id <> new.id
              and other.started_at is not null and other.ended_at is null and not other.aside)
-       or not new.urgent and exists (
+       or not is_emergency and exists (
            select from run other
            where other.objects is not null and other.id <> new.id and shares_object(other, new)
              and other.started_at is not null and other.ended_at is null and not other.aside)
-       or not new.urgent and new.objects is not null and exists (
+       or not is_emergency and new.objects is not null and exists (
            select from run other
            where other.id <> new.id and shares_object(other, new)
              and other.started_at is not null and other.ended_at is null and not other.aside) then

@@ -1,7 +1,7 @@
 //! Sends signed messages to other services. The signature has the format of GitHub webhooks.
 
 use crate::endpoint::{Login, hide_credentials, hide_secret};
-use crate::{cluster::error_chain, outside, secret::HIDDEN, secret::hide};
+use crate::{cluster::error_chain, outside, secret::hide};
 use ring::hmac;
 use std::{path::PathBuf, time::Duration};
 
@@ -70,7 +70,7 @@ pub async fn send(request: reqwest::RequestBuilder, secret_in_body: &str) -> Res
     let said = hide_credentials(&String::from_utf8_lossy(&answer), sent.as_ref());
     // Errors often repeat the path, as in `Cannot POST /hooks/SECRET`.
     let parts = path.split(['/', '?', '&', '=']).filter(|part| part.len() >= MIN_SECRET_BYTES);
-    let said = parts.fold(hide_secret(&said, secret_in_body), |said, part| said.replace(part, HIDDEN));
+    let said = parts.fold(hide_secret(&said, secret_in_body), |said, part| hide_secret(&said, part));
     let said: String = hide(said.trim()).chars().take(200).collect();
     Err(format!("the service answered {} {said}", response.status().as_u16()).trim_end().to_string())
 }

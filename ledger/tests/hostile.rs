@@ -182,6 +182,16 @@ async fn nothing_is_migrated_for_a_serving_role_that_may_create_triggers() {
 }
 
 #[tokio::test]
+async fn rights_on_single_columns_of_the_audit_log_are_reported() {
+    let (ledger, owner_url) = fresh("hostilecolumnrights").await;
+    let grants =
+        "grant insert (id), update (actor) on entry to public; grant insert (hash) on seal to public";
+    write(&owner(&owner_url).await, grants).await;
+    let rights = ledger.unsafe_audit_log_rights().await.unwrap();
+    assert_eq!(rights, ["INSERT on entry", "INSERT on seal", "UPDATE on entry"]);
+}
+
+#[tokio::test]
 async fn sealing_in_a_writing_transaction_cannot_hide_an_entry() {
     let (ledger, pool) = fresh_with_sql("hostilehide").await;
     record(&ledger, 1).await;

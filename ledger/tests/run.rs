@@ -259,6 +259,9 @@ async fn runs_on_the_same_node_exclude_each_other_however_their_targets_are_writ
     let ids = |claims: &[Claim]| claims.iter().map(|claim| claim.request.id).collect::<Vec<_>>();
     let claims = claim().await;
     assert_eq!(ids(&claims), [first, free]);
+    let node = |name: &str| Target { name: name.into(), ..claims[0].request.plan.target.clone() };
+    assert_eq!(ledger.running_beside(single, &node("a")).await.unwrap()[0].id, first);
+    assert!(ledger.is_locked(&node("a")).await.unwrap() && !ledger.is_locked(&node("c")).await.unwrap());
     ledger.end_run(&claims[0].fence, &failed(), at(3)).await.unwrap();
     assert_eq!(ids(&claim().await), [single, selector]);
 }
@@ -301,6 +304,24 @@ async fn a_run_locks_the_objects_that_it_changes_but_not_against_break_glass() {
         held = claim().await;
         assert_eq!(ids(&held), [next]);
     }
+}
+
+#[tokio::test]
+async fn the_end_of_a_temporary_break_glass_change_waits_for_a_file_with_its_object() {
+    let (ledger, _) = fresh("urgentend").await;
+    let mut urgent = request("checkout", allow());
+    urgent.ask.break_glass = true;
+    store(&ledger, &urgent, &plan("checkout")).await;
+    let Claim { fence, run, .. } = claimed(&ledger, "w1", LEASE).await;
+    let wait = RunWait { frees_target: true, ..RunWait::new("its end", at(2), Timestamp::UNIX_EPOCH) };
+    ledger.pause_run(&fence, &wait, at(2)).await.unwrap();
+    submit_file(&ledger, "shop", "checkout").await;
+    let file = claimed(&ledger, "w1", LEASE).await;
+
+    ledger.wake_run(run.id).await.unwrap();
+    assert_eq!(try_claim(&ledger, "w1", at(61)).await, None);
+    ledger.end_run(&file.fence, &failed(), at(62)).await.unwrap();
+    assert_eq!(try_claim(&ledger, "w1", at(63)).await.unwrap().request.id, urgent.id);
 }
 
 #[tokio::test]

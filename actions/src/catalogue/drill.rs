@@ -159,6 +159,15 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     let subject = LiveTarget::read(&context).await?;
     subject.ensure_not_paused("break")?;
+    // The drill would take the unverified change for the previous state, and restore it (G7).
+    if let Some(ledger) = context.ledger
+        && ledger.is_locked(&subject.target).await?
+    {
+        return Err(PlanError::Occupied(format!(
+            "another request is changing {}; start the drill when that request has ended",
+            subject.kind_and_name()
+        )));
+    }
     let containers = &subject.template()["spec"]["containers"];
     let Some((change, field, _, what)) = fault.change(&containers[0]) else {
         return kill(context, subject, within_s).await;

@@ -31,8 +31,8 @@ pub(crate) const WATCH_S: u32 = 60;
 const SILENCE: Duration = Duration::from_secs(WATCH_S as u64 + 4);
 /// A credentials plugin may take this many times as long as a call.
 const PLUGIN_TAKES: u32 = 6;
-/// Petrel does not hide a shorter token in errors, because it can be an ordinary word.
-const MIN_TOKEN_BYTES: usize = 12;
+/// Petrel does not hide shorter credentials in errors, because they can be ordinary words.
+const MIN_SECRET_BYTES: usize = 12;
 
 /// Installs ring as the TLS provider of the process. Repeated calls do nothing.
 /// `main` and tests call this before they create a client.
@@ -145,37 +145,48 @@ impl Connection {
     }
 }
 
-/// A client, with the token that it sends.
+/// A client, with the credentials that it sends.
 #[derive(Clone)]
 struct SignedIn {
     client: Client,
-    token: Option<SecretString>,
+    secrets: Vec<SecretString>,
     /// kube reads this file again from time to time.
     token_file: Option<String>,
 }
 
 impl SignedIn {
-    /// Sends a request. Hides the token in an error response, because a gateway can repeat it (G12).
+    /// Sends a request. Hides the credentials in an error response, because a gateway can repeat
+    /// them (G12).
     async fn send(&self, request: Request<Body>) -> Result<Response<Body>, kube::Error> {
         let answer = self.client.send(request).await?;
         if answer.status().as_u16() < 300 {
             return Ok(answer);
         }
-        let token = match (&self.token, &self.token_file) {
-            (Some(token), _) => token.expose_secret().to_string(),
-            (None, Some(file)) => tokio::fs::read_to_string(file).await.unwrap_or_default(),
-            (None, None) => String::new(),
-        };
-        if token.trim().len() < MIN_TOKEN_BYTES {
-            return Ok(answer);
-        }
         let (mut parts, body) = answer.into_parts();
         let body = BoundedBody::new(body, false).collect().await.map_err(kube::Error::Service)?.to_bytes();
-        // Leave binary responses alone, such as those in Protobuf that `helm` asks for.
-        let hidden = std::str::from_utf8(&body).map(|text| hide_secret(text, token.trim()).into_bytes());
+        let newest = match &self.token_file {
+            Some(file) => tokio::fs::read_to_string(file).await.unwrap_or_default(),
+            None => String::new(),
+        };
+        let text = String::from_utf8_lossy(&body);
+        let hidden = (self.secrets.iter().map(ExposeSecret::expose_secret).chain([newest.trim()]))
+            .filter(|secret| secret.len() >= MIN_SECRET_BYTES)
+            .fold(text.to_string(), |text, secret| hide_secret(&text, secret));
         parts.headers.remove(http::header::CONTENT_LENGTH);
-        Ok(Response::from_parts(parts, hidden.unwrap_or_else(|_| body.to_vec()).into()))
+        // Keep other responses byte for byte, because `helm` can ask for Protobuf.
+        let body = if hidden == text { body.to_vec() } else { hidden.into_bytes() };
+        Ok(Response::from_parts(parts, body.into()))
     }
+}
+
+/// Returns the tokens and passwords of a kubeconfig's user, in the forms that reach the server.
+fn secrets_of(auth: &AuthInfo) -> Vec<SecretString> {
+    let basic = (auth.username.as_ref().zip(auth.password.as_ref()))
+        .map(|(user, password)| BASE64_STANDARD.encode(format!("{user}:{}", password.expose_secret())));
+    let of_provider = (auth.auth_provider.iter())
+        .flat_map(|provider| ["id-token", "access-token"].map(|name| provider.config.get(name).cloned()));
+    let plain = of_provider.chain([basic]).flatten().map(SecretString::from);
+    plain.chain(auth.token.clone()).chain(auth.password.clone()).collect()
 }
 
 fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) -> Result<SignedIn, String> {
@@ -188,12 +199,12 @@ fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) 
     kube.read_timeout = silence;
     // Restart the read timeout with each call, so that idle connections stay open.
     kube.reset_reader_on_write = true;
-    let AuthInfo { token, token_file, .. } = kube.auth_info.clone();
+    let (secrets, token_file) = (secrets_of(&kube.auth_info), kube.auth_info.token_file.clone());
     let client = Client::try_from(kube).map_err(|error| match error {
         kube::Error::Auth(error) => sign_in_failed(&error),
         error => format!("cannot connect: {}", error_chain(&error)),
     })?;
-    Ok(SignedIn { client: client.with_valid_until(valid_until), token, token_file })
+    Ok(SignedIn { client: client.with_valid_until(valid_until), secrets, token_file })
 }
 
 /// Runs the credentials plugin of a kubeconfig, and uses its output as the credentials.

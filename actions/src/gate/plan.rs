@@ -16,6 +16,10 @@ use ledger::{
 };
 use serde_json::Value;
 
+/// The warning for a break-glass request, which does not wait for runs with another target.
+const OVERLAP: &str = "another request is changing this object, and the two can prevent or reverse each other's \
+    undo; find that request with `requests`, and check the object when both have ended";
+
 /// A request that the gate has not stored yet, with everything that planning needs.
 pub(super) struct Submission<'a> {
     pub gate: &'a Gate,
@@ -85,6 +89,9 @@ impl Submission<'_> {
         let mut masked = catalogue::masked_plan(&plan, gate.ledger.keys());
         let warning = policy.frozen_start(Facts { asked, plan: &masked.plan });
         masked.plan.blast.notes.extend(warning);
+        if ask.break_glass && gate.ledger.is_locked(&plan.target).await? {
+            masked.plan.blast.notes.push(OVERLAP.into());
+        }
         Ok(PlannedRequest { cluster, plan, masked, activity })
     }
 

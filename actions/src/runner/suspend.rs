@@ -1,6 +1,8 @@
 //! Pauses the GitOps tool that would revert a temporary change, and resumes it (G6).
 //! Checks that a change is still there after the tool's next sync.
 
+use super::comparison::object_name;
+use super::effect::{is_terminating, uid};
 use super::for_each::{describe_failed_items, item_failed};
 use super::report::plain;
 use crate::cluster::{ClusterError, WriteMode};
@@ -10,7 +12,7 @@ use crate::runner::lease::Result;
 use crate::runner::messages;
 use crate::runner::reported_error::ReportedError;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{ObjectRef, PatchKind, Phase, RunOutcome, RunWait, StepState};
+use ledger::{ObjectRef, PatchKind, Phase, RunOutcome, RunWait, Step, StepState};
 use tokio::time::Instant;
 
 impl Attempt<'_> {
@@ -127,11 +129,34 @@ impl Attempt<'_> {
         (!steps.is_empty()).then(|| format!("{}, which somebody skipped", steps.join(" and ")))
     }
 
+    /// Names the workloads that somebody has deleted during a `config-set`. Their pods can outlive
+    /// them, and a new workload of the same name was not verified.
+    async fn describe_deleted_readers(&self) -> Option<String> {
+        let mut deleted = Vec::new();
+        for step in self.plan().steps.iter().skip(1) {
+            let Some(object) = step.object().filter(|_| matches!(step, Step::Patch { .. })) else { continue };
+            let is_deleted = match self.cluster.find(object).await {
+                Ok(Some(seen)) => is_terminating(&seen) || uid(&seen) != object.uid.as_deref(),
+                Ok(None) => true,
+                Err(_) => false,
+            };
+            deleted.extend(is_deleted.then(|| object_name(step)));
+        }
+        let names = deleted.join(" and ");
+        (!names.is_empty())
+            .then(|| format!("{names}, which somebody has deleted; check any pods that remain"))
+    }
+
     async fn succeeded(&self) -> RunOutcome {
+        // Nobody can skip a step of `config-set`, because a failure undoes its changes at once.
+        let skipped = match self.plan().action.as_str() {
+            ledger::action_name::CONFIG_SET => Box::pin(self.describe_deleted_readers()).await,
+            _ => self.describe_skipped_steps(),
+        };
         let failed = describe_failed_items(&self.plan().flow, &self.records);
         let parts = [
             failed.as_deref().map(plain),
-            self.describe_skipped_steps(),
+            skipped,
             Box::pin(self.describe_skipped_nodes()).await,
             Box::pin(self.pending_after_drain()).await,
         ];

@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{Phase, Step, StepState};
 
 /// How long the end of a drill waits for a repair that is still running.
-const REPAIR_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
+pub(super) const REPAIR_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 /// How long the undo of a temporary change or a drill waits for the deletion of its object.
 const DELETION_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 

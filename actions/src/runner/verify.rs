@@ -7,6 +7,7 @@ use super::condition::{ConditionState, OnCancel, VerifyOutcome, object_of};
 use super::deadline::VerifyDeadline;
 use super::lease::{Backoff, Result};
 use super::messages::TIME_IS_UP;
+use super::undo_step::REPAIR_TIMEOUT;
 use crate::{evidence, trace};
 use jiff::Timestamp;
 use ledger::Condition;
@@ -64,6 +65,8 @@ impl Attempt<'_> {
             {
                 return Ok(VerifyOutcome::Cancelled(by));
             }
+            // Ask before the check, because the repair's undo could follow a successful check.
+            let may_return = self.may_fault_return(until).await?;
             let check = traced_check(&mut verifier, began.elapsed()).await;
             if check.verdict.is_cluster_unreachable {
                 self.release_if_cluster_is_replaced()?;
@@ -74,6 +77,13 @@ impl Attempt<'_> {
             let is_inconclusive = matches!(check.verdict.state, ConditionState::Inconclusive(_));
             let is_overdue = is_inconclusive && self.is_past_duration(now);
             match self.next_step(check, &mut deadline, now) {
+                NextStep::End(VerifyOutcome::Holds) if may_return => {
+                    let line = "The fault is gone. Waiting for the result of the repair".into();
+                    progress.report(self, line, deadline.until).await?;
+                    // The deadline may be over, so it must not shorten this pause.
+                    self.lease.pause(backoff.next()).await?;
+                    continue;
+                }
                 NextStep::End(outcome) => {
                     warnings.finish(self, conditions, &outcome).await?;
                     return Ok(outcome);
@@ -86,6 +96,15 @@ impl Attempt<'_> {
             }
             self.lease.pause(deadline.limit_pause(backoff.next(), now)).await?;
         }
+    }
+
+    /// Returns true if this run is a drill, and another run holds its target. The undo of that run
+    /// would bring the fault back (G6). `until` is the planned end of the drill.
+    async fn may_fault_return(&self, until: Timestamp) -> Result<bool> {
+        if self.is_undoing || self.plan().fault().is_none() || Timestamp::now() >= until + REPAIR_TIMEOUT {
+            return Ok(false);
+        }
+        self.lease.write(|| self.runner.ledger.is_locked(&self.plan().target)).await
     }
 
     /// Returns true if a temporary change has been in effect for longer than people asked for.

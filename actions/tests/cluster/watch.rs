@@ -118,14 +118,22 @@ async fn the_workload_of_a_replica_set_is_found_after_a_transient_error() {
 async fn errors_hide_the_token_of_a_cluster_and_the_address_of_a_webhook() {
     const SECRET: &str = "sw0rdfish-0123";
     install_tls();
-    let server = StandIn::start(|_| (502, format!("upstream rejected {SECRET}"))).await;
+    let server = StandIn::start(|_| (502, format!("upstream rejected {}", SECRET.replace('-', "%2D")))).await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, SECRET).unwrap();
     let config = json!({"name": "prod", "server": server.url, "token_file": file.path()});
     let cluster = Clusters::new(vec![serde_json::from_value(config).unwrap()]).get("prod").unwrap();
+    let kubeconfig = tempfile::NamedTempFile::new().unwrap();
+    let content = json!({"current-context": "a", "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
+        "clusters": [{"name": "a", "cluster": {"server": server.url}}],
+        "users": [{"name": "a", "user": {"username": "ann", "password": SECRET}}]});
+    std::fs::write(&kubeconfig, content.to_string()).unwrap();
+    let config = json!({"name": "prod", "kubeconfig": kubeconfig.path()});
+    let with_password = Clusters::new(vec![serde_json::from_value(config).unwrap()]).get("prod").unwrap();
     let post = |path: &str| reqwest::Client::new().post(format!("{}/{path}", server.url));
     for error in [
         cluster.probe().await.unwrap_err().to_string(),
+        with_password.probe().await.unwrap_err().to_string(),
         actions::webhook::send(post(SECRET), "").await.unwrap_err(),
         actions::webhook::send(post("page"), SECRET).await.unwrap_err(),
         actions::webhook::send(post("page").bearer_auth(SECRET), "").await.unwrap_err(),

@@ -497,7 +497,12 @@ async fn a_new_value_stays_if_somebody_deletes_readers_during_the_run() {
     }
     cordon_all(&env, false).await;
     let note = env.ends(id, RequestState::Succeeded).await;
-    assert!(is_restarted("d") && !is_restarted("c") && note.contains("skipped"), "{note}");
+    assert!(
+        is_restarted("d")
+            && !is_restarted("c")
+            && note.contains("a and Deployment b and Deployment c, which"),
+        "{note}"
+    );
 }
 
 #[tokio::test]

@@ -118,6 +118,30 @@ async fn the_undo_of_a_file_does_not_leave_the_fault_of_a_drill_behind() {
 }
 
 #[tokio::test]
+async fn a_drill_does_not_succeed_while_its_repair_can_still_be_undone() {
+    use super::{apply::verifying, environment::deployment};
+    let (env, id, before) = broken("drill_partial_apply", "drill bad-image deploy/checkout --for 10m").await;
+    let _runner = env.runner("w1").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    let mut stuck = deployment("cart", 1, "shop/app:1");
+    stuck["spec"]["template"]["spec"]["nodeSelector"] = json!({"pool": "none"});
+    let repair = verifying(&env, &[deployment("checkout", 2, "shop/app:2"), stuck]).await;
+    let why = env.refused("drill oom deploy/cart --for 10m").await;
+    assert!(why.contains("another request is changing Deployment cart"), "{why}");
+
+    let waits =
+        async || env.view(id).await.run?.progress.filter(|line| line.contains("result of the repair"));
+    eventually("the drill to wait", waits).await;
+    assert!(env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "cart"));
+    let image = || template(&env)["containers"][0]["image"].clone();
+    eventually("the undo of the repair", async || image() != "shop/app:2").await;
+    env.cancel(id).await;
+    env.ends(id, RequestState::RolledBack).await;
+    env.end(repair).await;
+    assert_eq!(image(), before["containers"][0]["image"]);
+}
+
+#[tokio::test]
 async fn a_fault_that_stays_in_paused_pods_ends_as_unknown() {
     let check = async |fault: &str, is_repaired: bool| {
         let env = Environment::new(&format!("drill_paused_{is_repaired}")).await;

@@ -67,6 +67,20 @@ async fn a_request_that_gets_a_new_plan_still_runs_before_newer_ones() {
 }
 
 #[tokio::test]
+async fn a_break_glass_request_warns_of_a_file_that_is_changing_its_object() {
+    let env = Environment::new("runner_overlap_warning").await.with_rules(ALLOW_BREAK_GLASS);
+    env.deployment("checkout", 2).await;
+    let _runner = env.runner("w1").await;
+    let mut stuck = deployment("checkout", 2, "shop/app:2");
+    stuck["spec"]["template"]["spec"]["nodeSelector"] = json!({"pool": "none"});
+    super::apply::verifying(&env, &[stuck]).await;
+    let ask = env.planned("scale deploy/checkout 3", |_| {}).await.ask;
+    let id = submit(&env, Ask { break_glass: true, why: Some("an outage".into()), ..ask }).await;
+    let notes = env.view(id).await.request.plan.blast.notes.join("; ");
+    assert!(notes.contains("another request is changing this object"), "{notes}");
+}
+
+#[tokio::test]
 async fn a_queued_request_is_mentioned_and_does_not_overwrite_a_newer_break_glass_change() {
     let env = Environment::new("runner_overtaken").await;
     env.deployment("checkout", 2).await;

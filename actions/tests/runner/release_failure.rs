@@ -179,7 +179,22 @@ async fn a_new_claim_must_be_bound_unless_it_waits_for_a_pod() {
 
 #[tokio::test]
 async fn an_upgrade_neither_succeeds_nor_is_rolled_back_if_somebody_pauses_its_rollout() {
-    let Some(helm) = Helm::new("release_paused").await else { return };
+    let pause = json!({"spec": {"paused": true}});
+    interfere_with_upgrade("release_paused", pause, "has paused Deployment web", "shop/app:2").await;
+}
+
+#[tokio::test]
+async fn an_upgrade_neither_succeeds_nor_is_rolled_back_if_somebody_replaces_its_image() {
+    let fix =
+        json!({"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "shop/app:fix"}]}}}});
+    interfere_with_upgrade("release_fixed", fix, "overwritten the change of Deployment web", "shop/app:fix")
+        .await;
+}
+
+/// Patches the Deployment of an upgrade whose pods are not ready. Asserts that the request fails
+/// for the reason `why`, and that the Deployment keeps `image`.
+async fn interfere_with_upgrade(name: &str, patch: serde_json::Value, why: &str, image: &str) {
+    let Some(helm) = Helm::new(name).await else { return };
     let _runner = helm.env.runner("w1").await;
     let unready = r#"{annotations: {practice.petrel.dev/behaviour: "unready with shop/app:2"}, labels:"#;
     let chart = helm.upload("1.0.0", &WORKLOAD.replace("{labels:", unready)).await;
@@ -191,11 +206,10 @@ async fn an_upgrade_neither_succeeds_nor_is_rolled_back_if_somebody_pauses_its_r
     })
     .await;
     let deployments: Api<Deployment> = Api::namespaced(helm.env.client().await, NAMESPACE);
-    let pause = Patch::Merge(json!({"spec": {"paused": true}}));
-    deployments.patch("web", &PatchParams::default(), &pause).await.expect("paused");
+    deployments.patch("web", &PatchParams::default(), &Patch::Strategic(patch)).await.expect("patched");
     let note = helm.env.ends(id, RequestState::Failed).await;
-    assert!(note.contains("has paused Deployment web") && note.contains("Helm could discard"), "{note}");
-    assert_eq!(helm.env.image("web"), "shop/app:2");
+    assert!(note.contains(why) && note.contains("Helm could discard"), "{note}");
+    assert_eq!(helm.env.image("web"), image);
     assert_eq!(helm.history().await.len(), 2);
 }
 

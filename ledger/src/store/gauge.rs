@@ -123,7 +123,10 @@ impl Ledger {
             r#"select p || ' on ' || t as "right!"
              from unnest(array['entry', 'seal']) t, unnest(array['INSERT', 'UPDATE', 'DELETE', 'TRUNCATE']) p
              where exists (select from pg_roles where pg_has_role(oid, 'member') and (has_table_privilege(oid, t, p)
-                 or p = 'UPDATE' and has_any_column_privilege(oid, t, 'UPDATE')))
+                 or p = 'UPDATE' and has_any_column_privilege(oid, t, 'UPDATE')
+                 or p = 'INSERT' and t = 'seal' and has_any_column_privilege(oid, t, 'INSERT')
+                 or p = 'INSERT' and t = 'entry' and (has_column_privilege(oid, 'entry', 'id', 'INSERT')
+                     or has_column_privilege(oid, 'entry', 'xid', 'INSERT'))))
              order by 1"#
         );
         let mut rights = query.fetch_all(&self.pool).await.map_err(sql("read the role's rights"))?;

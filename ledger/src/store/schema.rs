@@ -259,7 +259,8 @@ pub(super) async fn unsafe_rights(database: impl PgExecutor<'_>, role: Option<&s
          select 'TRIGGER on new tables' where exists (
              select from pg_default_acl, pg_catalog.aclexplode(defaclacl)
              where privilege_type = 'TRIGGER' and (grantee = 0::oid or grantee in (select oid from roles))
-                 -- Only the defaults of the owner apply to the tables of migrations.
+                 -- Only the owner's defaults for this schema apply to the tables of migrations.
+                 and (defaclnamespace = 0::oid or defaclnamespace = 'public'::regnamespace::oid)
                  and defaclrole = coalesce(
                      (select relowner from pg_class where oid = pg_catalog.to_regclass('public.entry')::oid),
                      (select oid from pg_roles where rolname = current_user)))

@@ -210,7 +210,7 @@ impl Ledger {
         let mut running = self.requests(&filter).await?;
         let query = sqlx::query_scalar(
             "select row_to_json(r)::text from run u join request r on r.id = u.request
-             where u.ended_at is null and u.objects is not null and u.started_at is not null and $1 = any(u.objects)
+             where u.ended_at is null and u.started_at is not null and $1 = any(u.objects || u.targets)
              limit 20",
         );
         let rows: Vec<String> = query
@@ -221,6 +221,17 @@ impl Ledger {
         running.extend(rows.iter().filter_map(|row| self.parse_signed_request(row)));
         running.retain(|other| other.id != own);
         Ok(running)
+    }
+
+    /// Returns true if a run holds the lock of a target. Drills have a separate lock, and a
+    /// temporary change that is in effect has released its lock.
+    pub async fn is_locked(&self, target: &Target) -> Result<bool> {
+        let query = sqlx::query_scalar(
+            "select exists (select from run
+                 where ended_at is null and started_at is not null and not aside
+                     and $1 = any(objects || targets || target))",
+        );
+        query.bind(target.key()).fetch_one(&self.pool).await.map_err(sql("read the lock of a target"))
     }
 
     /// Reads one page, with the time when each request was made. Forged requests are included.
