@@ -73,7 +73,8 @@ begin
     end if;
     -- This statement has a new snapshot, so it sees the claims that were committed during the wait
     -- for the lock. It must not refuse a run that `next_runs` returns again, because workers repeat
-    -- a refused claim immediately.
+    -- a refused claim immediately. So it ignores the objects of break-glass requests: `next_runs` can
+    -- return one together with another run on the same object.
     if exists (
            select from run other
            where other.targets is not null and other.id <> new.id
@@ -85,11 +86,11 @@ begin
              and other.started_at is not null and other.ended_at is null and not other.aside)
        or not is_emergency and exists (
            select from run other
-           where other.objects is not null and other.id <> new.id and shares_object(other, new)
+           where other.objects is not null and other.id <> new.id and not other.urgent and shares_object(other, new)
              and other.started_at is not null and other.ended_at is null and not other.aside)
        or not is_emergency and new.objects is not null and exists (
            select from run other
-           where other.id <> new.id and shares_object(other, new)
+           where other.id <> new.id and not other.urgent and shares_object(other, new)
              and other.started_at is not null and other.ended_at is null and not other.aside) then
         raise exception 'another run holds a target of run %', new.id
             using errcode = 'unique_violation', constraint = 'run_one_per_target';

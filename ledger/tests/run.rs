@@ -325,6 +325,29 @@ async fn the_end_of_a_temporary_break_glass_change_waits_for_a_file_with_its_obj
 }
 
 #[tokio::test]
+async fn two_break_glass_requests_for_one_object_do_not_stall_the_queue() {
+    let (ledger, _) = fresh("urgentboth").await;
+    submit_file(&ledger, "shop", "checkout").await;
+    let blocker = claimed(&ledger, "w1", LEASE).await;
+    let mut plan = plan("checkout");
+    let urgent = |plan: &Plan, key: &str, now| {
+        let ask = Ask { break_glass: true, target: plan.target.clone(), ..ask(key) };
+        Request::new(RequestId::new(), ask, masked_plan(plan), allow(), "policy-1".into(), now)
+    };
+    store(&ledger, &urgent(&plan, "temporary", at(1)), &plan).await;
+    let temporary = try_claim(&ledger, "w1", at(2)).await.unwrap();
+    let wait = RunWait { frees_target: true, ..RunWait::new("its end", at(2), Timestamp::UNIX_EPOCH) };
+    ledger.pause_run(&temporary.fence, &wait, at(2)).await.unwrap();
+    ledger.wake_run(temporary.run.id).await.unwrap();
+    plan.target = blocker.plan.target.clone();
+    store(&ledger, &urgent(&plan, "older file", NOW), &plan).await;
+    ledger.end_run(&blocker.fence, &failed(), at(3)).await.unwrap();
+
+    let claims = tokio::time::timeout(LEASE, ledger.claim_runs("w1", LEASE, 9, at(4))).await;
+    assert_eq!(claims.expect("an end of the retries").unwrap().len(), 2);
+}
+
+#[tokio::test]
 async fn rebuilds_in_one_namespace_run_one_at_a_time() {
     let (ledger, _) = fresh("rebuilds").await;
     let submit = async |action: &str, namespace: &str, name: &str| {

@@ -119,7 +119,7 @@ impl WrittenValues {
     }
 
     /// Leaves out the time of a restart if somebody has restarted the workload again after `time`.
-    /// The later restart also replaces all pods. An earlier time means that somebody has rolled back.
+    /// The later restart also replaces all pods. An earlier time indicates a rollback.
     pub fn without_restart_after(mut self, time: Timestamp) -> WrittenValues {
         let path = child(&format!("{TEMPLATE}/metadata/annotations"), RESTARTED_AT);
         // kubectl writes whole seconds.

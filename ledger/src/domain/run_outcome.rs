@@ -94,7 +94,7 @@ names! {
         /// Petrel gave up an undo. The request gets the state `Unknown`, so that Petrel alerts
         /// people.
         UndoFailed = "undo_failed",
-        /// The cleanup of a runbook failed after a change. The request also gets the state `Unknown`.
+        /// The cleanup of a runbook failed after a change. The state is `Unknown`, too.
         CleanupFailed = "cleanup_failed",
     }
 }
