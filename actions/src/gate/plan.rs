@@ -17,8 +17,8 @@ use ledger::{
 use serde_json::Value;
 
 /// The warning for a break-glass request, which does not wait for runs with another target.
-const OVERLAP: &str = "another request is changing this object, and the two can prevent or reverse each other's \
-    undo; find that request with `requests`, and check the object when both have ended";
+const OVERLAP: &str = "another request is changing this object; find it with `requests`. If it has another target, \
+    both run at the same time, and can prevent or reverse each other's undo";
 
 /// A request that the gate has not stored yet, with everything that planning needs.
 pub(super) struct Submission<'a> {
