@@ -2,9 +2,11 @@
 //! `/metrics` reads from the database.
 
 mod database;
+mod flags;
 mod register;
 
 use database::DatabaseGauges;
+pub use flags::FlagGauge;
 use heal::intake::EventCounter;
 use ledger::Gauges;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -14,7 +16,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
-use register::{add, gauge_value, register_age, register_duration};
+use register::{add, register_age, register_duration};
 use serde::Serialize;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -90,8 +92,8 @@ pub struct Metrics {
     pub inbox_duration: Histogram,
     /// Time from the approval of a change to its start.
     pub run_start_duration: Histogram,
-    unreachable_clusters: LateGauge,
-    unwatchable_clusters: LateGauge,
+    pub unreachable_clusters: FlagGauge,
+    pub unwatchable_clusters: FlagGauge,
     unreadable_schedules: LateGauge,
     refused_files: Family<FileLabels, Gauge>,
     panics: Counter,
@@ -130,14 +132,16 @@ impl Default for Metrics {
                 "run_start_duration",
                 "Time from the approval of a change to its start",
             ),
-            unreachable_clusters: add(
+            unreachable_clusters: FlagGauge::register(
                 process,
                 "unreachable_clusters",
+                "name",
                 "Clusters that do not answer this replica",
             ),
-            unwatchable_clusters: add(
+            unwatchable_clusters: FlagGauge::register(
                 process,
                 "unwatchable_clusters",
+                "name",
                 "Watched clusters whose watches fail, stall or lack rights",
             ),
             unreadable_schedules: add(
@@ -347,14 +351,6 @@ impl Metrics {
         }));
     }
 
-    pub fn set_unreachable_clusters(&self, count: usize) {
-        self.unreachable_clusters.get_or_create(&[]).set(gauge_value(count));
-    }
-
-    pub fn set_unwatchable_clusters(&self, count: usize) {
-        self.unwatchable_clusters.get_or_create(&[]).set(gauge_value(count));
-    }
-
     pub fn set_unreadable_schedules(&self, count: i64) {
         self.unreadable_schedules.get_or_create(&[]).set(count);
     }
@@ -430,12 +426,14 @@ mod tests {
         for name in ["\npetrel_unreachable_clusters", "\npetrel_unwatchable_clusters"] {
             assert!(!early.contains(name), "Petrel has not asked the clusters yet:\n{early}");
         }
-        metrics.set_unreachable_clusters(1);
-        metrics.set_unwatchable_clusters(2);
+        metrics.unreachable_clusters.set([("removed".into(), true)]);
+        metrics.unreachable_clusters.set([("eu".into(), true), ("us".into(), false)]);
+        let request = ledger::RequestId(uuid::Uuid::from_u128(0x1234_abcd));
         metrics.record_inspection("prod-eu", "nodes", true, Duration::from_millis(500));
         let gauges = Gauges {
             open_requests: vec![(RequestState::Awaiting, 2)],
             unsealed_age_s: 0.5,
+            unknown_runs: vec![request],
             ..Gauges::default()
         };
         let text = metrics.inspections() + &metrics.text(&gauges);
@@ -446,8 +444,8 @@ mod tests {
             "petrel_chat_connected{platform=\"discord\"} 0",
             "petrel_chat_connected{platform=\"slack\"} 1",
             "petrel_unsealed_entry_age_seconds 0.5",
-            "petrel_unreachable_clusters{} 1",
-            "petrel_unwatchable_clusters{} 2",
+            "petrel_unreachable_clusters{name=\"eu\"} 1\npetrel_unreachable_clusters{name=\"us\"} 0\n",
+            "petrel_unknown_runs{request=\"1234abcd\"} 1",
             "petrel_checkpoint_failures_total 0",
             "petrel_slack_refused_total 0",
             "petrel_disk_full_errors_total 0",

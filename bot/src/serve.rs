@@ -293,7 +293,7 @@ fn start_cluster_workers(app: &App, tasks: &TaskTracker) {
     heal::start(&app.healer, tasks);
     spawn_worker(app, tasks, drill::work);
     spawn_worker(app, tasks, clusters::work);
-    spawn_worker(app, tasks, clusters::count_unreachable);
+    spawn_worker(app, tasks, clusters::report_unreachable);
     spawn_worker(app, tasks, inspect::work);
     spawn_worker(app, tasks, investigate::work);
 }

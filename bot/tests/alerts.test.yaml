@@ -9,7 +9,7 @@ tests:
       - {series: petrel_event_duration_seconds_count, values: 0+10x40}
       - {series: 'petrel_run_start_duration_seconds_bucket{le="1.0"}', values: 0+9x40}
       - {series: petrel_run_start_duration_seconds_count, values: 0+10x40}
-      - {series: petrel_unknown_runs, values: 1x40}
+      - {series: 'petrel_unknown_runs{request="1234abcd"}', values: 1x40}
     alert_rule_test:
       - alertname: PetrelAnswersSlowly
         eval_time: 30m
@@ -28,19 +28,19 @@ tests:
       - alertname: PetrelRunUnknown
         eval_time: 1m
         exp_alerts:
-          - exp_labels: {severity: critical}
+          - exp_labels: {severity: critical, request: 1234abcd}
             exp_annotations:
               summary: The result of a change is unknown
-              description: Petrel could not determine whether 1 changes of the last day took effect, or could not take them back. The page of each request says where to look.
+              description: "Petrel could not determine whether a change took effect, or could not undo it. Type `request 1234abcd` to see where to look."
 
   - name: a short outage of the database resolves no alert
     interval: 1m
     input_series:
-      - {series: petrel_unknown_runs, values: 1x10 stale}
+      - {series: 'petrel_unknown_runs{request="1234abcd"}', values: 1x10 stale}
       - {series: petrel_given_up_cards, values: 1x10 stale}
       - {series: petrel_blocked_rules, values: 1x10 stale}
       - {series: petrel_storms, values: 1x10 stale}
-      - {series: petrel_overdue_undos, values: 1x10 stale}
+      - {series: 'petrel_overdue_undos{request="1234abcd"}', values: 1x10 stale}
       - {series: petrel_database_up, values: 1x10 0x5}
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing", alertname!~"Petrel(Database)?Down"})
@@ -54,7 +54,7 @@ tests:
       - {series: petrel_event_duration_seconds_count, values: 0+10x40}
       - {series: 'petrel_run_start_duration_seconds_bucket{le="1.0"}', values: 0+10x40}
       - {series: petrel_run_start_duration_seconds_count, values: 0+10x40}
-      - {series: petrel_unknown_runs, values: 0x40}
+      - {series: 'petrel_unknown_runs{request="1234abcd"}', values: 0x40}
     alert_rule_test:
       - {alertname: PetrelAnswersSlowly, eval_time: 30m}
       - {alertname: PetrelRunsStartLate, eval_time: 30m}
@@ -87,16 +87,16 @@ tests:
   - name: an undo is late for two minutes, and another one keeps failing during a restart
     interval: 1m
     input_series:
-      - {series: petrel_overdue_undos, values: 1 1 0 0 0 0 1 1 1 0 1x10}
+      - {series: 'petrel_overdue_undos{request="1234abcd"}', values: 1 1 0 0 0 0 1 1 1 0 1x10}
     alert_rule_test:
       - {alertname: PetrelUndoOverdue, eval_time: 5m}
       - alertname: PetrelUndoOverdue
         eval_time: 13m
         exp_alerts:
-          - exp_labels: {severity: critical}
+          - exp_labels: {severity: critical, request: 1234abcd}
             exp_annotations:
               summary: A change should be undone, but is still in effect
-              description: "1 changes are not undone yet. Their undo fails, or waits for a cluster, a service, a decision, a worker or another request. `requests --state running --state verifying` lists them."
+              description: "The undo fails, or waits for a cluster, a service, a decision, a worker or another request. Type `request 1234abcd` to see why."
 
   - name: the last value of a deleted pod raises no alert
     interval: 1m
@@ -175,16 +175,16 @@ tests:
   - name: Petrel has lost its rights in a cluster, and cannot write checkpoints
     interval: 1m
     input_series:
-      - {series: petrel_unwatchable_clusters, values: 1x20}
+      - {series: 'petrel_unwatchable_clusters{name="eu"}', values: 1x20}
       - {series: petrel_checkpoint_failures_total, values: 0+1x20}
     alert_rule_test:
       - alertname: PetrelCannotWatchCluster
         eval_time: 6m
         exp_alerts:
-          - exp_labels: {severity: warning}
+          - exp_labels: {severity: warning, name: eu}
             exp_annotations:
               summary: Petrel cannot watch a cluster
-              description: "In 1 watched clusters, watches fail, stall or lack rights, so Petrel misses problems there. Petrel's log names the cluster, and `petrel check` names missing rights."
+              description: "The watches of cluster eu fail, stall or lack rights, so Petrel misses problems there. Petrel's log has details, and `petrel check` names missing rights."
       - alertname: PetrelCheckpointsNotWritten
         eval_time: 15m
         exp_alerts:
@@ -196,17 +196,17 @@ tests:
   - name: a restart of Petrel does not reset the alert about a cluster, and an answer ends it at once
     interval: 1m
     input_series:
-      - {series: 'petrel_unreachable_clusters{pod="old"}', values: 1 1 1 stale}
-      - {series: 'petrel_unreachable_clusters{pod="new"}', values: _ _ _ _ _ 1 1 0}
+      - {series: 'petrel_unreachable_clusters{name="eu", pod="old"}', values: 1 1 1 stale}
+      - {series: 'petrel_unreachable_clusters{name="eu", pod="new"}', values: _ _ _ _ _ 1 1 0}
     alert_rule_test:
       - {alertname: PetrelClusterUnreachable, eval_time: 4m}
       - alertname: PetrelClusterUnreachable
         eval_time: 5m
         exp_alerts:
-          - exp_labels: {severity: warning}
+          - exp_labels: {severity: warning, name: eu}
             exp_annotations:
               summary: Petrel cannot reach a cluster
-              description: "1 clusters do not answer. Until they do, Petrel cannot change or heal them. To see their names and the reasons, type `clusters` in a chat or the console, or run `petrel check`."
+              description: "Cluster eu does not answer, so Petrel cannot change or heal it. For details, type `clusters` in a chat or the console, or run `petrel check`."
       - {alertname: PetrelClusterUnreachable, eval_time: 7m}
 
   - name: the paging service fails once, and later refuses every event
@@ -308,16 +308,16 @@ tests:
   - name: an undo that leaves a workload unhealthy raises an alert
     interval: 1m
     input_series:
-      - {series: petrel_unhealthy_undos, values: 0x9 2x30}
+      - {series: 'petrel_unhealthy_undos{request="1234abcd"}', values: _x10 1x30}
     alert_rule_test:
       - {alertname: PetrelUnhealthyAfterUndo, eval_time: 9m}
       - alertname: PetrelUnhealthyAfterUndo
         eval_time: 11m
         exp_alerts:
-          - exp_labels: {severity: warning}
+          - exp_labels: {severity: warning, request: 1234abcd}
             exp_annotations:
               summary: A workload may be unhealthy after an undo
-              description: "Petrel has undone 2 changes within an hour, but could not confirm that their workloads recovered. Look for them in `requests --state rolled_back --state failed`, and check these workloads."
+              description: "Petrel has undone a change, but could not confirm that the workload recovered. Type `request 1234abcd`, and check that workload."
 
   - name: one failed call of the compliance service raises an alert for 15 minutes
     interval: 1m
@@ -361,3 +361,23 @@ tests:
           - {labels: '{alertname="PetrelHealingBlocked"}', value: 1}
           - {labels: '{alertname="PetrelPanics"}', value: 1}
       - {expr: *firing, eval_time: 30m}
+
+  - name: a firing alert does not hide a second request or cluster
+    interval: 1m
+    input_series:
+      - {series: 'petrel_unknown_runs{request="a"}', values: 1x30}
+      - {series: 'petrel_unknown_runs{request="b"}', values: _x10 1x20}
+      - {series: 'petrel_unverified_changes{request="a"}', values: 1x30}
+      - {series: 'petrel_unverified_changes{request="b"}', values: _x10 1x20}
+      - {series: 'petrel_unhealthy_undos{request="a"}', values: 1x30}
+      - {series: 'petrel_unhealthy_undos{request="b"}', values: _x10 1x20}
+      - {series: 'petrel_overdue_undos{request="a"}', values: 1x30}
+      - {series: 'petrel_overdue_undos{request="b"}', values: _x10 1x20}
+      - {series: 'petrel_unreachable_clusters{name="a"}', values: 1x30}
+      - {series: 'petrel_unreachable_clusters{name="b"}', values: _x10 1x20}
+      - {series: 'petrel_unwatchable_clusters{name="a"}', values: 1x30}
+      - {series: 'petrel_unwatchable_clusters{name="b"}', values: _x10 1x20}
+    promql_expr_test:
+      - expr: count(ALERTS{alertstate="firing", alertname!="PetrelDown"})
+        eval_time: 20m
+        exp_samples: [{value: 12}]

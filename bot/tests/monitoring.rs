@@ -24,8 +24,6 @@ fn the_dashboard_and_the_alerts_use_metrics_that_exist() {
     metrics.count_delivery_failure("slack");
     metrics.expect_chat_connection("slack");
     metrics.set_refused_file("policy", true);
-    metrics.set_unreachable_clusters(0);
-    metrics.set_unwatchable_clusters(0);
     metrics.set_unreadable_schedules(0);
     let gauges = Gauges { open_requests: vec![(RequestState::Awaiting, 1)], ..Gauges::default() };
     let text = metrics.text(&gauges);

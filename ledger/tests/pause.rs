@@ -290,7 +290,7 @@ async fn a_temporary_change_frees_its_target_and_people_hear_of_its_end_in_time(
 #[tokio::test]
 async fn a_temporary_change_is_overdue_from_its_end_until_a_worker_claims_it() {
     let (ledger, sql) = fresh_with_sql("temporary_overdue").await;
-    let overdue_undos = async || ledger.gauges().await.unwrap().overdue_undos;
+    let overdue_undos = async || ledger.gauges().await.unwrap().overdue_undos.len();
     submitted(&ledger, "checkout", allow()).await;
     let claim = claimed(&ledger, "w1", LEASE).await;
     let until = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(1);
@@ -311,5 +311,5 @@ async fn a_run_that_break_glass_has_paused_is_not_an_overdue_undo() {
     asking(&ledger).await;
     interrupted(&ledger).await;
     sql.execute("update run set waits_until = now() where aside").await.unwrap();
-    assert_eq!(ledger.gauges().await.unwrap().overdue_undos, 0);
+    assert_eq!(ledger.gauges().await.unwrap().overdue_undos.len(), 0);
 }

@@ -130,7 +130,7 @@ async fn an_undo_is_overdue_from_its_report_until_its_step_ends() {
     let (ledger, _) = fresh("lateundo").await;
     submitted(&ledger, "checkout", allow()).await;
     let Claim { fence, .. } = claimed(&ledger, "w1", LEASE).await;
-    let overdue_undos = async || ledger.gauges().await.unwrap().overdue_undos;
+    let overdue_undos = async || ledger.gauges().await.unwrap().overdue_undos.len();
     ledger.begin_verify(&fence, at(300), at(5)).await.unwrap();
     ledger.report_late_undo(&fence, "the cluster does not answer").await.unwrap();
     ledger.begin_undo(&fence, UndoCause::VerificationFailed, "pods crash", at(6)).await.unwrap();

@@ -195,7 +195,9 @@ impl Attempt<'_> {
         let is_unchanged = seen.as_ref().is_some_and(|seen| is_as_planned(plan, step, seen));
         let is_fresh = matches!(request.decision, Decision::Allow { .. })
             && Timestamp::now().duration_since(request.created_at) < IMPACT_LASTS;
-        if is_unchanged && is_fresh {
+        // Drills have their own lock, so another run can have started on the same target.
+        let must_yield = plan.is_drill() && self.runner.ledger.is_locked(&plan.target).await?;
+        if is_unchanged && is_fresh && !must_yield {
             return Ok(Recheck::Holds(seen));
         }
         // Do not render a chart again, because it can contain random values.

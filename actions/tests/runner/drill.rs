@@ -338,3 +338,18 @@ async fn a_new_first_container_does_not_count_as_a_repair() {
     env.ends(id, RequestState::RolledBack).await;
     assert_eq!(template(&env)["containers"][1], before["containers"][0]);
 }
+
+#[tokio::test]
+async fn a_drill_does_not_start_beside_a_run_that_was_claimed_after_its_plan() {
+    let env = Environment::new("drill_simultaneous").await;
+    env.deployment("checkout", 2).await;
+    let drill = env.planned("drill oom deploy/checkout --for 1s", |_| {}).await;
+    env.ask("scale deploy/checkout 3").await;
+    let lease = std::time::Duration::from_secs(600);
+    env.ledger.claim_runs("slow", lease, 1, jiff::Timestamp::now()).await.expect("a claim");
+    let id = env.submit(&drill).await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("another request is changing Deployment checkout"), "{note}");
+    assert_eq!(env.step_keys(), [""; 0]);
+}

@@ -84,7 +84,7 @@ async fn a_change_that_cannot_be_read_back_is_unknown_and_the_message_says_where
     eventually("the effect", || async { !env.step_keys().is_empty() }).await;
     env.practice.faults().refuse(true);
     let note = env.ends(id, RequestState::Unknown).await;
-    assert_eq!(env.ledger.gauges().await.unwrap().unknown_runs, 1, "/metrics reports it");
+    assert_eq!(env.ledger.gauges().await.unwrap().unknown_runs.len(), 1, "/metrics reports it");
     assert!(
         note.contains(&format!("{id}/1/act/0"))
             && note.contains("get deployment.apps checkout -n shop -o yaml")

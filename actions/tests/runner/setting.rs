@@ -149,7 +149,7 @@ async fn people_decide_about_a_setting_that_the_service_does_not_show() {
         let (env, id, stand_in, _runner) = changed_setting(&name, 200, |_, _| (405, json!({}))).await;
         let asks = asked(&env, id).await.asks;
         assert!(matches!(&asks, QuestionKind::Overwrite { why } if why.contains("405")), "{asks:?}");
-        assert_eq!(env.ledger.gauges().await.unwrap().overdue_undos, 1);
+        assert_eq!(env.ledger.gauges().await.unwrap().overdue_undos.len(), 1);
         answer(&env, id, "ann", choice, Some("nobody else uses it")).await;
         let (ended, note) = env.end(id).await;
         assert_eq!((ended, count(&stand_in, "PUT")), (state, changes), "{note}");
@@ -189,7 +189,7 @@ async fn a_temporary_setting_raises_an_alert_if_its_service_is_down_or_somebody_
     let (id, _runner) = (env.ask("set-briefly deploy/checkout").await, env.runner("w1").await);
     let is_late = async || env.view(id).await.run?.progress.filter(|line| line.starts_with("Not undone yet"));
     eventually("the outage on the card", is_late).await;
-    assert_eq!(env.ledger.gauges().await.unwrap().overdue_undos, 1);
+    assert_eq!(env.ledger.gauges().await.unwrap().overdue_undos.len(), 1);
     switch.store(true, Ordering::Relaxed);
     let note = env.ends(id, RequestState::Unknown).await;
     assert!(note.contains("in the service's settings"), "{note}");

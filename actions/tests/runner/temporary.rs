@@ -113,7 +113,7 @@ async fn a_temporary_change_outlasts_a_brief_refusal_and_calls_people_after_a_lo
         env.cancel(id).await;
         if end == RequestState::Unknown {
             let says_so = async || {
-                let is_counted = env.ledger.gauges().await.unwrap().overdue_undos == 1;
+                let is_counted = env.ledger.gauges().await.unwrap().overdue_undos.len() == 1;
                 let progress = env.view(id).await.run?.progress;
                 progress.filter(|line| is_counted && line.starts_with("Not undone yet"))
             };
@@ -186,7 +186,7 @@ async fn a_temporary_change_is_overdue_if_an_outage_prolongs_its_check() {
     let env = environment("steps_temporary_overdue").await;
     let _runner = env.runner("w1").await;
     let flow = Flow { undo: UndoWhen::Always, ..Flow::default() };
-    let overdue_undos = async || env.ledger.gauges().await.unwrap().overdue_undos;
+    let overdue_undos = async || env.ledger.gauges().await.unwrap().overdue_undos.len();
     for (lasts_s, code, expected) in [(1, 503, 1), (1, 403, 1), (3600, 503, 0)] {
         let id = ask(&env, vec![endless_check(), wait(None, lasts_s)], flow.clone()).await;
         eventually("the check", async || env.view(id).await.run?.progress).await;

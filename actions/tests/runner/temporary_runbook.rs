@@ -384,10 +384,10 @@ async fn an_undo_that_leaves_crashing_pods_is_counted_for_an_alert() {
     env.practice.settled().await;
     let _runner = env.runner("w1").await;
     let id = in_effect(&env, vec![set("it.spec.replicas", value(2))]).await;
-    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos, 0);
+    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos.len(), 0);
     env.cancel(id).await;
     env.ends(id, RequestState::RolledBack).await;
-    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos, 1);
+    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos.len(), 1);
 }
 
 #[tokio::test]

@@ -51,7 +51,7 @@ async fn undoing_the_restart_of_a_crashing_workload_does_not_wait_for_its_rollou
     let (_, problem) = note.split_once("Undone, but there is a problem: ").expect(&note);
     assert!(problem.contains("CrashLoopBackOff"), "{note}");
     assert_eq!(env.view(id).await.request.failure, Some(RunFailure::UnverifiedUnhealthy));
-    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos, 1);
+    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos.len(), 1);
 }
 
 #[tokio::test]
@@ -126,6 +126,7 @@ async fn an_object_that_somebody_else_changed_is_not_undone() {
     );
     assert_eq!((env.image("checkout").as_str(), env.replicas("checkout")), ("crash", 5));
     assert_eq!(env.view(id).await.request.failure, Some(RunFailure::Unverified));
+    assert_eq!(env.ledger.gauges().await.unwrap().unverified_changes, [id], "an alert reports it");
     assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
 }
 
@@ -437,5 +438,5 @@ async fn an_incomplete_undo_checks_the_deployment_that_it_has_restored() {
     env.cancel(id).await;
     let note = env.ends(id, RequestState::Failed).await;
     assert!(note.contains("could not verify the restored Deployment cart"), "{note}");
-    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos, 1);
+    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos.len(), 1);
 }

@@ -75,3 +75,12 @@ async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response,
     let inspections = if is_protected { app.metrics.inspections() } else { String::new() };
     Ok(([(CONTENT_TYPE, OPEN_METRICS)], inspections + &text).into_response())
 }
+
+/// Returns a cluster's name, or a pseudonym if anybody can read `/metrics` (G13).
+pub fn cluster_label(app: &App, cluster: &str) -> String {
+    if app.config.metrics.token.is_some() {
+        return cluster.into();
+    }
+    let signature = app.ledger.keys().sign("cluster in metrics", &cluster);
+    format!("hidden-{}", &signature[signature.len() - 8..])
+}

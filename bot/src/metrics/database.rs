@@ -1,5 +1,6 @@
 //! The gauges that each call of `/metrics` reads from the database.
 
+use super::FlagGauge;
 use super::register::{add, gauge_value, register_age};
 use ledger::{Gauges, RequestState};
 use prometheus_client::encoding::EncodeLabelSet;
@@ -23,9 +24,10 @@ impl StateLabels {
 pub struct DatabaseGauges {
     requests: Family<StateLabels, Gauge>,
     runs: Family<StateLabels, Gauge>,
-    unknown_runs: Gauge,
-    unhealthy_undos: Gauge,
-    overdue_undos: Gauge,
+    unknown_runs: FlagGauge,
+    unverified_changes: FlagGauge,
+    unhealthy_undos: FlagGauge,
+    overdue_undos: FlagGauge,
     undelivered_cards: Gauge,
     given_up_cards: Gauge,
     /// Its exported name is `petrel_unhandled_events`.
@@ -47,19 +49,28 @@ impl DatabaseGauges {
         DatabaseGauges {
             requests: add(registry, "requests", "Open requests, by state"),
             runs: add(registry, "runs", "Runs that wait for a worker (queued) or have one (held)"),
-            unknown_runs: add(
+            unknown_runs: FlagGauge::register(
                 registry,
                 "unknown_runs",
+                "request",
                 "Runs of the last day whose result Petrel could not determine",
             ),
-            unhealthy_undos: add(
+            unverified_changes: FlagGauge::register(
+                registry,
+                "unverified_changes",
+                "request",
+                "Changes of the last hour that failed their verification and were not undone",
+            ),
+            unhealthy_undos: FlagGauge::register(
                 registry,
                 "unhealthy_undos",
+                "request",
                 "Undos of the last hour after which Petrel could not confirm that the target is healthy",
             ),
-            overdue_undos: add(
+            overdue_undos: FlagGauge::register(
                 registry,
                 "overdue_undos",
+                "request",
                 "Undos that need a decision, and late undos of drills and temporary changes",
             ),
             undelivered_cards: add(registry, "undelivered_cards", "Cards that wait for their delivery"),
@@ -114,9 +125,14 @@ impl DatabaseGauges {
         }
         self.runs.get_or_create(&StateLabels::of("queued")).set(gauge_value(gauges.queued_runs));
         self.runs.get_or_create(&StateLabels::of("held")).set(gauge_value(gauges.held_runs));
-        self.unknown_runs.set(gauge_value(gauges.unknown_runs));
-        self.unhealthy_undos.set(gauge_value(gauges.unhealthy_undos));
-        self.overdue_undos.set(gauge_value(gauges.overdue_undos));
+        for (gauge, requests) in [
+            (&self.unknown_runs, &gauges.unknown_runs),
+            (&self.unverified_changes, &gauges.unverified_changes),
+            (&self.unhealthy_undos, &gauges.unhealthy_undos),
+            (&self.overdue_undos, &gauges.overdue_undos),
+        ] {
+            gauge.set(requests.iter().map(|request| (request.short(), true)));
+        }
         self.undelivered_cards.set(gauge_value(gauges.undelivered_cards));
         self.given_up_cards.set(gauge_value(gauges.given_up_cards));
         self.unhandled_inbox_messages.set(gauge_value(gauges.unhandled_inbox_messages));

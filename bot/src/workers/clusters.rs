@@ -1,7 +1,7 @@
 //! Reloads the `[[cluster]]` settings without a restart, from `petrel.toml` and from the files that
 //! `petrel cluster add` writes.
 
-use crate::{app::App, config::Config};
+use crate::{app::App, config::Config, interfaces::metrics::cluster_label};
 use actions::cluster::Cluster;
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
@@ -49,7 +49,7 @@ pub async fn work(app: App) {
 
 /// Updates the metric of clusters that do not respond or do not let Petrel watch. Healing does not
 /// work there, and without the metric nobody might notice for days.
-pub async fn count_unreachable(app: App) {
+pub async fn report_unreachable(app: App) {
     let mut ticker = Ticker::new(ASK_EVERY, &app.stop);
     ticker.wait(ASK_EVERY);
     let mut logged: Vec<String> = Vec::new();
@@ -62,13 +62,13 @@ pub async fn count_unreachable(app: App) {
         let mut unreachable: Vec<String> = Vec::new();
         for (cluster, answer) in clusters.iter().map(Cluster::name).zip(&answers) {
             let Err(error) = answer else { continue };
-            // The metric names no clusters, so the log does.
             if !logged.iter().any(|known| known == cluster) {
                 tracing::warn!(cluster, %error, "the cluster does not answer");
             }
             unreachable.push(cluster.into());
         }
-        app.metrics.set_unreachable_clusters(unreachable.len());
+        let labels = || clusters.iter().map(|cluster| cluster_label(&app, cluster.name()));
+        app.metrics.unreachable_clusters.set(labels().zip(answers.iter().map(Result::is_err)));
         for cluster in logged.iter().filter(|cluster| !unreachable.contains(cluster)) {
             tracing::info!(cluster, "the cluster answers again, or was removed");
         }
@@ -82,10 +82,10 @@ pub async fn count_unreachable(app: App) {
         let answering = clusters.iter().zip(answers).filter(|(_, answer)| answer.is_ok());
         answered_at.extend(answering.map(|(cluster, _)| (cluster.name().into(), Instant::now())));
         answered_at.retain(|_, at| at.elapsed() < SHORT_OUTAGE);
-        let unwatchable = clusters.iter().zip(missing).filter(|(cluster, rights)| {
+        let unwatchable = clusters.iter().zip(missing).map(|(cluster, rights)| {
             let is_stale = cluster.is_watched() && stale.iter().any(|one| one.cluster == cluster.name());
             !rights.is_empty() || (is_stale && answered_at.contains_key(cluster.name()))
         });
-        app.metrics.set_unwatchable_clusters(unwatchable.count());
+        app.metrics.unwatchable_clusters.set(labels().zip(unwatchable));
     }
 }

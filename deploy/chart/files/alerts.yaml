@@ -29,11 +29,11 @@ groups:
           description: "{{ $value | humanizePercentage }} of changes start later than 1 s after their approval. Changes of the same target wait for each other; otherwise raise the chart value `replicas` or [runner] concurrency."
 
       - alert: PetrelRunUnknown
-        expr: max(last_over_time(petrel_unknown_runs[5m])) > 0
+        expr: max by (request) (last_over_time(petrel_unknown_runs[5m])) > 0
         labels: {severity: critical}
         annotations:
           summary: The result of a change is unknown
-          description: "Petrel could not determine whether {{ $value }} changes of the last day took effect, or could not take them back. The page of each request says where to look."
+          description: "Petrel could not determine whether a change took effect, or could not undo it. Type `request {{ $labels.request }}` to see where to look."
 
   - name: petrel
     rules:
@@ -66,20 +66,27 @@ groups:
       # The second part keeps the alert for a longer time while the database is down.
       - alert: PetrelUndoOverdue
         expr: |
-          max(max_over_time(petrel_overdue_undos[2m])) > 0
-          or (max(last_over_time(petrel_overdue_undos[5m])) > 0 and max(petrel_database_up) == 0)
+          max by (request) (max_over_time(petrel_overdue_undos[2m])) > 0
+          or (max by (request) (last_over_time(petrel_overdue_undos[5m])) > 0 and on () max(petrel_database_up) == 0)
         for: 7m
         labels: {severity: critical}
         annotations:
           summary: A change should be undone, but is still in effect
-          description: "{{ $value }} changes are not undone yet. Their undo fails, or waits for a cluster, a service, a decision, a worker or another request. `requests --state running --state verifying` lists them."
+          description: "The undo fails, or waits for a cluster, a service, a decision, a worker or another request. Type `request {{ $labels.request }}` to see why."
+
+      - alert: PetrelFailedChangeNotUndone
+        expr: max by (request) (last_over_time(petrel_unverified_changes[5m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A failed change may still be in effect
+          description: "The change failed its verification, and Petrel did not undo it. For example, somebody else changed the workload at the same time. Type `request {{ $labels.request }}` to see what to do."
 
       - alert: PetrelUnhealthyAfterUndo
-        expr: max(last_over_time(petrel_unhealthy_undos[5m])) > 0
+        expr: max by (request) (last_over_time(petrel_unhealthy_undos[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: A workload may be unhealthy after an undo
-          description: "Petrel has undone {{ $value }} changes within an hour, but could not confirm that their workloads recovered. Look for them in `requests --state rolled_back --state failed`, and check these workloads."
+          description: "Petrel has undone a change, but could not confirm that the workload recovered. Type `request {{ $labels.request }}`, and check that workload."
 
       # A busy queue is never empty, so these alerts count only items that have waited over a minute.
       # `max` comes first. Otherwise the last value of a deleted pod would count for the whole time.
@@ -206,20 +213,20 @@ groups:
       # A replica has no value for this gauge and the next one until it has asked the clusters.
       # `last_over_time` covers that gap, so that a restart of Petrel does not reset the alerts.
       - alert: PetrelClusterUnreachable
-        expr: max(last_over_time(petrel_unreachable_clusters[3m])) > 0
+        expr: max by (name) (last_over_time(petrel_unreachable_clusters[3m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Petrel cannot reach a cluster
-          description: "{{ $value }} clusters do not answer. Until they do, Petrel cannot change or heal them. To see their names and the reasons, type `clusters` in a chat or the console, or run `petrel check`."
+          description: "Cluster {{ $labels.name }} does not answer, so Petrel cannot change or heal it. For details, type `clusters` in a chat or the console, or run `petrel check`."
 
       - alert: PetrelCannotWatchCluster
-        expr: max(last_over_time(petrel_unwatchable_clusters[3m])) > 0
+        expr: max by (name) (last_over_time(petrel_unwatchable_clusters[3m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Petrel cannot watch a cluster
-          description: "In {{ $value }} watched clusters, watches fail, stall or lack rights, so Petrel misses problems there. Petrel's log names the cluster, and `petrel check` names missing rights."
+          description: "The watches of cluster {{ $labels.name }} fail, stall or lack rights, so Petrel misses problems there. Petrel's log has details, and `petrel check` names missing rights."
 
       - alert: PetrelFileRefused
         expr: max by (file) (petrel_refused_files) > 0

@@ -1,7 +1,8 @@
 //! Numbers for `/metrics` and `petrel check`. They are computed on each call.
 
-use crate::{Ledger, RequestState, Result, sql};
+use crate::{Ledger, RequestId, RequestState, Result, sql};
 
+/// Each list has at most 100 requests, because each request becomes a series of a metric.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Gauges {
     pub open_requests: Vec<(RequestState, u64)>,
@@ -9,13 +10,15 @@ pub struct Gauges {
     pub queued_runs: u64,
     /// Number of runs that a worker is executing.
     pub held_runs: u64,
-    /// Number of runs within the last day whose result is unknown.
-    pub unknown_runs: u64,
-    /// Number of undos within the last hour after which the target may be unhealthy.
-    pub unhealthy_undos: u64,
-    /// Number of drills and temporary changes whose time is over, and whose undo fails or waits.
-    /// Also counts each undo that waits for a decision.
-    pub overdue_undos: u64,
+    /// Requests of the last day whose result is unknown.
+    pub unknown_runs: Vec<RequestId>,
+    /// Requests of the last hour that failed their verification, and were not undone.
+    pub unverified_changes: Vec<RequestId>,
+    /// Requests of the last hour whose target may be unhealthy after their undo.
+    pub unhealthy_undos: Vec<RequestId>,
+    /// Drills and temporary changes whose time is over, and whose undo fails or waits.
+    /// Also contains each request whose undo waits for a decision.
+    pub overdue_undos: Vec<RequestId>,
     /// Number of cards that wait for delivery.
     pub undelivered_cards: u64,
     /// Number of cards that Petrel stopped trying to deliver within the last day, because a room
@@ -58,16 +61,21 @@ impl Ledger {
                     where ended_at is null and state = 'verifying') as "verifying!",
                 (select count(*) from run where started_at is null and ended_at is null and waits_for is null) as "queued_runs!",
                 (select count(*) from run where started_at is not null and ended_at is null and waits_for is null) as "held_runs!",
-                (select count(*) from notice
-                    where kind = 'unknown' and due_at > clock_timestamp() - interval '1 day') as "unknown_runs!",
-                (select count(*) from request
+                array(select request from notice
+                    where kind = 'unknown' and due_at > now() - interval '1 day'
+                    order by due_at desc limit 100) as "unknown_runs!",
+                array(select id from request
+                    where failure = 'unverified' and updated_at > now() - interval '1 hour'
+                    order by updated_at desc limit 100) as "unverified_changes!",
+                array(select id from request
                     where failure in ('unverified_unhealthy', 'undone_unhealthy', 'partly_undone_unhealthy')
-                    and updated_at > now() - interval '1 hour') as "unhealthy_undos!",
-                (select count(*) from run where ended_at is null and (undo_is_late
+                    and updated_at > now() - interval '1 hour'
+                    order by updated_at desc limit 100) as "unhealthy_undos!",
+                array(select request from run where ended_at is null and (undo_is_late
                     or (phase = 'undo' and question is not null)
                     -- A temporary change has ended or was cancelled, and no worker has claimed its run.
-                    or aside and phase = 'act' and question is null and coalesce(waits_until < now(), true)))
-                    as "overdue_undos!",
+                    or aside and phase = 'act' and question is null and coalesce(waits_until < now(), true))
+                    order by started_at limit 100) as "overdue_undos!",
                 (select count(*) from delivery where shown < wanted and given_up_at is null) as "undelivered_cards!",
                 (select count(*) from delivery where given_up_at > clock_timestamp() - interval '1 day'
                     and given_up_at > failing_since) as "given_up_cards!",
@@ -88,6 +96,7 @@ impl Ledger {
                     as "unsealed_age_s!""#
         );
         let counts = query.fetch_one(&self.pool).await.map_err(sql("read gauges"))?;
+        let ids = |ids: Vec<uuid::Uuid>| ids.into_iter().map(RequestId).collect();
         Ok(Gauges {
             open_requests: vec![
                 (RequestState::Awaiting, counts.awaiting as u64),
@@ -97,9 +106,10 @@ impl Ledger {
             ],
             queued_runs: counts.queued_runs as u64,
             held_runs: counts.held_runs as u64,
-            unknown_runs: counts.unknown_runs as u64,
-            unhealthy_undos: counts.unhealthy_undos as u64,
-            overdue_undos: counts.overdue_undos as u64,
+            unknown_runs: ids(counts.unknown_runs),
+            unverified_changes: ids(counts.unverified_changes),
+            unhealthy_undos: ids(counts.unhealthy_undos),
+            overdue_undos: ids(counts.overdue_undos),
             undelivered_cards: counts.undelivered_cards as u64,
             given_up_cards: counts.given_up_cards as u64,
             unhandled_inbox_messages: counts.unhandled_events as u64,

@@ -138,7 +138,9 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
             "{note}Starts as soon as the target is free. If another request is stuck on it, find that \
              request with `requests`, and stop it with `cancel`. If it does not stop, use kubectl."
         ),
-        RequestState::Approved => format!("{note}Starts after earlier requests for the same objects."),
+        RequestState::Approved => {
+            format!("{note}Starts after earlier requests for the same objects. Type `requests` to see them.")
+        }
         RequestState::Running | RequestState::Verifying => match (&request.cancel, view.asks()) {
             (_, Some(asked)) => without_backticks(&question_text(asked)),
             // Report a failing undo even if somebody has cancelled the temporary change.

@@ -1,0 +1,2 @@
+-- For the metric `petrel_unverified_changes`.
+create index request_unverified on request (updated_at) where failure = 'unverified';
