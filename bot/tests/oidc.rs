@@ -155,6 +155,23 @@ async fn people_sign_in_with_the_identity_provider_and_get_their_groups_until_th
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sign_in_ends_the_sessions_that_have_other_groups() {
+    let Some(company) = Company::new("oidc_other_groups").await else { return };
+    let (ledger, now) = (&company.app.ledger, Timestamp::now());
+    let sessions = [("fewer", "ann", ""), ("more", "ann", "platform sre admins"), ("bob's", "bob", "")];
+    for (id, name, groups) in sessions {
+        let actor = format!("email:{name}@example.org").parse().unwrap();
+        let groups = groups.split_whitespace().map(String::from).collect();
+        let session = Session { actor, groups, expires: now + SignedDuration::from_hours(1), token: None };
+        ledger.begin_session(id, &session).await.unwrap();
+    }
+    company.sign_in("ann").await;
+    for (id, name, _) in sessions {
+        assert_eq!(ledger.session(id, now).await.unwrap().is_none(), name == "ann", "{id}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sign_in_ends_the_session_that_it_replaces() {
     let Some(company) = Company::new("oidc_replaced").await else { return };
     let (jar, page) = (Arc::<Jar>::default(), format!("{}/policy", company.base));

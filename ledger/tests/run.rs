@@ -567,3 +567,19 @@ async fn the_database_refuses_invalid_changes_of_runs_and_steps() {
         assert!(expected.contains(&code.as_str()), "{statement}: {code}");
     }
 }
+
+#[tokio::test]
+async fn a_running_job_does_not_block_a_file_with_its_cron_job() {
+    for (action, claimed) in [("run-job", 1), ("scale", 0)] {
+        let (ledger, _) = fresh(&format!("runningjob{claimed}")).await;
+        let claim = async || ledger.claim_runs("w1", LEASE, 9, at(2)).await.unwrap();
+        let mut first = request("report", allow());
+        first.ask.action = action.into();
+        store(&ledger, &first, &plan("report")).await;
+        let held = claim().await;
+        submit_file(&ledger, "shop", "report").await;
+        assert!(claim().await.is_empty(), "the Job does not exist yet");
+        ledger.begin_verify(&held[0].fence, at(600), at(2)).await.unwrap();
+        assert_eq!(claim().await.len(), claimed, "{action}");
+    }
+}

@@ -204,6 +204,8 @@ async fn add_restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result
     let (conditions, within_s) =
         (workload.rollout_conditions(Vec::new()), workload.rollout_within_s(blast.total_pods));
     plan.steps.extend(unblock(&conditions));
+    // Restart no further workload if somebody changes the values again.
+    let conditions = [conditions, plan.verify.conditions.clone()].concat();
     plan.steps.push(Step::Wait { conditions, within_s });
     plan.diff.push_str(&format!("@@ then restart {} ({}) @@\n", workload.kind_and_name(), pods(blast.pods)));
     plan.verify.within_s = plan.verify.within_s.max(within_s);

@@ -88,20 +88,25 @@ pub fn is_denied_by_webhook(message: &str) -> bool {
 pub fn without_objects(message: &str) -> String {
     /// A quoted value with more characters than this counts as a whole object, not a field.
     const MAX_FIELD_CHARS: usize = 200;
+    const LABEL: &str = "Invalid value: ";
     // Keep only the first line of a refused pod update. The other lines are a diff of the whole
     // pod.
     let lines = message.split_once('\n').filter(|_| message.contains("pod updates may not"));
     let message = lines.map_or(message, |(first, _)| first);
     // Server-side apply prints a value of the wrong type with all its content.
     if let Some((before, _)) = message.split_once(", got &") {
-        return before.into();
+        // A requester can also put these words into the middle of a quoted object.
+        return match before.split_once(LABEL) {
+            Some((field, _)) => format!("{field}{LABEL}{HIDDEN}"),
+            None => before.into(),
+        };
     }
     // The quoted object can contain any text, so cut at the last closing bracket. Search for it
     // only once, because a message can contain the label thousands of times.
     let ends =
         ["}: ", "]: ", "}\": ", "]\": "].iter().filter_map(|end| Some(message.rfind(end)? + end.len()));
     let last_end = ends.max().unwrap_or_default();
-    for (at, label) in message.match_indices("Invalid value: ") {
+    for (at, label) in message.match_indices(LABEL) {
         let (before, value) = message.split_at(at + label.len());
         let is_structure = value.split(": ").next().is_some_and(|start| start.contains(['{', '[']));
         let end = if last_end > before.len() { last_end - before.len() } else { value.len() };
@@ -275,5 +280,17 @@ mod tests {
         let error = refusal("prod", "x", 418, "<html>teapot</html>".repeat(100).as_bytes(), false);
         assert!(error.to_string().len() < 300, "{error}");
         assert!(error.to_string().contains("teapot"));
+    }
+
+    #[test]
+    fn no_text_in_a_quoted_object_reveals_the_rest_of_it() {
+        for text in [", got &", "pod updates may not", "}: ", "Invalid value: ", "}: , got &"] {
+            // Up to version 1.33, the API server prints objects in Go syntax.
+            let env = r#"core.EnvVar{Name:"PASS", Value:"hunter2"}, "#.repeat(3);
+            let message =
+                format!(r#"template: Invalid value: core.Pod{{{env}Path:"{text}", {env}}}: immutable"#);
+            let shown = without_objects(&message);
+            assert!(shown.starts_with("template: ") && !shown.contains("hunter2"), "{shown}");
+        }
     }
 }

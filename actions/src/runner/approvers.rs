@@ -6,8 +6,11 @@ use super::lease::Result;
 use super::messages::is_completed_change;
 use crate::identity;
 use crate::policy::{Policy, Principal};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, Decision, Person, Phase, Quorum, Step, StepState, Vote};
+
+/// How far the clocks of the replicas that store a passkey and its first vote may differ.
+const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(5);
 
 /// A vote for a request, or an answer to an `approve` step.
 struct Approval<'a> {
@@ -102,11 +105,23 @@ impl Attempt<'_> {
                 {
                     format!("{person} has approved {what}, but is no longer an approver")
                 }
+                _ if self.has_lost_passkey(person, at).await? => {
+                    format!("{person} has approved {what} with a passkey that no longer exists")
+                }
                 Ownership::Kept(_) | Ownership::Unclear => continue,
             };
             return Ok(Some(why));
         }
         Ok(None)
+    }
+
+    /// Returns true if the request needs passkeys, and the person has none left from the time `at`.
+    async fn has_lost_passkey(&self, person: &Person, at: Timestamp) -> Result<bool> {
+        if !matches!(&self.request().decision, Decision::Needs { quorum, .. } if quorum.passkey) {
+            return Ok(false);
+        }
+        let passkeys = self.lease.write(|| self.runner.ledger.passkeys(person)).await?;
+        Ok(passkeys.iter().all(|passkey| passkey.added_at > at + CLOCK_SKEW))
     }
 
     /// Checks whether an identity that a person used at the time `at` still belongs to them.

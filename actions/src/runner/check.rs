@@ -10,13 +10,12 @@ use super::halt::FirstControls;
 use super::pods::Sightings;
 use super::replacement::{ExpectedPods, is_one_of};
 use super::rollout::OrdinalCounts;
-use super::{live, pods, written};
+use super::{live, pods};
 use crate::cluster::{Cluster, ClusterError};
 use crate::objects::{MAX_PODS, Selector, in_trouble, pods_controlled_by, pods_of};
 use jiff::Timestamp;
 use ledger::{Condition, ObjectRef};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Maximum number of ReplicaSets to read. A Deployment keeps ten old ones by default.
@@ -118,8 +117,6 @@ pub(super) struct Verifier<'a> {
     conditions: &'a [Condition],
     sightings: Sightings,
     first_controls: FirstControls,
-    /// The pod spec of each workload of a Helm release when this worker first read it.
-    first_pod_specs: BTreeMap<ObjectRef, Value>,
     /// When the pods were last listed, since the start of verification.
     pods_listed_at: Duration,
 }
@@ -131,7 +128,6 @@ impl<'a> Verifier<'a> {
             conditions,
             sightings: Sightings::new(),
             first_controls: FirstControls::new(),
-            first_pod_specs: BTreeMap::new(),
             pods_listed_at: Duration::ZERO,
         }
     }
@@ -146,9 +142,7 @@ impl<'a> Verifier<'a> {
         let worst =
             verdicts.into_iter().fold(ConditionVerdict::new(ConditionState::Holds), ConditionVerdict::worse);
         let all_hold = worst.state == ConditionState::Holds;
-        let interference = self
-            .find_overwritten_release(&objects)
-            .or_else(|| all_hold.then(|| self.find_interference(&objects))?);
+        let interference = all_hold.then(|| self.find_interference(&objects)).flatten();
         let is_halted = matches!(interference, Some(Interference::Halted(_)));
         let verdict = match interference {
             Some(interference) => interference.into_verdict(),
@@ -221,10 +215,6 @@ impl<'a> Verifier<'a> {
             Ok(seen) => {
                 if let Some(controls) = RolloutControls::of(&seen) {
                     self.first_controls.entry(object.clone()).or_insert(controls);
-                    if self.attempt.changes_release() && self.attempt.is_lasting() {
-                        let pod_spec = || seen["spec"]["template"]["spec"].clone();
-                        self.first_pod_specs.entry(object.clone()).or_insert_with(pod_spec);
-                    }
                 }
                 Ok(Some(seen))
             }
@@ -314,16 +304,6 @@ impl<'a> Verifier<'a> {
         }
         let pods = pods_of(&self.attempt.cluster, object, workload).await?;
         Ok(expected.check(&pods, self.unready_pods(), Timestamp::now()))
-    }
-
-    /// Finds a workload of a Helm release whose pods somebody has changed. This counts as a halt
-    /// even while other conditions fail, because `helm rollback` would discard that change (G7).
-    fn find_overwritten_release(&self, objects: &ReadObjects<'_>) -> Option<Interference> {
-        let (ObjectRef { kind, name, .. }, _) = objects.existing().find(|(object, seen)| {
-            let first = self.first_pod_specs.get(*object);
-            first.is_some_and(|first| !written::contains(&seen["spec"]["template"]["spec"], first))
-        })?;
-        Some(Interference::Halted(format!("somebody else has overwritten the change of {kind} {name}")))
     }
 
     /// Returns the interference with the first object that has one.

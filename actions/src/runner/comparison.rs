@@ -6,7 +6,7 @@ use super::drill;
 use super::effect::{self, Intent, StepOutcome};
 use super::lease::Result;
 use super::step::UNSCALED;
-use super::written::WrittenValues;
+use super::written::{WrittenValues, changes_nothing};
 use crate::catalogue::step_rights::is_never_deleted;
 use crate::gitops;
 use crate::objects::{WORKLOADS, can_adopt, has_adopted, would_adopt};
@@ -23,8 +23,8 @@ pub(super) enum RestoreCheck {
     /// Somebody else has already done what the undo step does.
     Restored,
     NotChangedByRun,
-    /// The object of a temporary change already has the values that the undo step writes. Unlike
-    /// `Restored`, this does not count as a completed undo step.
+    /// A ConfigMap, or the object of a temporary change, already has the values that the undo step
+    /// writes. Unlike `Restored`, this does not count as a completed undo step.
     HasOldValues,
     /// The undo step would delete an object that may contain data, such as a bound volume.
     MayHaveData,
@@ -94,6 +94,11 @@ impl Attempt<'_> {
                 changed_by_others(&object_name(undo))
             }
             ObjectComparison::AsLeftByRun => RestoreCheck::AsLeftByRun(seen),
+            ObjectComparison::ChangedByOthers
+                if object.kind == "ConfigMap" && changes_nothing(undo, &seen) =>
+            {
+                RestoreCheck::HasOldValues
+            }
             ObjectComparison::ChangedByOthers => changed_by_others(&object_name(undo)),
         }
     }

@@ -318,7 +318,7 @@ async fn read_newest(cluster: &Cluster, release: &ObjectRef) -> Result<Option<Ne
     }
 }
 
-fn is_uninstall(arguments: &[String]) -> bool {
+pub(super) fn is_uninstall(arguments: &[String]) -> bool {
     arguments.first().is_some_and(|command| command == "uninstall")
 }
 

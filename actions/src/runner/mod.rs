@@ -43,6 +43,7 @@ mod remaining;
 mod replacement;
 mod report;
 mod reported_error;
+mod reverted;
 mod rollback;
 mod rollout;
 mod setting;

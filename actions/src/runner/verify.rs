@@ -36,7 +36,9 @@ impl Attempt<'_> {
         let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
         let until = now + self.verification_timeout();
         let until = self.lease.write(|| ledger.begin_verify(fence, until, now)).await?;
-        self.watch(&self.plan().verify.conditions, until, OnCancel::Stop).await
+        let workloads = Box::pin(self.read_release_workloads()).await?;
+        let outcome = self.watch(&self.plan().verify.conditions, until, OnCancel::Stop).await?;
+        Box::pin(self.unless_reverted(outcome, &workloads)).await
     }
 
     /// Checks the conditions repeatedly until they hold, fail, or time out at `until`. Progress of
@@ -251,7 +253,10 @@ impl WarningReporter {
             VerifyOutcome::Fails(_) | VerifyOutcome::Halted(_) | VerifyOutcome::SurplusPods(_) => {
                 attempt.update_warnings(conditions, &mut self.stored).await
             }
-            VerifyOutcome::Unknown(_) | VerifyOutcome::Reverted(_) | VerifyOutcome::Cancelled(_) => Ok(()),
+            VerifyOutcome::TakenOver(_)
+            | VerifyOutcome::Unknown(_)
+            | VerifyOutcome::Reverted(_)
+            | VerifyOutcome::Cancelled(_) => Ok(()),
         }
     }
 }

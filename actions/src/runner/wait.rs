@@ -91,9 +91,10 @@ impl Attempt<'_> {
         if !conditions.iter().all(|condition| matches!(condition, Condition::Live { .. })) {
             return Ok(match self.watch(conditions, until, OnCancel::Stop).await? {
                 VerifyOutcome::Holds => StepResult::Done,
-                VerifyOutcome::Fails(why) | VerifyOutcome::Halted(why) | VerifyOutcome::SurplusPods(why) => {
-                    StepResult::Failed(why)
-                }
+                VerifyOutcome::Fails(why)
+                | VerifyOutcome::Halted(why)
+                | VerifyOutcome::TakenOver(why)
+                | VerifyOutcome::SurplusPods(why) => StepResult::Failed(why),
                 VerifyOutcome::Unknown(why) => StepResult::Unknown(why),
                 VerifyOutcome::Reverted(tool) => StepResult::Failed(messages::reverted(tool)),
                 VerifyOutcome::Cancelled(by) => StepResult::Cancelled(by),

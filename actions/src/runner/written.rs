@@ -148,6 +148,11 @@ impl WrittenValues {
             || self.replaced.iter().any(|replaced| is_within(path, replaced))
     }
 
+    /// Returns the object's values of the fields in the pod template.
+    pub fn in_template(&self) -> impl Iterator<Item = &Value> {
+        self.fields.iter().filter(|field| is_within(&field.path, TEMPLATE)).map(|field| &field.found)
+    }
+
     pub fn are_all_same(&self) -> bool {
         self.different().next().is_none()
     }
@@ -202,6 +207,20 @@ impl WrittenValues {
 /// Returns true if the object has the values that a patch contains. Placeholders match any value.
 pub(super) fn has_values(step: &Step, seen: &Value) -> bool {
     WrittenValues::of(step, seen).is_some_and(|values| values.are_all_same())
+}
+
+/// Returns true if a step is a merge patch that would leave the object as it is. Unlike
+/// [`has_values`], compares lists exactly.
+pub(super) fn changes_nothing(step: &Step, seen: &Value) -> bool {
+    fn is_merged(patch: &Value, seen: &Value) -> bool {
+        match patch {
+            Value::Object(parts) if !parts.is_empty() => {
+                parts.iter().all(|(name, part)| is_merged(part, &seen[name]))
+            }
+            _ => patch == seen,
+        }
+    }
+    matches!(step, Step::Patch { kind: PatchKind::Merge, body, .. } if is_merged(body, seen))
 }
 
 /// Returns true if a step patches a pod template, or replaces the whole spec.
@@ -463,5 +482,13 @@ mod tests {
                 "{path}"
             );
         }
+    }
+
+    #[test]
+    fn a_patch_that_would_remove_a_list_item_changes_its_object() {
+        let body = json!({"env": [{"name": "A"}], "labels": {"new": null}});
+        let undo = Step::Patch { object: ledger::testing::object("web"), kind: PatchKind::Merge, body };
+        assert!(changes_nothing(&undo, &json!({"env": [{"name": "A"}], "replicas": 3})));
+        assert!(!changes_nothing(&undo, &json!({"env": [{"name": "A"}, {"name": "B"}]})));
     }
 }

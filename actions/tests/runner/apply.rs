@@ -440,7 +440,7 @@ async fn the_undo_of_a_value_names_readers_whose_pods_started_with_it() {
 }
 
 /// Cordons or uncordons all nodes. No rollout can end while they are cordoned.
-async fn cordon_all(env: &Environment, unschedulable: bool) {
+pub async fn cordon_all(env: &Environment, unschedulable: bool) {
     let nodes: Api<Node> = Api::all(env.client().await);
     let patch = Patch::Merge(json!({"spec": {"unschedulable": unschedulable}}));
     for node in nodes.list(&Default::default()).await.expect("nodes").items {
@@ -664,4 +664,50 @@ async fn the_room_for_a_new_workload_is_unknown_if_a_limit_range_sets_its_size()
         };
         assert_eq!(request.plan.risk, risk, "{:?}", request.plan.blast);
     }
+}
+
+/// Writes the ConfigMap `settings`, as somebody with kubectl would.
+fn set_log_level(env: &Environment, level: &str) {
+    let mut map = settings(json!({"LOG_LEVEL": level}));
+    map["metadata"]["namespace"] = NAMESPACE.into();
+    env.practice.apply(map);
+}
+
+#[tokio::test]
+async fn a_file_does_not_succeed_if_somebody_reverts_or_deletes_one_of_its_objects() {
+    for (name, level) in [("restored", Some("info")), ("deleted", None), ("done", Some("trace"))] {
+        let env = Environment::new(&format!("runner_file_{name}")).await;
+        set_log_level(&env, "info");
+        cordon_all(&env, true).await;
+        let _runner = env.runner("w1").await;
+        let file = [settings(json!({"LOG_LEVEL": "debug"})), deployment("a", 1, "shop/app:1")];
+        let id = verifying(&env, &file).await;
+        match level {
+            Some(level) => set_log_level(&env, level),
+            None => assert!(env.practice.delete("v1", "ConfigMap", Some(NAMESPACE), "settings")),
+        }
+        cordon_all(&env, false).await;
+        let end = if name == "done" { RequestState::Succeeded } else { RequestState::Failed };
+        let note = env.ends(id, end).await;
+        assert!(note.contains(name) && env.get("Deployment", "a").is_some(), "{note}");
+    }
+}
+
+#[tokio::test]
+async fn no_further_reader_restarts_after_somebody_has_restored_the_old_value() {
+    let env = Environment::new("runner_config_set_reverted").await;
+    set_log_level(&env, "info");
+    for name in ["a", "b"] {
+        env.practice.apply(reader(name, "shop/app:1"));
+    }
+    env.practice.settled().await;
+    cordon_all(&env, true).await;
+    let (id, _runner) = (env.ask("config-set cm/settings LOG_LEVEL=debug").await, env.runner("w1").await);
+    let is_restarted =
+        |name: &str| env.get("Deployment", name).expect("it")["metadata"]["annotations"][STEP].is_string();
+    eventually("the first restart", async || is_restarted("a")).await;
+    set_log_level(&env, "info");
+    cordon_all(&env, false).await;
+    let note = env.ends(id, RequestState::RolledBack).await;
+    assert!(note.contains("ConfigMap settings") && !is_restarted("b"), "{note}");
 }

@@ -6,7 +6,10 @@ use super::outside::{count, environment, http};
 use super::plans::{self, answer, approve, asked, has_replicas, paused, scale};
 use crate::metric::standin::StandIn;
 use crate::runbook::write::{at, each, now, op, runbook, set, value, wait};
-use actions::{gate::RunAnswer, runbook::Statement};
+use actions::{
+    gate::{Ballot, RunAnswer},
+    runbook::Statement,
+};
 use jiff::{SignedDuration, Timestamp};
 use ledger::RequestState::{Failed, RolledBack, Succeeded};
 use ledger::{Actor, Ask, DecisionOutcome, Flow, FormulaOperation, LinkOffer, Person, RunChoice, UndoWhen};
@@ -227,4 +230,29 @@ async fn a_late_approval_of_the_plan_does_not_approve_the_next_steps() {
     let late =
         env.gate().answer(RunAnswer::new(id, &bob, RunChoice::Approve), Timestamp::now()).await.unwrap();
     assert!(matches!(&late, DecisionOutcome::Refused(why) if why.to_string().contains("--code")), "{late:?}");
+}
+
+#[tokio::test]
+async fn a_vote_counts_only_while_its_person_has_a_passkey_from_that_time() {
+    let rule =
+        "[[rule]]\nname = 'key'\naction = 'set-image'\ndecide = 'approve'\nfrom = ['sre']\npasskey = true\n";
+    let cases = [("kept", Some(-60), Succeeded), ("deleted", None, Failed), ("replaced", Some(60), Failed)];
+    for (name, added_after_s, end) in cases {
+        let env = Environment::new(&format!("runner_passkey_{name}")).await.with_rules(rule);
+        env.deployment("checkout", 1).await;
+        let request = ask_for_a_vote(&env).await;
+        let (actor, verdict, now) =
+            (ledger::testing::actor("bob"), ledger::Verdict::Approve, Timestamp::now());
+        if let Some(seconds) = added_after_s {
+            let added_at = now + SignedDuration::from_secs(seconds);
+            let passkey = ledger::Passkey { id: name.into(), key: vec![4; 65], counter: 0, added_at };
+            env.ledger.add_passkey(&Person("bob".into()), &actor, &passkey, 0).await.expect("a passkey");
+        }
+        let passkey_for = Some(env.view(request).await.request.digest_for_votes());
+        let ballot = Ballot { request, actor, verdict, digest: None, reason: None, typed: None, passkey_for };
+        env.gate().vote(&ballot, now).await.expect("a vote");
+        let _runner = env.runner("w1").await;
+        let note = env.ends(request, end).await;
+        assert_eq!(note.contains("a passkey that no longer exists"), end == Failed, "{note}");
+    }
 }

@@ -133,6 +133,18 @@ impl Ledger {
         self.end_link_codes(&actors).await
     }
 
+    /// Ends the sessions of an identity that began with other groups than these.
+    pub async fn end_sessions_with_other_groups(&self, actor: &Actor, groups: &[String]) -> Result<()> {
+        let query = sqlx::query!(
+            "insert into ended_session (id, expires_at)
+             select id, expires_at from session where actor = $1 and not (groups @> $2 and groups <@ $2)
+             on conflict do nothing",
+            actor.as_str(),
+            groups
+        );
+        query.execute(&self.pool).await.map(drop).map_err(sql("end sessions with other groups"))
+    }
+
     async fn end_link_codes(&self, actors: &[String]) -> Result<()> {
         let query = sqlx::query!(
             "update link_offer set used_by = actor, used_at = now() where actor = any($1) and used_at is null",

@@ -165,6 +165,8 @@ pub async fn begin_oidc(
     groups: Vec<String>,
     now: Timestamp,
 ) -> Result<String, LedgerError> {
+    // All sessions of an identity share its groups, so a stolen one would gain each new group.
+    app.ledger.end_sessions_with_other_groups(&actor, &groups).await?;
     let secret = bearer::new_secret();
     let token = bearer::sign_in_proof(app, &actor);
     let session = ledger::Session { actor, groups, expires: now + SESSION_LASTS, token };

@@ -6,6 +6,9 @@
 /// Converts Slack's markup back to the line that the person typed. If `mentioned` is set, removes
 /// mentions of the app. Without the app's user id, the first mention counts as the app's.
 pub fn typed(text: &str, app: Option<&str>, mentioned: bool) -> String {
+    // A person who quotes a command with its mention only shows it. Keep that mention, so that the
+    // line is not a valid command.
+    let mentioned = mentioned && !text.trim_start().starts_with(['`', '"', '“']);
     let mut line = String::with_capacity(text.len());
     let mut rest = text;
     let mut removed = false;
@@ -85,6 +88,14 @@ mod tests {
         assert_eq!(mention("<@U0BOT> scale for <@U2|ann> and <@U3>"), "scale for @ann and @U3");
         assert_eq!(typed("<@U1> clusters", None, true), "clusters", "the app's id is unknown");
         assert_eq!(typed("<@U0BOT> help", Some("U0BOT"), false), "@U0BOT help", "not a mention");
+    }
+
+    #[test]
+    fn a_quoted_mention_stays() {
+        for (open, close) in [("`", "`"), ("```", "```"), ("\"", "\""), ("“", "”")] {
+            assert!(mention(&format!("{open}<@U0BOT> approve 1f{close}")).contains("@U0BOT approve"));
+        }
+        assert_eq!(mention("<@U0BOT> `approve 1f`"), "`approve 1f`");
     }
 
     #[test]

@@ -84,6 +84,10 @@ pub(super) fn operate(
 
 /// Calls a function. `arguments` are only needed for error messages.
 pub(super) fn call(name: &str, arguments: &[Formula], values: &[Value]) -> Result<Value, String> {
+    // Kubernetes omits empty lists.
+    if let ("without", [Value::Null, Value::Object(_)]) = (name, values) {
+        return Ok(json!([]));
+    }
     if let Some(missing) = values.iter().position(Value::is_null) {
         return Err(no_value(&arguments[missing]));
     }
