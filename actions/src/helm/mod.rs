@@ -22,7 +22,7 @@ mod values;
 pub(crate) use chart::{contains, release as approved_release, removed_by_uninstall};
 pub(crate) use fetch::{FetchError, fetch};
 pub use health::{health, object_names};
-pub(crate) use release::{HistoryEntry, Hook, history, objects};
+pub(crate) use release::{HistoryEntry, Hook, history, objects, parse_objects};
 pub use release::{Release, Revision, newest, revisions};
 pub(crate) use run::{RenderedChart, change, normalized, render, render_permit, sanitize_error};
 pub use source::{Settings, Source, configure, qualified_chart_name};

@@ -324,7 +324,7 @@ pub async fn objects(
 }
 
 /// Returns the objects in a manifest, with the namespaces that the manifest gives them.
-pub(super) fn parse_objects(manifest: &str) -> Result<Vec<(ObjectRef, Value)>> {
+pub fn parse_objects(manifest: &str) -> Result<Vec<(ObjectRef, Value)>> {
     let options = serde_saphyr::options! {
         // Accept duplicate keys like Helm, because charts often set a label twice.
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,

@@ -9,7 +9,7 @@ use crate::policy::{Policy, Principal};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, Decision, Person, Phase, Quorum, Step, StepState, Vote};
 
-/// How far the clocks of the replicas that store a passkey and its first vote may differ.
+/// Allowed clock skew between the replica that stores a passkey and the one that stores a vote.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(5);
 
 /// A vote for a request, or an answer to an `approve` step.
@@ -115,7 +115,8 @@ impl Attempt<'_> {
         Ok(None)
     }
 
-    /// Returns true if the request needs passkeys, and the person has none left from the time `at`.
+    /// Returns true if the request needs a passkey, and all passkeys that the person had at the
+    /// time `at` have been deleted.
     async fn has_lost_passkey(&self, person: &Person, at: Timestamp) -> Result<bool> {
         if !matches!(&self.request().decision, Decision::Needs { quorum, .. } if quorum.passkey) {
             return Ok(false);

@@ -15,7 +15,7 @@ pub(super) enum VerifyOutcome {
     /// Somebody else has halted the rollout. The text says how.
     Halted(String),
     /// Somebody else has reverted or changed a part of a file or a release. Petrel undoes nothing.
-    TakenOver(String),
+    ChangedByOthers(String),
     /// The change is in effect, but a StatefulSet has not removed all its surplus pods in time.
     SurplusPods(String),
     /// Nobody can find out whether the change helped, for this reason.
@@ -107,7 +107,7 @@ pub(super) fn evaluate(
         Condition::NoSurplusPods { .. } => no_surplus_pods(seen),
         Condition::JobComplete { .. } => job(seen),
         Condition::Field { pointer, equals, .. } => match field(seen, pointer, equals) {
-            // No controller fills a ConfigMap later, so waiting would not help.
+            // Somebody has overwritten a value of `config-set`, so waiting would not help.
             Waiting(why) if object.kind == "ConfigMap" => Fails(format!("ConfigMap {}: {why}", object.name)),
             // A claim is not the target of its request, so the text must name it.
             Waiting(why) if object.kind == "PersistentVolumeClaim" => {

@@ -262,6 +262,21 @@ pub(super) fn not_undone(plan: &Plan, records: &[StepRecord], because: &str, rea
     report.to_string()
 }
 
+/// Returns the message for a file or a Helm change of which somebody else has changed a part.
+pub(super) fn left_to_others(plan: &Plan, records: &[StepRecord], because: &str) -> String {
+    let obstacle = match plan.steps.first() {
+        Some(Step::Helm { .. }) => "Helm could discard that person's change",
+        _ => "the workloads may need the other changes of the file",
+    };
+    let report = NotUndoneReport {
+        cause: plain(because),
+        progress: Some(changes_made(plan, records)),
+        obstacle: obstacle.into(),
+        advice: Some("Check all objects of this request. `timeline` shows what else has changed.".into()),
+    };
+    report.to_string()
+}
+
 /// Returns the message for a change that stays, although a StatefulSet still has surplus pods.
 pub(super) fn surplus_pods(plan: &Plan, records: &[StepRecord], because: &str) -> String {
     let report = NotUndoneReport {

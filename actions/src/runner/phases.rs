@@ -155,14 +155,13 @@ impl Attempt<'_> {
             }
             VerifyOutcome::Holds => return self.finish_verified().await,
             // Other undo steps skip an object that somebody else has changed. Helm does not.
-            VerifyOutcome::Halted(why) | VerifyOutcome::TakenOver(why) if self.changes_release() => {
+            VerifyOutcome::Halted(why) if self.changes_release() => {
                 let obstacle = "Helm could discard that person's change".to_string();
                 let note = messages::not_undone(self.plan(), &self.records, &why, &[obstacle]);
                 return Ok(RunOutcome::FailedWith(RunFailure::Unverified, note));
             }
-            VerifyOutcome::TakenOver(why) => {
-                let obstacle = "the rollouts are complete, and that person may need the rest".to_string();
-                let note = messages::not_undone(self.plan(), &self.records, &why, &[obstacle]);
+            VerifyOutcome::ChangedByOthers(why) => {
+                let note = messages::left_to_others(self.plan(), &self.records, &why);
                 return Ok(RunOutcome::FailedWith(RunFailure::Unverified, note));
             }
             // An undo would start the removed pods again, possibly with empty volumes.

@@ -11,7 +11,7 @@ use super::undo_step::{UndoStart, UndoStepResult};
 use super::{effect, messages};
 use crate::catalogue::restores_settings;
 use crate::objects::{WORKLOADS, listed};
-use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState, UndoCause};
+use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState, UndoCause, action_name};
 use tokio::time::Instant;
 
 /// The kinds that run pods, apart from [`WORKLOADS`].
@@ -223,9 +223,15 @@ impl Attempt<'_> {
         } else {
             messages::undone_in_part(plan, &self.records, cause, done.len(), reasons)
         };
+        // `config-set` verifies each restart in a step of its own.
+        let has_failed_restart = plan.action == action_name::CONFIG_SET
+            && self.records.iter().any(|record| {
+                record.state == StepState::Failed && matches!(self.step_of(record), Step::Wait { .. })
+            })
+            && reason.cause == UndoCause::Other;
         if results.has_failed {
             RunOutcome::FailedWith(RunFailure::UndoFailed, note)
-        } else if reason.cause == UndoCause::VerificationFailed {
+        } else if reason.cause == UndoCause::VerificationFailed || has_failed_restart {
             RunOutcome::FailedWith(RunFailure::Unverified, note)
         } else {
             RunOutcome::Failed(note)

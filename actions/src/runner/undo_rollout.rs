@@ -92,7 +92,7 @@ impl Attempt<'_> {
             VerifyOutcome::Holds => None,
             VerifyOutcome::Fails(why)
             | VerifyOutcome::Halted(why)
-            | VerifyOutcome::TakenOver(why)
+            | VerifyOutcome::ChangedByOthers(why)
             | VerifyOutcome::SurplusPods(why)
             | VerifyOutcome::Unknown(why) => Some(why),
             VerifyOutcome::Reverted(tool) => Some(format!("{tool} has overwritten the undo")),

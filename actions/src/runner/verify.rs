@@ -2,7 +2,7 @@
 //! The module `check` makes each check, and `deadline` decides when time is up.
 
 use super::attempt::Attempt;
-use super::check::{Verifier, VerifierResult};
+use super::check::{Interference, Verifier, VerifierResult};
 use super::condition::{ConditionState, OnCancel, VerifyOutcome, object_of};
 use super::deadline::VerifyDeadline;
 use super::lease::{Backoff, Result};
@@ -36,9 +36,7 @@ impl Attempt<'_> {
         let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
         let until = now + self.verification_timeout();
         let until = self.lease.write(|| ledger.begin_verify(fence, until, now)).await?;
-        let workloads = Box::pin(self.read_release_workloads()).await?;
-        let outcome = self.watch(&self.plan().verify.conditions, until, OnCancel::Stop).await?;
-        Box::pin(self.unless_reverted(outcome, &workloads)).await
+        self.watch(&self.plan().verify.conditions, until, OnCancel::Stop).await
     }
 
     /// Checks the conditions repeatedly until they hold, fail, or time out at `until`. Progress of
@@ -88,7 +86,7 @@ impl Attempt<'_> {
                 }
                 NextStep::End(outcome) => {
                     warnings.finish(self, conditions, &outcome).await?;
-                    return Ok(outcome);
+                    return Ok(Box::pin(verifier.protect_fixes(outcome)).await);
                 }
                 NextStep::Wait(line) if is_overdue => progress.report_overdue(self, &line).await?,
                 NextStep::Wait(line) => {
@@ -123,10 +121,14 @@ impl Attempt<'_> {
         NextStep::End(match check.verdict.state.without_secrets() {
             ConditionState::Holds => VerifyOutcome::Holds,
             ConditionState::Fails(why) if check.has_lost_job => VerifyOutcome::Unknown(why),
-            ConditionState::Fails(why) if check.is_halted => {
-                VerifyOutcome::Halted(format!("verification failed: {why}"))
+            ConditionState::Fails(why) => {
+                let why = format!("verification failed: {why}");
+                match check.interference {
+                    Some(Interference::Halted(_)) => VerifyOutcome::Halted(why),
+                    Some(Interference::Reverted(_)) => VerifyOutcome::ChangedByOthers(why),
+                    _ => VerifyOutcome::Fails(why),
+                }
             }
-            ConditionState::Fails(why) => VerifyOutcome::Fails(format!("verification failed: {why}")),
             ConditionState::Waiting(line) | ConditionState::Inconclusive(line) if now < deadline.until => {
                 return NextStep::Wait(line);
             }
@@ -253,7 +255,7 @@ impl WarningReporter {
             VerifyOutcome::Fails(_) | VerifyOutcome::Halted(_) | VerifyOutcome::SurplusPods(_) => {
                 attempt.update_warnings(conditions, &mut self.stored).await
             }
-            VerifyOutcome::TakenOver(_)
+            VerifyOutcome::ChangedByOthers(_)
             | VerifyOutcome::Unknown(_)
             | VerifyOutcome::Reverted(_)
             | VerifyOutcome::Cancelled(_) => Ok(()),

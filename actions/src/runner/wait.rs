@@ -93,7 +93,7 @@ impl Attempt<'_> {
                 VerifyOutcome::Holds => StepResult::Done,
                 VerifyOutcome::Fails(why)
                 | VerifyOutcome::Halted(why)
-                | VerifyOutcome::TakenOver(why)
+                | VerifyOutcome::ChangedByOthers(why)
                 | VerifyOutcome::SurplusPods(why) => StepResult::Failed(why),
                 VerifyOutcome::Unknown(why) => StepResult::Unknown(why),
                 VerifyOutcome::Reverted(tool) => StepResult::Failed(messages::reverted(tool)),

@@ -694,20 +694,25 @@ async fn a_file_does_not_succeed_if_somebody_reverts_or_deletes_one_of_its_objec
 }
 
 #[tokio::test]
-async fn no_further_reader_restarts_after_somebody_has_restored_the_old_value() {
-    let env = Environment::new("runner_config_set_reverted").await;
-    set_log_level(&env, "info");
-    for name in ["a", "b"] {
-        env.practice.apply(reader(name, "shop/app:1"));
+async fn no_further_reader_restarts_after_somebody_has_changed_the_value() {
+    for (level, end) in [("info", RequestState::RolledBack), ("trace", RequestState::Failed)] {
+        let env = Environment::new(&format!("runner_config_set_{level}")).await;
+        set_log_level(&env, "info");
+        for name in ["a", "b"] {
+            env.practice.apply(reader(name, "shop/app:1"));
+        }
+        env.practice.settled().await;
+        cordon_all(&env, true).await;
+        let (id, _runner) = (env.ask("config-set cm/settings LOG_LEVEL=debug").await, env.runner("w1").await);
+        let is_restarted = |name: &str| {
+            env.get("Deployment", name).expect("it")["metadata"]["annotations"][STEP].is_string()
+        };
+        eventually("the first restart", async || is_restarted("a")).await;
+        set_log_level(&env, level);
+        cordon_all(&env, false).await;
+        let note = env.ends(id, end).await;
+        let alerts = env.ledger.gauges().await.unwrap().unverified_changes;
+        assert_eq!(alerts.contains(&id), end == RequestState::Failed, "{note}");
+        assert!(note.contains("ConfigMap settings") && !is_restarted("b"), "{note}");
     }
-    env.practice.settled().await;
-    cordon_all(&env, true).await;
-    let (id, _runner) = (env.ask("config-set cm/settings LOG_LEVEL=debug").await, env.runner("w1").await);
-    let is_restarted =
-        |name: &str| env.get("Deployment", name).expect("it")["metadata"]["annotations"][STEP].is_string();
-    eventually("the first restart", async || is_restarted("a")).await;
-    set_log_level(&env, "info");
-    cordon_all(&env, false).await;
-    let note = env.ends(id, RequestState::RolledBack).await;
-    assert!(note.contains("ConfigMap settings") && !is_restarted("b"), "{note}");
 }

@@ -234,8 +234,7 @@ async fn a_late_approval_of_the_plan_does_not_approve_the_next_steps() {
 
 #[tokio::test]
 async fn a_vote_counts_only_while_its_person_has_a_passkey_from_that_time() {
-    let rule =
-        "[[rule]]\nname = 'key'\naction = 'set-image'\ndecide = 'approve'\nfrom = ['sre']\npasskey = true\n";
+    let rule = "[[rule]]\nname = 'key'\nwhen = 'target.name == \"checkout\"'\naction = 'set-image'\ndecide = 'approve'\nfrom = ['sre']\npasskey = true\n";
     let cases = [("kept", Some(-60), Succeeded), ("deleted", None, Failed), ("replaced", Some(60), Failed)];
     for (name, added_after_s, end) in cases {
         let env = Environment::new(&format!("runner_passkey_{name}")).await.with_rules(rule);

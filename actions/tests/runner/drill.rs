@@ -343,7 +343,7 @@ async fn a_new_first_container_does_not_count_as_a_repair() {
 async fn a_drill_does_not_start_beside_a_run_that_was_claimed_after_its_plan() {
     let env = Environment::new("drill_simultaneous").await;
     env.deployment("checkout", 2).await;
-    let drill = env.planned("drill oom deploy/checkout --for 1s", |_| {}).await;
+    let drill = env.planned("drill oom deploy/checkout --for 5s", |_| {}).await;
     env.ask("scale deploy/checkout 3").await;
     let lease = std::time::Duration::from_secs(600);
     env.ledger.claim_runs("slow", lease, 1, jiff::Timestamp::now()).await.expect("a claim");

@@ -63,7 +63,8 @@ pub async fn report_unreachable(app: App) {
         for (cluster, answer) in clusters.iter().map(Cluster::name).zip(&answers) {
             let Err(error) = answer else { continue };
             if !logged.iter().any(|known| known == cluster) {
-                tracing::warn!(cluster, %error, "the cluster does not answer");
+                let name_in_alerts = cluster_label(&app, cluster);
+                tracing::warn!(cluster, name_in_alerts, %error, "the cluster does not answer");
             }
             unreachable.push(cluster.into());
         }

@@ -133,7 +133,7 @@ impl Ledger {
         self.end_link_codes(&actors).await
     }
 
-    /// Ends the sessions of an identity that began with other groups than these.
+    /// Ends this identity's sessions whose groups differ from `groups`.
     pub async fn end_sessions_with_other_groups(&self, actor: &Actor, groups: &[String]) -> Result<()> {
         let query = sqlx::query!(
             "insert into ended_session (id, expires_at)

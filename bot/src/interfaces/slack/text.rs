@@ -6,8 +6,7 @@
 /// Converts Slack's markup back to the line that the person typed. If `mentioned` is set, removes
 /// mentions of the app. Without the app's user id, the first mention counts as the app's.
 pub fn typed(text: &str, app: Option<&str>, mentioned: bool) -> String {
-    // A person who quotes a command with its mention only shows it. Keep that mention, so that the
-    // line is not a valid command.
+    // A quoted command must not run. Keep its mention, which makes the line invalid.
     let mentioned = mentioned && !text.trim_start().starts_with(['`', '"', '“']);
     let mut line = String::with_capacity(text.len());
     let mut rest = text;
