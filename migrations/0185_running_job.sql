@@ -1,8 +1,12 @@
 -- `run-job` does not change its CronJob, and can wait a day for its Job. Meanwhile, it must not
 -- block a file or a Helm release with that CronJob, or the requests that are queued behind them.
+
+-- Whether `u` waits for such a Job, or is queued behind a run that does.
 create function waits_for_job(u run) returns boolean
 language sql stable set search_path = public, pg_temp as $$
-    select u.phase = 'verify' and exists (select from request where id = u.request and action = 'run-job')
+    select exists (
+        select from run job join request r on r.id = job.request
+        where job.target = u.target and job.ended_at is null and job.phase = 'verify' and r.action = 'run-job')
 $$;
 
 -- Replaces `shares_object` from migration 0183. `a` is the run that may block `b`.

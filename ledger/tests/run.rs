@@ -577,6 +577,7 @@ async fn a_running_job_does_not_block_a_file_with_its_cron_job() {
         first.ask.action = action.into();
         store(&ledger, &first, &plan("report")).await;
         let held = claim().await;
+        submitted(&ledger, "report", allow()).await;
         submit_file(&ledger, "shop", "report").await;
         assert!(claim().await.is_empty(), "the Job does not exist yet");
         ledger.begin_verify(&held[0].fence, at(600), at(2)).await.unwrap();

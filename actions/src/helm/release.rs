@@ -276,20 +276,32 @@ impl Release {
     pub fn description(&self) -> String {
         let description = &self.info.description;
         let bytes = description.len() + self.config.to_string().len();
-        mask_or_omit(bytes, || self.without_secrets(&without_objects(description)))
+        mask_or_omit(bytes, || Secrets::of([&self.config]).hide(&without_objects(description)))
     }
 
     /// Returns the values that people have set, and the notes of the chart, without secrets.
     pub fn values_and_notes(&self) -> String {
-        mask_or_omit(self.info.notes.len() + self.config.to_string().len(), || {
+        let sources = self.sources_of_secrets();
+        mask_or_omit(self.info.notes.len() + sources.to_string().len(), || {
             let values = if self.config.is_null() { "none\n".into() } else { yaml(&masked(&self.config)) };
-            format!("VALUES\n{values}\nNOTES\n{}", self.without_secrets(&self.info.notes))
+            format!("VALUES\n{values}\nNOTES\n{}", Secrets::of([&sources]).hide(&self.info.notes))
         })
     }
 
-    /// Hides secrets in a text of Helm or the chart, also copies of the release's secret values.
-    fn without_secrets(&self, text: &str) -> String {
-        Secrets::of([&self.config]).hide(text)
+    /// Returns the values, the chart's defaults, and the data of the release's Secrets. Charts
+    /// store generated passwords there.
+    fn sources_of_secrets(&self) -> Value {
+        let manifests = self.hooks.iter().map(|hook| &hook.manifest).chain([&self.manifest]);
+        let objects = manifests.flat_map(|manifest| parse_objects(manifest).unwrap_or_default());
+        let mut passwords = Vec::new();
+        for (_, secret) in objects.filter(|(object, _)| object.kind == "Secret") {
+            let texts = |field: &str| {
+                secret[field].as_object().into_iter().flatten().filter_map(|(_, value)| value.as_str())
+            };
+            let decode = |text| String::from_utf8(BASE64_STANDARD.decode(text).ok()?).ok();
+            passwords.extend(texts("data").filter_map(decode).chain(texts("stringData").map(String::from)));
+        }
+        json!([self.config, self.chart.values, { "passwords": passwords }])
     }
 
     /// Returns true if `helm rollback` created this revision, even if it failed.
@@ -437,5 +449,17 @@ mod tests {
         ] {
             assert!(read(text).is_none(), "{text}");
         }
+    }
+
+    #[test]
+    fn values_and_notes_show_no_secret_of_the_release() {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "web"},
+            "data": {"a": BASE64_STANDARD.encode("hunter2-a")}, "stringData": {"b": "hunter2-b"}});
+        let config = json!({"envRenderSecret": {"DSN": "hunter2-d", "name": "visible"},
+            "secretValues": {"a": "hunter2-e"}, "secretFiles": {"a": "hunter2-f"}, "token": "a=#!hunter2-g"});
+        let release = json!({"manifest": secret.to_string(), "chart": {"values": {"password": "hunter2-c"}},
+            "config": config, "info": {"notes": "Use hunter2-a or hunter2-b or hunter2-c"}});
+        let shown = serde_json::from_value::<Release>(release).unwrap().values_and_notes();
+        assert!(!shown.contains("hunter2") && shown.contains("name: visible"), "{shown}");
     }
 }

@@ -190,7 +190,7 @@ impl<'a> Verifier<'a> {
         if let (VerifyOutcome::Fails(failure), Some(release)) = (&outcome, &self.release)
             && let Ok(Some(change)) = release.find_change(&self.attempt.cluster).await
         {
-            return VerifyOutcome::ChangedByOthers(format!("{failure}. Also, {change}"));
+            return VerifyOutcome::ChangedByOthers(format!("{change}, and {failure}"));
         }
         outcome
     }

@@ -263,14 +263,14 @@ pub(super) fn not_undone(plan: &Plan, records: &[StepRecord], because: &str, rea
 }
 
 /// Returns the message for a file or a Helm change of which somebody else has changed a part.
-pub(super) fn left_to_others(plan: &Plan, records: &[StepRecord], because: &str) -> String {
+pub(super) fn left_to_others(plan: &Plan, because: &str) -> String {
     let obstacle = match plan.steps.first() {
         Some(Step::Helm { .. }) => "Helm could discard that person's change",
         _ => "the workloads may need the other changes of the file",
     };
     let report = NotUndoneReport {
         cause: plain(because),
-        progress: Some(changes_made(plan, records)),
+        progress: None,
         obstacle: obstacle.into(),
         advice: Some("Check all objects of this request. `timeline` shows what else has changed.".into()),
     };

@@ -161,7 +161,7 @@ impl Attempt<'_> {
                 return Ok(RunOutcome::FailedWith(RunFailure::Unverified, note));
             }
             VerifyOutcome::ChangedByOthers(why) => {
-                let note = messages::left_to_others(self.plan(), &self.records, &why);
+                let note = messages::left_to_others(self.plan(), &why);
                 return Ok(RunOutcome::FailedWith(RunFailure::Unverified, note));
             }
             // An undo would start the removed pods again, possibly with empty volumes.

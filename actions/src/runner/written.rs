@@ -223,6 +223,18 @@ pub(super) fn changes_nothing(step: &Step, seen: &Value) -> bool {
     matches!(step, Step::Patch { kind: PatchKind::Merge, body, .. } if is_merged(body, seen))
 }
 
+/// Returns true if an object has the value of the manifest `old` wherever `new` sets another one.
+/// Ignores metadata and replicas, which controllers change. Also ignores added and removed fields,
+/// because the API server drops some values and fills in defaults.
+pub(super) fn has_previous_values(new: &Value, old: &Value, seen: &Value) -> bool {
+    let [in_old, in_object] = [old, seen].map(|object| fields(PatchKind::Apply, "", new, object));
+    let mut changed = (in_old.iter().zip(in_object))
+        .filter(|(old, _)| !old.is_same && !old.found.is_null())
+        .filter(|(old, _)| !is_within(&old.path, "/metadata") && old.path != "/spec/replicas")
+        .peekable();
+    changed.peek().is_some() && changed.all(|(old, now)| !now.is_same && now.found == old.found)
+}
+
 /// Returns true if a step patches a pod template, or replaces the whole spec.
 pub(super) fn writes_template(step: &Step) -> bool {
     let Step::Patch { body, .. } = step else { return false };
@@ -490,5 +502,14 @@ mod tests {
         let undo = Step::Patch { object: ledger::testing::object("web"), kind: PatchKind::Merge, body };
         assert!(changes_nothing(&undo, &json!({"env": [{"name": "A"}], "replicas": 3})));
         assert!(!changes_nothing(&undo, &json!({"env": [{"name": "A"}, {"name": "B"}]})));
+    }
+
+    #[test]
+    fn only_changed_values_show_that_a_manifest_was_reverted() {
+        let old = json!({"metadata": {"labels": {"v": "1"}}, "spec": {"replicas": 1, "image": "a"}});
+        let new = |image| json!({"metadata": {"labels": {"v": "2"}}, "spec": {"replicas": 2, "image": image, "paused": false}});
+        assert!(has_previous_values(&new("b"), &old, &new("a")));
+        assert!(!has_previous_values(&new("b"), &old, &new("mirror/b")));
+        assert!(!has_previous_values(&new("a"), &old, &old));
     }
 }

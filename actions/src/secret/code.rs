@@ -15,7 +15,7 @@ static COMMAND: LazyLock<Regex> = LazyLock::new(|| {
     // search would read the rest of the word again for each command.
     let folder = r"(?:[A-Za-z0-9_.~$}/-]|\$\{[A-Za-z0-9_.~/-]*\})*/";
     let program = format!("(?:{folder})?(?:{PROGRAMS})");
-    let first = format!(r#"(?:^|[=:])[ \t"']*(#!|{program}(?:[ \t]+[^ \t\r\n"']|[;|&<>$]))"#);
+    let first = format!(r#"(?:^|[=:])[ \t"']*(#![ \t]*/|{program}(?:[ \t]+[^ \t\r\n"']|[;|&<>$]))"#);
     let next = format!(r#"((?:\$\(|[;|&({{`])[ \t"']*{program}(?:[ \t\r\n;|&<>()"'`$]|$))"#);
     regex(&format!("(?m){first}|{next}"))
 });

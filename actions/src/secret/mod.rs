@@ -152,7 +152,9 @@ pub(crate) fn is_secret_below(above: &str, field: &str) -> bool {
     let (outer, inner) = (in_words(above), in_words(field));
     let [outer, inner] =
         [&outer, &inner].map(|words| words.split_whitespace().next_back().unwrap_or_default());
-    let is_map = ["passwords", "secrets", "tokens", "keys", "cookies"].iter().any(|end| outer.ends_with(end))
+    let is_map = ["passwords", "secrets", "tokens", "keys", "cookies", "values", "files"].iter().any(|end| outer.ends_with(end))
+        // Charts list the variables of a Secret in this way: `secret: {STRIPE: abc}`.
+        || outer == "secret" && field.contains(char::is_uppercase) && !field.contains(char::is_lowercase)
         || mixes_references(above) && !SETTINGS.iter().any(|setting| field.eq_ignore_ascii_case(setting));
     is_map && inner != "key" && !DESCRIBES.contains(&inner)
         || outer == "data"

@@ -314,7 +314,7 @@ const MAX_WRAPPER_BYTES: usize = 128;
 static WRAPPER: LazyLock<Regex> = LazyLock::new(|| {
     let name = r"(?:new )?[A-Z][A-Za-z]*(?:(?:::|\.)[a-z]+)?|\[\]byte";
     regex(&format!(
-        r#"^(?:\[\]string\{{)?(?:(?:{name})[(\[](?:value=)?)*(?:[bBfrRu]{{1,2}}#*|[@LN])?(\\*["'])"#
+        r#"^(?:\[\]string\{{|string\([0-9]+\) )?(?:(?:{name})[(\[](?:value=)?)*(?:[bBfrRu]{{1,2}}#*|[@LN])?(\\*["'])"#
     ))
 });
 

@@ -11,6 +11,8 @@ fn only_secrets_are_hidden_in_text() {
         ("connecting with password=hunter2 to db", "connecting with password=(hidden) to db"),
         (r#"{"user":"ann","access_token":"a b","n":1}"#, r#"{"user":"ann","access_token":"(hidden)","n":1}"#),
         (r#"{"msg":"got {\"token\":\"a b\"}","n":1}"#, r#"{"msg":"got {\"token\":\"(hidden)\"}","n":1}"#),
+        (r#"["password"]=> string(7) "hunter2""#, r#"["password"]=> string(7) "(hidden)""#),
+        (r#"<a:Password Type="x">hunter2</a:Password>"#, r#"<a:Password Type="x">(hidden)</a:Password>"#),
         ("DB_PASSWORD: hunter2, host: x", "DB_PASSWORD: (hidden), host: x"),
         ("password: correct horse battery\nport: 80", "password: (hidden)\nport: 80"),
         ("GET /cb?token=abc&state=1", "GET /cb?token=(hidden)&state=1"),

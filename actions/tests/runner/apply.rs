@@ -680,10 +680,15 @@ async fn a_file_does_not_succeed_if_somebody_reverts_or_deletes_one_of_its_objec
         set_log_level(&env, "info");
         cordon_all(&env, true).await;
         let _runner = env.runner("w1").await;
-        let file = [settings(json!({"LOG_LEVEL": "debug"})), deployment("a", 1, "shop/app:1")];
-        let id = verifying(&env, &file).await;
+        let mut map = settings(json!({"LOG_LEVEL": "debug"}));
+        map["metadata"]["labels"] = json!({"version": "2"});
+        let id = verifying(&env, &[map.clone(), deployment("a", 1, "shop/app:1")]).await;
         match level {
-            Some(level) => set_log_level(&env, level),
+            Some(level) => {
+                map["metadata"]["namespace"] = NAMESPACE.into();
+                map["data"]["LOG_LEVEL"] = level.into();
+                env.practice.apply(map);
+            }
             None => assert!(env.practice.delete("v1", "ConfigMap", Some(NAMESPACE), "settings")),
         }
         cordon_all(&env, false).await;

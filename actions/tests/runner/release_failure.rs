@@ -252,6 +252,25 @@ async fn only_fields_of_the_chart_count_as_a_change_by_others() {
 }
 
 #[tokio::test]
+async fn an_upgrade_fails_if_somebody_reverts_or_deletes_its_config_map() {
+    for what in ["restored", "deleted"] {
+        let Some(helm) = Helm::new(&format!("release_map_{what}")).await else { return };
+        let _runner = helm.env.runner("w1").await;
+        let old = format!("{}---{LEVEL}", with_annotations("checksum: info"));
+        let id = stalled_upgrade(&helm, &old, &old.replace("info", "debug")).await;
+        let mut map = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it");
+        map["data"]["LEVEL"] = "info".into();
+        helm.env.practice.apply(map);
+        if what == "deleted" {
+            helm.env.practice.delete("v1", "ConfigMap", Some(NAMESPACE), "level");
+        }
+        cordon_all(&helm.env, false).await;
+        let note = helm.env.ends(id, RequestState::Failed).await;
+        assert!(note.contains(what) && !note.contains("remains in effect"), "{note}");
+    }
+}
+
+#[tokio::test]
 async fn an_upgrade_fails_if_somebody_adds_a_newer_revision() {
     let Some(helm) = Helm::new("release_rolled_back").await else { return };
     let _runner = helm.env.runner("w1").await;
@@ -279,6 +298,7 @@ async fn a_failed_upgrade_keeps_the_fix_of_a_workload_that_it_has_not_changed() 
     helm.env.practice.apply(live);
     cordon_all(&helm.env, false).await;
     let note = helm.env.ends(id, RequestState::Failed).await;
+    let note: String = actions::runner::main_reasons(&note).collect();
     assert!(note.contains("pod web-") && note.contains("template of Deployment side"), "{note}");
     assert_eq!(helm.env.image("side"), "shop/app:fix");
 }
