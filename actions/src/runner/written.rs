@@ -224,15 +224,25 @@ pub(super) fn changes_nothing(step: &Step, seen: &Value) -> bool {
 }
 
 /// Returns true if an object has the value of the manifest `old` wherever `new` sets another one.
-/// Ignores metadata and replicas, which controllers change. Also ignores added and removed fields,
-/// because the API server drops some values and fills in defaults.
+/// Ignores metadata and replicas, which controllers change. Also ignores added, removed and empty
+/// fields, because the API server drops some values and fills in defaults.
 pub(super) fn has_previous_values(new: &Value, old: &Value, seen: &Value) -> bool {
-    let [in_old, in_object] = [old, seen].map(|object| fields(PatchKind::Apply, "", new, object));
-    let mut changed = (in_old.iter().zip(in_object))
+    let [in_new, in_old, in_object] =
+        [new, old, seen].map(|object| fields(PatchKind::Apply, "", new, object));
+    let mut changed = (in_old.iter().zip(in_object).zip(in_new))
+        .filter_map(|(pair, new)| is_filled(&new.found).then_some(pair))
         .filter(|(old, _)| !old.is_same && !old.found.is_null())
         .filter(|(old, _)| !is_within(&old.path, "/metadata") && old.path != "/spec/replicas")
         .peekable();
     changed.peek().is_some() && changed.all(|(old, now)| !now.is_same && now.found == old.found)
+}
+
+/// Returns false if the API server may treat a value, or a part of it, as not set.
+fn is_filled(value: &Value) -> bool {
+    match value {
+        Value::Array(all) => all.iter().all(Value::is_string),
+        _ => *value != "" && *value != 0 && *value != false,
+    }
 }
 
 /// Returns true if a step patches a pod template, or replaces the whole spec.
@@ -511,5 +521,8 @@ mod tests {
         assert!(has_previous_values(&new("b"), &old, &new("a")));
         assert!(!has_previous_values(&new("b"), &old, &new("mirror/b")));
         assert!(!has_previous_values(&new("a"), &old, &old));
+        let old = json!({"clusterIP": "10.0.0.1", "nodePort": 30777, "tolerations": [{"key": "a"}]});
+        let unset = json!({"clusterIP": "", "nodePort": 0, "tolerations": [{"key": "a", "value": ""}]});
+        assert!(!has_previous_values(&unset, &old, &old));
     }
 }
