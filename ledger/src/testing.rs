@@ -55,6 +55,11 @@ pub async fn lose_entries_after(owner_url: &str, seq: i64) {
     execute_as_owner(owner_url, statements).await;
 }
 
+/// Deletes a passkey, as a database administrator would.
+pub async fn delete_passkey(owner_url: &str, id: &str) {
+    execute_as_owner(owner_url, format!("delete from passkey where id = '{id}'")).await;
+}
+
 /// Runs `command` until it wants to write to the inbox. It waits there while `meanwhile` runs.
 pub async fn interrupt_command<T>(
     owner_url: &str,

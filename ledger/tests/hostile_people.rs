@@ -71,6 +71,7 @@ async fn nobody_can_bring_back_a_deleted_passkey() {
         .await;
     write(&pool, "insert into passkey select * from copy").await;
     assert_eq!(ledger.passkeys(&ann).await.unwrap(), []);
+    assert!(refused(&pool, "delete from passkey_deletion").await.contains("permission denied"));
     assert!(refused(&pool, "delete from used_passkey_id").await.contains("permission denied"));
 }
 

@@ -195,7 +195,7 @@ async fn recreates_unchanged(
 
 /// Returns true if the cluster would refuse the same dry run again. A transient error must not
 /// change the diff, because people would have to approve again.
-fn is_refusal(error: &ClusterError) -> bool {
+pub fn is_refusal(error: &ClusterError) -> bool {
     match error {
         ClusterError::Invalid { .. }
         | ClusterError::Forbidden { .. }

@@ -252,7 +252,7 @@ impl Cluster {
         Ok(answer["gitCommit"] == "practice")
     }
 
-    pub(super) async fn path_of(&self, object: &ObjectRef) -> Result<String> {
+    pub(crate) async fn path_of(&self, object: &ObjectRef) -> Result<String> {
         let served = self.locate_kind(&object.api_version, &object.kind).await?;
         path::path(&served, object.namespace.as_deref(), Some(&object.name))
     }

@@ -2,11 +2,12 @@
 //! The proxy's address contains a secret, so that no other program on this machine can use it.
 
 use super::release::{Release, are_known};
-use crate::cluster::{Cluster, is_denied_by_webhook};
+use super::snapshots::{ObjectSnapshot, ReleaseSnapshots};
+use crate::cluster::{Cluster, ClusterError, is_denied_by_webhook};
 use futures::{StreamExt, stream::FuturesUnordered};
-use http::header::{ACCEPT, CONTENT_TYPE};
+use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt, Limited};
+use http_body_util::{BodyExt, Collected, Limited};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use kube::client::Body;
@@ -28,6 +29,21 @@ pub type CallFilter<'a> = &'a (dyn Fn(&Method, &str, &[u8]) -> Result<(), Status
 /// A callback that decides whether `helm` may use a revision of a release. Revisions are stored in
 /// Secrets, so anybody who may write Secrets can forge one at any time.
 pub type RevisionFilter<'a> = &'a (dyn Fn(&Release) -> bool + Sync);
+
+/// What the proxy checks and records for one call of `helm`.
+#[derive(Clone, Copy)]
+pub struct ProxyRules<'a> {
+    pub may: CallFilter<'a>,
+    pub knows: RevisionFilter<'a>,
+    /// The proxy updates them with each write. `None` if `helm` only reads.
+    pub snapshots: Option<&'a ReleaseSnapshots>,
+}
+
+impl ProxyRules<'_> {
+    /// Refuses all calls.
+    pub const OFFLINE: Self =
+        ProxyRules { may: &|_, _, _| Err(StatusCode::FORBIDDEN), knows: &|_| false, snapshots: None };
+}
 
 pub struct ApiProxy {
     listener: TcpListener,
@@ -54,12 +70,7 @@ impl ApiProxy {
     }
 
     /// Forwards calls to the API server until the future is dropped.
-    pub async fn serve(
-        &self,
-        cluster: &Cluster,
-        may: CallFilter<'_>,
-        knows: RevisionFilter<'_>,
-    ) -> Infallible {
+    pub async fn serve(&self, cluster: &Cluster, rules: ProxyRules<'_>) -> Infallible {
         let mut connections = FuturesUnordered::new();
         loop {
             tokio::select! {
@@ -67,7 +78,7 @@ impl ApiProxy {
                     Ok((socket, _)) => {
                         let _ = socket.set_nodelay(true);
                         let (server, socket) = (http1::Builder::new(), TokioIo::new(socket));
-                        let service = service_fn(move |request| self.pass(cluster, may, knows, request));
+                        let service = service_fn(move |request| self.pass(cluster, rules, request));
                         connections.push(server.serve_connection(socket, service));
                     }
                     // The process has too many open files. Try again.
@@ -81,8 +92,7 @@ impl ApiProxy {
     async fn pass(
         &self,
         cluster: &Cluster,
-        may: CallFilter<'_>,
-        knows: RevisionFilter<'_>,
+        ProxyRules { may, knows, snapshots }: ProxyRules<'_>,
         request: Request<Incoming>,
     ) -> Result<Response<Body>, Infallible> {
         let (mut parts, body) = request.into_parts();
@@ -94,6 +104,17 @@ impl ApiProxy {
             return Ok(refusal(StatusCode::PAYLOAD_TOO_LARGE, "the object is too large"));
         };
         let body = body.to_bytes();
+        let sent: Value = crate::json::read(&body).unwrap_or_default();
+        let snapshot =
+            snapshots.filter(|_| parts.method != Method::GET).and_then(|all| all.written_by(path, &sent));
+        if let Some(snapshot) = snapshot {
+            match snapshot.why_not_writable(cluster, &sent).await {
+                Ok(None) => {}
+                Ok(Some(why)) => return Ok(refusal(StatusCode::FORBIDDEN, &why)),
+                Err(error) => return Ok(try_again(&error)),
+            }
+        }
+        // Ask last, because this also checks the lease.
         if let Err(status) = may(&parts.method, path, &body) {
             return Ok(refusal(status, "Petrel does not forward this call"));
         }
@@ -103,7 +124,11 @@ impl ApiProxy {
             parts.headers.insert(ACCEPT, JSON);
         }
         let deletes = parts.method == Method::DELETE;
-        let answer = cluster.forward(parts.method, path, &parts.headers, body.to_vec()).await;
+        let call = cluster.forward(parts.method, path, &parts.headers, body.to_vec());
+        let answer = match snapshot.filter(|_| !deletes) {
+            Some(snapshot) => record_write(snapshot, call).await,
+            None => call.await,
+        };
         Ok(match answer {
             Ok(answer) if is_history && answer.status().is_success() => checked(answer, knows).await,
             Ok(answer) if deletes && !answer.status().is_success() => self.remember_refusal(answer).await,
@@ -133,6 +158,28 @@ impl ApiProxy {
     }
 }
 
+/// Makes a call that writes an object, and updates its snapshot from the response.
+async fn record_write(
+    snapshot: &ObjectSnapshot,
+    call: impl Future<Output = Result<Response<Body>, ClusterError>>,
+) -> Result<Response<Body>, ClusterError> {
+    // The content stays unknown unless the response is clear.
+    let before = snapshot.replace(None);
+    let (parts, body) = call.await?.into_parts();
+    let Ok(body) = Limited::new(body, 2 * MAX_BODY_BYTES).collect().await.map(Collected::to_bytes) else {
+        return Ok(refusal(StatusCode::BAD_GATEWAY, "the answer of the API server is unreadable"));
+    };
+    let stored: Option<Value> = crate::json::read(&body).ok();
+    // A webhook that is down causes the status 500, although nothing was written.
+    let message = stored.as_ref().and_then(|status| status["message"].as_str()).unwrap_or_default();
+    if parts.status.is_success() {
+        snapshot.replace(stored);
+    } else if parts.status.is_client_error() || message.contains("webhook") {
+        snapshot.replace(before);
+    }
+    Ok(Response::from_parts(parts, Body::from(body)))
+}
+
 /// Returns the response, or an error if `helm` may not use a revision in it.
 async fn checked(answer: Response<Body>, knows: RevisionFilter<'_>) -> Response<Body> {
     let (parts, body) = answer.into_parts();
@@ -145,6 +192,13 @@ async fn checked(answer: Response<Body>, knows: RevisionFilter<'_>) -> Response<
         return refusal(StatusCode::CONFLICT, why);
     }
     Response::from_parts(parts, Body::from(body.to_vec()))
+}
+
+/// Returns an error after which `helm` repeats its call, up to ten times.
+fn try_again(error: &ClusterError) -> Response<Body> {
+    let mut response = refusal(StatusCode::SERVICE_UNAVAILABLE, &error.to_string());
+    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(1));
+    response
 }
 
 /// Returns an error in the format of an API server.

@@ -5,7 +5,7 @@ use super::chart::{
     only_values, reader, schema, too_large, unambiguous_json,
 };
 use super::fetch::HelmChart;
-use super::proxy::{ApiProxy, CallFilter, RevisionFilter};
+use super::proxy::{ApiProxy, ProxyRules, RevisionFilter};
 use super::release::{REPLACES, Release};
 use super::source;
 use crate::cluster::{Cluster, without_objects};
@@ -98,7 +98,7 @@ pub async fn render(
     let definitions = match command[0].as_str() {
         "install" => {
             let arguments = ["show", "crds", &path].map(String::from);
-            run(cluster, &|_, _, _| Err(StatusCode::NOT_FOUND), &|_| true, &arguments, RENDER_TIMEOUT).await?
+            run(cluster, ProxyRules::OFFLINE, &arguments, RENDER_TIMEOUT).await?
         }
         _ => Vec::new(),
     };
@@ -115,7 +115,8 @@ pub async fn render(
         ["--values", &values_path, "--dry-run=server", "--output", "json", "--skip-schema-validation"]
             .map(String::from);
     let arguments = [&arguments(release, command, Some(&path))[..], &options].concat();
-    let printed = run(cluster, &may, knows, &arguments, RENDER_TIMEOUT).await?;
+    let printed =
+        run(cluster, ProxyRules { may: &may, knows, snapshots: None }, &arguments, RENDER_TIMEOUT).await?;
     drop((file, values));
     let mut rendered: Release =
         json::read(&printed).map_err(|error| format!("helm did not print a release: {error}"))?;
@@ -179,8 +180,7 @@ async fn render_offline(
     let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
     let arguments = ["template", "offline", &path, "--values", &values_path].map(String::from);
     let arguments = [&arguments, options].concat();
-    let printed =
-        run(cluster, &|_, _, _| Err(StatusCode::FORBIDDEN), &|_| true, &arguments, RENDER_TIMEOUT).await;
+    let printed = run(cluster, ProxyRules::OFFLINE, &arguments, RENDER_TIMEOUT).await;
     drop((file, values));
     printed
 }
@@ -196,22 +196,21 @@ async fn check_values(cluster: &Cluster, rendered: &Release) -> Result<(), Strin
 /// null if the command needs none. `key` identifies the step.
 pub async fn change(
     cluster: &Cluster,
-    may: CallFilter<'_>,
-    knows: RevisionFilter<'_>,
+    rules: ProxyRules<'_>,
     release: &ObjectRef,
     command: &[String],
     chart: &Value,
     key: &str,
 ) -> Result<(), String> {
     if chart.is_null() {
-        return run(cluster, may, knows, &arguments(release, command, None), CHANGE_TIMEOUT).await.map(drop);
+        return run(cluster, rules, &arguments(release, command, None), CHANGE_TIMEOUT).await.map(drop);
     }
     let packed = archive(chart, key).map_err(|error| error.to_string())?;
     let files = [memory_file(&packed), memory_file(chart["values"].to_string().as_bytes())];
     let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
     let options = ["--values", &values_path].map(String::from);
     let arguments = [&arguments(release, command, Some(&path))[..], &options].concat();
-    let changed = run(cluster, may, knows, &arguments, CHANGE_TIMEOUT).await;
+    let changed = run(cluster, rules, &arguments, CHANGE_TIMEOUT).await;
     drop((file, values));
     changed.map(drop)
 }
@@ -260,8 +259,7 @@ fn memory_file(bytes: &[u8]) -> io::Result<(File, String)> {
 /// Runs `helm` and returns its output.
 async fn run(
     cluster: &Cluster,
-    may: CallFilter<'_>,
-    knows: RevisionFilter<'_>,
+    rules: ProxyRules<'_>,
     arguments: &[String],
     within: Duration,
 ) -> Result<Vec<u8>, String> {
@@ -305,7 +303,7 @@ async fn run(
         ended = timeout(within, ended) => {
             ended.map_err(|_| format!("helm did not end within {} s", within.as_secs()))?
         }
-        never = proxy.serve(cluster, may, knows) => match never {},
+        never = proxy.serve(cluster, rules) => match never {},
     };
     match status.map_err(failed)?.code() {
         Some(0) => Ok(printed),

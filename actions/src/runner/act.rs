@@ -13,8 +13,8 @@ use crate::runner::lease::{Exit, Result};
 use crate::runner::{effect, messages};
 use jiff::Timestamp;
 use ledger::{
-    Actor, GivenChoice, Phase, QuestionKind, RunChoice, RunOutcome, Step, StepRecord, StepState, UndoCause,
-    UndoWhen,
+    Actor, GivenChoice, Phase, QuestionKind, RunChoice, RunFailure, RunOutcome, Step, StepRecord, StepState,
+    UndoCause, UndoWhen,
 };
 use serde_json::Value;
 use tokio::time::Instant;
@@ -96,7 +96,7 @@ impl Attempt<'_> {
             return Ok(UndoReason { cause: UndoCause::Other, text: why.into() });
         }
         let note = messages::step_failed(plan, &self.records, index, why, messages::REQUEST_AGAIN);
-        Err(Exit::Ended(RunOutcome::Failed(note)))
+        Err(Exit::Ended(self.failed_without_undo(note)))
     }
 
     /// Decides how the run continues after a failed or cancelled step. Returns the reason for an
@@ -164,7 +164,19 @@ impl Attempt<'_> {
             StepResult::NotSent(_) => messages::REQUEST_AGAIN,
             _ => messages::CORRECT_AND_REQUEST_AGAIN,
         };
-        RunOutcome::Failed(messages::step_failed(plan, records, index, why, advice))
+        let note = messages::step_failed(plan, records, index, why, advice);
+        match result {
+            StepResult::Denied(_) => RunOutcome::Failed(note),
+            _ => self.failed_without_undo(note),
+        }
+    }
+
+    /// Returns a failure that fires an alert if the run has changed something.
+    pub fn failed_without_undo(&self, note: String) -> RunOutcome {
+        match self.has_changed() {
+            true => RunOutcome::FailedWith(RunFailure::Incomplete, note),
+            false => RunOutcome::Failed(note),
+        }
     }
 
     /// Returns the end of a run that somebody has cancelled between two steps, without an undo.

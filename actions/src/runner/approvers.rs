@@ -9,7 +9,7 @@ use crate::policy::{Policy, Principal};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, Decision, Person, Phase, Quorum, Step, StepState, Vote};
 
-/// Allowed clock skew between the replica that stores a passkey and the one that stores a vote.
+/// Allowed clock skew between the replica that stores a vote, other replicas and the database.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(5);
 
 /// A vote for a request, or an answer to an `approve` step.
@@ -106,7 +106,7 @@ impl Attempt<'_> {
                     format!("{person} has approved {what}, but is no longer an approver")
                 }
                 _ if self.has_lost_passkey(person, at).await? => {
-                    format!("{person} has approved {what} with a passkey that no longer exists")
+                    format!("{person} has approved {what}, but one of their passkeys has been deleted since")
                 }
                 Ownership::Kept(_) | Ownership::Unclear => continue,
             };
@@ -115,12 +115,17 @@ impl Attempt<'_> {
         Ok(None)
     }
 
-    /// Returns true if the request needs a passkey, and all passkeys that the person had at the
-    /// time `at` have been deleted.
+    /// Returns true if the request needs a passkey, and a passkey of the person has been deleted
+    /// since `at`. Any of them counts, because a thief can add further passkeys with a stolen one.
     async fn has_lost_passkey(&self, person: &Person, at: Timestamp) -> Result<bool> {
         if !matches!(&self.request().decision, Decision::Needs { quorum, .. } if quorum.passkey) {
             return Ok(false);
         }
+        let deleted_at = self.lease.write(|| self.runner.ledger.last_passkey_deletion(person)).await?;
+        if deleted_at.is_some_and(|deleted_at| at < deleted_at + CLOCK_SKEW) {
+            return Ok(true);
+        }
+        // `truncate` and a damaged signature remove passkeys without a record.
         let passkeys = self.lease.write(|| self.runner.ledger.passkeys(person)).await?;
         Ok(passkeys.iter().all(|passkey| passkey.added_at > at + CLOCK_SKEW))
     }

@@ -2,14 +2,13 @@
 //! changes by others. The module `verify` repeats the check and decides what follows from it.
 
 use super::attempt::{Attempt, is_transient};
-use super::condition::{self, ConditionState, VerifyOutcome, desired_replicas, number, object_of};
+use super::condition::{self, ConditionState, desired_replicas, number, object_of};
 use super::deadline::RolloutWork;
 use super::drill::with_broken_container_only;
 use super::effect::{RolloutControls, is_terminating};
 use super::halt::FirstControls;
 use super::pods::Sightings;
 use super::replacement::{ExpectedPods, is_one_of};
-use super::reverted::ReleaseBaseline;
 use super::rollout::OrdinalCounts;
 use super::{live, pods};
 use crate::cluster::{Cluster, ClusterError};
@@ -121,8 +120,6 @@ pub(super) struct Verifier<'a> {
     conditions: &'a [Condition],
     sightings: Sightings,
     first_controls: FirstControls,
-    /// `None` until the first successful read.
-    release: Option<ReleaseBaseline>,
     /// When the pods were last listed, since the start of verification.
     pods_listed_at: Duration,
 }
@@ -134,7 +131,6 @@ impl<'a> Verifier<'a> {
             conditions,
             sightings: Sightings::new(),
             first_controls: FirstControls::new(),
-            release: None,
             pods_listed_at: Duration::ZERO,
         }
     }
@@ -143,18 +139,13 @@ impl<'a> Verifier<'a> {
     pub async fn check(&mut self, elapsed: Duration) -> VerifierResult {
         // List the pods only from time to time. During a rollout, only lasting problems matter.
         let are_pods_due = elapsed >= self.pods_listed_at + PODS_EVERY;
-        let baseline = Box::pin(self.read_baseline()).await;
         let (verdicts, objects) = self.evaluate_all(are_pods_due.then_some(elapsed)).await;
         let has_fault = has_fault(self.conditions, &verdicts);
         let has_only_surplus_pods = has_only_surplus_pods(&verdicts);
-        let worst = verdicts
-            .into_iter()
-            .fold(ConditionVerdict::new(ConditionState::Holds), ConditionVerdict::worse)
-            .worse(baseline);
+        let worst =
+            verdicts.into_iter().fold(ConditionVerdict::new(ConditionState::Holds), ConditionVerdict::worse);
         let all_hold = worst.state == ConditionState::Holds;
-        let mut interference = self
-            .find_changed_template(&objects)
-            .or_else(|| all_hold.then(|| self.find_interference(&objects))?);
+        let mut interference = all_hold.then(|| self.find_interference(&objects)).flatten();
         let mut verdict = match &interference {
             Some(interference) => interference.verdict(),
             None if all_hold || are_pods_due => {
@@ -182,28 +173,6 @@ impl<'a> Verifier<'a> {
             has_fault,
             work,
         }
-    }
-
-    /// Prevents the undo of a failed Helm change if somebody has changed any workload of the
-    /// release, because `helm rollback` would discard that fix. Ignores errors of the cluster.
-    pub async fn protect_fixes(&self, outcome: VerifyOutcome) -> VerifyOutcome {
-        if let (VerifyOutcome::Fails(failure), Some(release)) = (&outcome, &self.release)
-            && let Ok(Some(change)) = release.find_change(&self.attempt.cluster).await
-        {
-            return VerifyOutcome::ChangedByOthers(format!("{change}, and {failure}"));
-        }
-        outcome
-    }
-
-    /// Reads the baseline of a Helm release once. The verdict is inconclusive until that succeeds.
-    async fn read_baseline(&mut self) -> ConditionVerdict {
-        if self.release.is_none() && self.attempt.is_lasting() {
-            match self.attempt.read_release_baseline().await {
-                Ok(baseline) => self.release = Some(baseline),
-                Err(error) => return ConditionVerdict::inconclusive(error.to_string(), &error),
-            }
-        }
-        ConditionVerdict::new(ConditionState::Holds)
     }
 
     /// Returns one verdict for each condition, and the objects. Reads each object only once, just
@@ -344,16 +313,6 @@ impl<'a> Verifier<'a> {
         }
         let pods = pods_of(&self.attempt.cluster, object, workload).await?;
         Ok(expected.check(&pods, self.unready_pods(), Timestamp::now()))
-    }
-
-    /// Finds a workload of a Helm release whose pod template somebody has changed. This ends the
-    /// verification at once, because the next worker would take that change for its baseline.
-    fn find_changed_template(&self, objects: &ReadObjects<'_>) -> Option<Interference> {
-        let release = self.release.as_ref()?;
-        objects
-            .existing()
-            .find_map(|(object, seen)| release.change_of(object, seen))
-            .map(Interference::Reverted)
     }
 
     /// Returns the interference with the first object that has one.

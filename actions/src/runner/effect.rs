@@ -7,6 +7,7 @@
 //! Therefore, at most one copy of the patch can succeed, even if some arrive late.
 //! The plan fixes the names of created objects and the uids of deleted ones.
 
+use super::helm_fixes::ObjectSignatures;
 use super::written::has_values;
 use crate::cluster::FIELD_MANAGER;
 use crate::json::items;
@@ -17,6 +18,7 @@ use ledger::{Keys, PatchKind, Step, StepRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::ops::Not;
 
 pub(super) use crate::objects::step_key;
@@ -155,6 +157,9 @@ pub(super) struct StepOutcome {
     /// the stored values are unknown, as in outcomes of earlier versions of Petrel.
     #[serde(rename = "mutated", skip_serializing_if = "Option::is_none")]
     pub mutated_signatures: Option<Vec<String>>,
+    /// Signatures of the objects of a release as `helm` left them. See the module `helm_fixes`.
+    #[serde(rename = "release", skip_serializing_if = "BTreeMap::is_empty")]
+    pub release_signatures: BTreeMap<String, ObjectSignatures>,
     /// The number of replicas after the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i64>,

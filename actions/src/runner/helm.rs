@@ -1,13 +1,13 @@
 //! Executes steps that change a Helm release.
 //! The history of the release in the cluster shows what has happened, even after a crash.
 
-use super::effect::step_key;
+use super::effect::{StepOutcome, step_key};
 use super::helm_guard::CallGuard;
 use super::messages;
 use super::step::CAN_ARRIVE_FOR;
 use crate::cluster::{Cluster, ClusterError};
 use crate::helm::names::{DEPLOYED, UNINSTALLING};
-use crate::helm::{self, Release, Revision};
+use crate::helm::{self, ProxyRules, Release, ReleaseSnapshots, Revision};
 use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
 use crate::runner::lease::Result;
@@ -19,6 +19,8 @@ use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// How long Petrel tries to read the new revision for its signatures. The run can do without them.
+const SIGNING_TIMEOUT: Duration = Duration::from_secs(5);
 const DEFINITIONS_NOTE: &str = ". The CustomResourceDefinitions of the chart may remain";
 
 /// The fields of a [`Step::Helm`], with the step's place in the run.
@@ -82,9 +84,33 @@ struct HelmFacts {
 }
 
 impl Attempt<'_> {
-    /// Executes a Helm step, or continues the step of an earlier worker. The caller must store the
-    /// intent first.
-    pub async fn execute_helm_step(&self, step: HelmStep<'_>) -> Result<StepResult> {
+    /// Executes a Helm step, or continues the step of an earlier worker, and stores the outcome. The
+    /// caller must store the intent first. An undo returns `Conflict` if it could discard a fix.
+    pub async fn execute_helm_step(&mut self, step: HelmStep<'_>) -> Result<StepResult> {
+        let mut snapshots = None;
+        let result = Box::pin(self.complete_helm_step(&step, &mut snapshots)).await?;
+        let mut outcome = StepOutcome { at: Some(Timestamp::now()), ..StepOutcome::default() };
+        if let Some(snapshots) = snapshots.filter(|_| step.phase == Phase::Act) {
+            match self
+                .read_with_retries(Instant::now() + SIGNING_TIMEOUT, || self.sign_release(&snapshots))
+                .await?
+            {
+                ReadOutcome::Read(signatures) => outcome.release_signatures = signatures,
+                ReadOutcome::Unreadable(error) => {
+                    tracing::warn!(%error, "cannot record the objects of the release; using dry runs to detect fixes");
+                }
+            }
+        }
+        self.store_result(step.phase, step.index, &result, outcome).await?;
+        Ok(result)
+    }
+
+    /// Runs `helm` unless the history already shows a result. Sets `snapshots` before `helm` starts.
+    async fn complete_helm_step(
+        &self,
+        step: &HelmStep<'_>,
+        snapshots: &mut Option<ReleaseSnapshots>,
+    ) -> Result<StepResult> {
         let mut retry_until = Instant::now() + self.cluster_timeout();
         let mut exit: Option<HelmExit> = None;
         loop {
@@ -93,15 +119,11 @@ impl Attempt<'_> {
             let newest = match self.read_with_retries(retry_until, || read_newest(cluster, release)).await? {
                 ReadOutcome::Read(newest) => newest,
                 ReadOutcome::Unreadable(error) => {
-                    let why = format!("cannot read the history of the Helm release: {error}");
-                    if exit.is_some() || self.is_left_over(step.phase, step.index) {
-                        return Ok(StepResult::Unknown(why));
-                    }
-                    return Ok(StepResult::Failed(why));
+                    return Ok(self.unreadable_result(step, exit.is_some(), "history", &error));
                 }
             };
-            let history = self.step_in_history(&step, newest.as_ref());
-            let facts = self.helm_facts(&step, newest.as_ref(), exit.as_ref()).await?;
+            let history = self.step_in_history(step, newest.as_ref());
+            let facts = self.helm_facts(step, newest.as_ref(), exit.as_ref()).await?;
             // A call of a crashed worker's `helm` can still arrive, and create a revision.
             let begun_at = self.record(step.phase, step.index).map(|record| record.intended_at);
             if history == StepInHistory::NotApplied
@@ -117,12 +139,55 @@ impl Attempt<'_> {
             }
             // Run `helm` with the requester's permissions, even for an undo. An undo applies hooks
             // and stored manifests, which the requester may have written.
-            match self.cluster_as_requester() {
-                Ok(as_requester) => exit = Some(self.run_helm(&as_requester, &step).await),
+            let as_requester = match self.cluster_as_requester() {
+                Ok(as_requester) => as_requester,
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
-            }
+            };
+            let Some(snapshots) = snapshots else {
+                match self.read_with_retries(retry_until, || self.prepare_helm(&as_requester, step)).await? {
+                    ReadOutcome::Read(Ok(read)) => *snapshots = Some(read),
+                    ReadOutcome::Read(Err(why)) => return Ok(StepResult::Conflict(why)),
+                    ReadOutcome::Unreadable(error) => {
+                        return Ok(self.unreadable_result(step, false, "objects", &error));
+                    }
+                }
+                // These reads can take long, so check the history and the approval again.
+                continue;
+            };
+            exit = Some(self.run_helm(&as_requester, step, snapshots).await);
             // The change can take longer than Petrel waits for the cluster.
             retry_until = Instant::now() + self.cluster_timeout();
+        }
+    }
+
+    /// Returns the snapshots for a call of `helm`, or why an undo must not run.
+    async fn prepare_helm(
+        &self,
+        as_requester: &Cluster,
+        step: &HelmStep<'_>,
+    ) -> Result<Result<ReleaseSnapshots, String>, ClusterError> {
+        let manifests = self.read_manifests().await?;
+        let snapshots = ReleaseSnapshots::read(as_requester, step.objects, &manifests).await?;
+        if step.phase == Phase::Undo
+            && let Some(why) = self.why_helm_must_not_undo(as_requester, &manifests).await?
+        {
+            return Ok(Err(why));
+        }
+        Ok(Ok(snapshots))
+    }
+
+    /// Returns the result of a step after Petrel has failed to read `part` of its release.
+    fn unreadable_result(
+        &self,
+        step: &HelmStep<'_>,
+        has_run: bool,
+        part: &str,
+        error: &ClusterError,
+    ) -> StepResult {
+        let why = format!("cannot read the {part} of the Helm release: {error}");
+        match has_run || self.is_left_over(step.phase, step.index) {
+            true => StepResult::Unknown(why),
+            false => StepResult::Failed(why),
         }
     }
 
@@ -157,7 +222,12 @@ impl Attempt<'_> {
     }
 
     /// Runs `helm`. It can make only approved changes, and only while this worker holds the lease.
-    async fn run_helm(&self, as_requester: &Cluster, step: &HelmStep<'_>) -> HelmExit {
+    async fn run_helm(
+        &self,
+        as_requester: &Cluster,
+        step: &HelmStep<'_>,
+        snapshots: &ReleaseSnapshots,
+    ) -> HelmExit {
         let HelmStep { release, arguments, chart, objects, deletes, .. } = *step;
         let guard = CallGuard::new(&self.cluster, release, objects, deletes).await;
         let lease = self.lease;
@@ -167,7 +237,8 @@ impl Attempt<'_> {
         };
         let accepts =
             |content: &Release| is_approved_revision(&self.plan().steps, &self.plan().undo, content);
-        match helm::change(as_requester, &authorize, &accepts, release, arguments, chart, &step.key).await {
+        let rules = ProxyRules { may: &authorize, knows: &accepts, snapshots: Some(snapshots) };
+        match helm::change(as_requester, rules, release, arguments, chart, &step.key).await {
             Ok(()) => HelmExit::Succeeded,
             Err(why) => HelmExit::Failed(why),
         }

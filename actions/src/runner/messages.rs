@@ -309,7 +309,10 @@ pub(super) fn changed_by_others(
         .unwrap_or_default();
     let how = match changed {
         Some(_) => format!("with `{}`", describe_command(&plan.target, changed)),
-        // Only the undo of a service call has no object.
+        None if matches!(plan.steps.first(), Some(Step::Helm { .. })) => {
+            let Target { name, namespace, cluster, .. } = &plan.target;
+            format!("with `release {name} -n {} -c {cluster}`", namespace.as_deref().unwrap_or_default())
+        }
         None => "in the service's settings".into(),
     };
     let advice = format!(

@@ -20,6 +20,7 @@ mod for_each;
 mod halt;
 mod health;
 mod helm;
+mod helm_fixes;
 mod helm_guard;
 mod helm_outcome;
 mod json_patch;

@@ -89,23 +89,23 @@ impl<'a> Attempt<'a> {
     ) -> Result<StepResult> {
         match step {
             Step::OnHost { at_once, .. } => Box::pin(self.run_on_hosts(index, *at_once)).await,
+            Step::Helm { release, revision, command, chart, objects, deletes, .. } => {
+                let step = HelmStep {
+                    phase,
+                    index,
+                    key: step_key(self.request(), phase, index),
+                    release,
+                    revision: *revision,
+                    arguments: command,
+                    chart,
+                    objects,
+                    deletes,
+                };
+                Box::pin(self.execute_helm_step(step)).await
+            }
             step => {
                 let (result, answer) = match step {
                     Step::Suspend { owner } => (Box::pin(self.suspend(phase, index, owner)).await?, None),
-                    Step::Helm { release, revision, command, chart, objects, deletes, .. } => {
-                        let step = HelmStep {
-                            phase,
-                            index,
-                            key: step_key(self.request(), phase, index),
-                            release,
-                            revision: *revision,
-                            arguments: command,
-                            chart,
-                            objects,
-                            deletes,
-                        };
-                        (Box::pin(self.execute_helm_step(step)).await?, None)
-                    }
                     Step::Notify { room, text } => {
                         (Box::pin(self.notify(phase, index, room, text)).await?, None)
                     }
@@ -115,7 +115,7 @@ impl<'a> Attempt<'a> {
                     }
                     step => Box::pin(self.call(phase, index, step)).await?,
                 };
-                let at = matches!(step, Step::Suspend { .. } | Step::Helm { .. }).then(Timestamp::now);
+                let at = matches!(step, Step::Suspend { .. }).then(Timestamp::now);
                 let is_visible = result == StepResult::Done && Box::pin(self.is_visible(phase, index)).await;
                 let done = StepOutcome { answer, at, is_visible, ..StepOutcome::default() };
                 self.store_result(phase, index, &result, done).await?;
@@ -273,7 +273,7 @@ impl<'a> Attempt<'a> {
             return Err(Exit::Ended(if is_unknown {
                 RunOutcome::Unknown(note)
             } else {
-                RunOutcome::Failed(note)
+                self.failed_without_undo(note)
             }));
         }
         Ok(first)

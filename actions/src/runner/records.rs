@@ -32,7 +32,8 @@ impl Attempt<'_> {
     }
 
     /// Stores how a step ended. `done` is the outcome of a successful step; a failed drain keeps
-    /// only its evictions. Stores nothing if the step was cancelled or must be tried again.
+    /// only its evictions, and an incomplete Helm step its signatures. Stores nothing if the step
+    /// was cancelled or must be tried again.
     pub async fn store_result(
         &mut self,
         phase: Phase,
@@ -51,7 +52,10 @@ impl Attempt<'_> {
             StepResult::Denied(why) => {
                 (StepState::Failed, StepOutcome { is_denied: true, ..StepOutcome::because(why) })
             }
-            StepResult::Unknown(why) => (StepState::Unknown, StepOutcome::because(why)),
+            StepResult::Unknown(why) => {
+                let release_signatures = done.release_signatures;
+                (StepState::Unknown, StepOutcome { release_signatures, ..StepOutcome::because(why) })
+            }
             StepResult::Conflict(_) | StepResult::Cancelled(_) => return Ok(()),
         };
         tracing::info!(step = index, ?result, "a step has ended");

@@ -3,83 +3,16 @@
 
 use super::attempt::{Attempt, is_transient};
 use super::comparison::object_name;
+use super::condition::object_of;
 use super::effect::is_terminating;
-use super::written::{WrittenValues, changes_nothing, has_previous_values};
-use crate::cluster::{Cluster, Result};
+use super::written::{changes_nothing, has_previous_values};
+use crate::cluster::Result;
 use crate::helm;
 use crate::objects::WORKLOADS;
 use ledger::{ObjectRef, Step};
 use serde_json::Value;
-use std::collections::BTreeMap;
-
-/// The workloads of a Helm release when a worker began to verify it.
-#[derive(Default)]
-pub(super) struct ReleaseBaseline(Vec<ReleaseWorkload>);
-
-struct ReleaseWorkload {
-    object: ObjectRef,
-    /// Only the fields of this manifest count. Controllers such as Reloader change other fields.
-    manifest: Value,
-    first_seen: Value,
-}
-
-impl ReleaseBaseline {
-    /// Returns a description if somebody else has changed the pod template of this object.
-    pub fn change_of(&self, object: &ObjectRef, seen: &Value) -> Option<String> {
-        let is_changed = self.0.iter().filter(|workload| workload.object.is_same(object)).any(|workload| {
-            let values = |object| WrittenValues::of_manifest(&workload.manifest, object);
-            !values(seen).in_template().eq(values(&workload.first_seen).in_template())
-        });
-        let ObjectRef { kind, name, .. } = object;
-        is_changed.then(|| format!("somebody else has changed the pod template of {kind} {name}"))
-    }
-
-    /// Reads all workloads again, and describes the first one that somebody else has changed.
-    pub async fn find_change(&self, cluster: &Cluster) -> Result<Option<String>> {
-        for ReleaseWorkload { object, .. } in &self.0 {
-            if let Some(why) = cluster.find(object).await?.and_then(|seen| self.change_of(object, &seen)) {
-                return Ok(Some(why));
-            }
-        }
-        Ok(None)
-    }
-}
 
 impl Attempt<'_> {
-    /// Reads the workloads of the release that this run has changed. Empty for other runs.
-    pub async fn read_release_baseline(&self) -> Result<ReleaseBaseline> {
-        let mut baseline = ReleaseBaseline::default();
-        // The older revision names the fields that the change has removed.
-        for (object, manifest) in self.read_manifests().await?.into_iter().flatten() {
-            if WORKLOADS.contains(&object.kind.as_str())
-                && let Some(first_seen) = self.cluster.find(&object).await?
-            {
-                baseline.0.push(ReleaseWorkload { object, manifest, first_seen });
-            }
-        }
-        Ok(baseline)
-    }
-
-    /// Returns the plan's objects in the newest revision of its release, and in the one before.
-    async fn read_manifests(&self) -> Result<[BTreeMap<ObjectRef, Value>; 2]> {
-        let mut both = [BTreeMap::new(), BTreeMap::new()];
-        let Some(Step::Helm { release, objects, .. }) = self.plan().steps.first() else { return Ok(both) };
-        let revisions =
-            helm::revisions(&self.cluster, release.namespace.as_deref(), Some(&release.name)).await?;
-        for (revision, manifests) in revisions.iter().zip(&mut both) {
-            let content = revision.read(&self.cluster).await?;
-            // A failed upgrade can have stored a manifest that Petrel cannot parse.
-            for (mut object, manifest) in helm::parse_objects(&content.manifest).unwrap_or_default() {
-                object.namespace = object.namespace.or_else(|| release.namespace.clone());
-                // This leaves out cluster-wide objects, because they have no namespace in the plan.
-                if objects.iter().any(|planned| planned.is_same(&object)) {
-                    manifests.insert(object, manifest);
-                }
-            }
-        }
-        Ok(both)
-    }
-
     /// Returns why a file or a Helm change is no longer in effect, although its conditions hold.
     pub async fn why_reverted(&self) -> Result<Option<String>> {
         match self.plan().steps.first() {
@@ -95,22 +28,30 @@ impl Attempt<'_> {
         }
     }
 
-    /// Describes the first changed object of a release that is gone, or has its previous values.
-    /// Needs no baseline, so it also finds what happened during a hook or a restart of Petrel.
+    /// Describes the first object of a release that is gone, has its previous values, or has
+    /// somebody else's pod template. Checks only the objects that this run changes or verifies.
     async fn find_reverted_in_release(&self) -> Result<Option<String>> {
-        let [new, old] = self.read_manifests().await?;
-        for (object, manifest) in new.iter().filter(|(object, manifest)| old.get(object) != Some(manifest)) {
+        for (object, manifests) in self.read_manifests().await? {
+            let mut verified = self.plan().verify.conditions.iter().filter_map(object_of);
+            let is_relevant = manifests.new != manifests.old || verified.any(|one| one.is_same(&object));
+            if manifests.new.is_null() || !is_relevant {
+                continue;
+            }
             let name = format!("{} {}", object.kind, object.name);
-            match self.cluster.find(object).await {
-                Ok(None) if !may_disappear(object) => return Ok(Some(format!("{name} was deleted"))),
-                Ok(Some(seen))
-                    if old.get(object).is_some_and(|old| has_previous_values(manifest, old, &seen)) =>
-                {
-                    return Ok(Some(format!("somebody else has restored the previous values of {name}")));
-                }
+            let seen = match self.cluster.find(&object).await {
+                Ok(Some(seen)) => seen,
+                Ok(None) if !may_disappear(&object) => return Ok(Some(format!("{name} was deleted"))),
                 Err(error) if is_transient(&error) => return Err(error),
                 // With impersonation, Petrel itself can lack the right to read an object.
-                _ => {}
+                _ => continue,
+            };
+            if has_previous_values(&manifests.new, &manifests.old, &seen) {
+                return Ok(Some(format!("somebody else has restored the previous values of {name}")));
+            }
+            if WORKLOADS.contains(&object.kind.as_str())
+                && self.is_free_of_fixes(&self.cluster, &object, &manifests, &seen).await? == Some(false)
+            {
+                return Ok(Some(format!("somebody else has changed the pod template of {name}")));
             }
         }
         Ok(None)

@@ -11,7 +11,7 @@ use super::undo_step::{UndoStart, UndoStepResult};
 use super::{effect, messages};
 use crate::catalogue::restores_settings;
 use crate::objects::{WORKLOADS, listed};
-use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState, UndoCause, action_name};
+use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState, UndoCause};
 use tokio::time::Instant;
 
 /// The kinds that run pods, apart from [`WORKLOADS`].
@@ -106,7 +106,8 @@ impl Attempt<'_> {
         results.obstacles.extend(kept);
         let outcome = self.incomplete_undo_outcome(&context.reason, &results);
         Ok(match self.escalate_if_pods_keep_change(outcome, results).await? {
-            RunOutcome::Failed(note) | RunOutcome::FailedWith(RunFailure::Unverified, note)
+            RunOutcome::Failed(note)
+            | RunOutcome::FailedWith(RunFailure::Unverified | RunFailure::Incomplete, note)
                 if !is_healthy =>
             {
                 RunOutcome::FailedWith(RunFailure::PartlyUndoneUnhealthy, note)
@@ -223,16 +224,12 @@ impl Attempt<'_> {
         } else {
             messages::undone_in_part(plan, &self.records, cause, done.len(), reasons)
         };
-        // `config-set` verifies each restart in a step of its own.
-        let has_failed_restart = plan.action == action_name::CONFIG_SET
-            && self.records.iter().any(|record| {
-                record.state == StepState::Failed && matches!(self.step_of(record), Step::Wait { .. })
-            })
-            && reason.cause == UndoCause::Other;
         if results.has_failed {
             RunOutcome::FailedWith(RunFailure::UndoFailed, note)
-        } else if reason.cause == UndoCause::VerificationFailed || has_failed_restart {
+        } else if reason.cause == UndoCause::VerificationFailed {
             RunOutcome::FailedWith(RunFailure::Unverified, note)
+        } else if !obstacles.is_empty() && !self.must_undo() {
+            RunOutcome::FailedWith(RunFailure::Incomplete, note)
         } else {
             RunOutcome::Failed(note)
         }
@@ -257,7 +254,8 @@ impl Attempt<'_> {
         outcome: RunOutcome,
         mut results: UndoResults,
     ) -> Result<RunOutcome> {
-        let (RunOutcome::Failed(note) | RunOutcome::FailedWith(RunFailure::Unverified, note)) = &outcome
+        let (RunOutcome::Failed(note)
+        | RunOutcome::FailedWith(RunFailure::Unverified | RunFailure::Incomplete, note)) = &outcome
         else {
             return Ok(outcome);
         };

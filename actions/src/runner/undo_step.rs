@@ -83,8 +83,7 @@ impl Attempt<'_> {
             // An earlier worker crashed after it stored the outcome, and before the run ended.
             Some(StepState::Failed) => StepResult::Failed(recorded_why(record)),
             Some(StepState::Unknown) => StepResult::Unknown(recorded_why(record)),
-            // Run undo steps for outside tools without checking for changes by others. For example,
-            // a paused GitOps tool must always resume.
+            // Only Helm steps check for changes by others. A paused GitOps tool must always resume.
             None if step.is_outside() => {
                 self.begin_undo(start).await?;
                 self.store_external_intent(Phase::Undo, index).await?;
@@ -92,6 +91,10 @@ impl Attempt<'_> {
             }
             None => return self.restore_object(index, step, start).await,
         };
+        if let (Step::Helm { .. }, StepResult::Conflict(why)) = (step, &result) {
+            self.finish(Phase::Undo, index, StepState::Failed, &StepOutcome::because(why)).await?;
+            return Ok(UndoStepResult::ChangedByOthers(why.clone()));
+        }
         Ok(result.into())
     }
 

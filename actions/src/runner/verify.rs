@@ -86,7 +86,7 @@ impl Attempt<'_> {
                 }
                 NextStep::End(outcome) => {
                     warnings.finish(self, conditions, &outcome).await?;
-                    return Ok(Box::pin(verifier.protect_fixes(outcome)).await);
+                    return Ok(outcome);
                 }
                 NextStep::Wait(line) if is_overdue => progress.report_overdue(self, &line).await?,
                 NextStep::Wait(line) => {

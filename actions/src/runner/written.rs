@@ -148,11 +148,6 @@ impl WrittenValues {
             || self.replaced.iter().any(|replaced| is_within(path, replaced))
     }
 
-    /// Returns the object's values of the fields in the pod template.
-    pub fn in_template(&self) -> impl Iterator<Item = &Value> {
-        self.fields.iter().filter(|field| is_within(&field.path, TEMPLATE)).map(|field| &field.found)
-    }
-
     pub fn are_all_same(&self) -> bool {
         self.different().next().is_none()
     }

@@ -320,6 +320,24 @@ async fn a_later_object_of_a_file_does_not_overwrite_a_newer_value() {
 }
 
 #[tokio::test]
+async fn an_incomplete_undo_after_a_failed_step_fires_an_alert() {
+    let env = Environment::new("runner_apply_incomplete").await;
+    env.deployment("web", 1).await;
+    let objects = [settings(json!({"LOG_LEVEL": "info"})), deployment("web", 1, "shop/app:2")];
+    let SubmitOutcome::Request { request, .. } = apply(&env, &objects).await else { panic!("no request") };
+    env.practice.faults().latency(Duration::from_millis(500));
+    let _runner = env.runner("w1").await;
+    eventually("the first step", || async { data(&env).is_some() }).await;
+    // The first change makes step 2 fail, and the second one prevents the undo of step 1.
+    env.practice.apply(deployment("web", 1, "shop/app:9"));
+    super::apply::set_log_level(&env, "debug");
+    env.practice.faults().clear();
+
+    let note = env.ends(request.id, RequestState::Failed).await;
+    assert_eq!(env.ledger.gauges().await.unwrap().unverified_changes, [request.id], "{note}");
+}
+
+#[tokio::test]
 async fn the_next_file_removes_a_key_of_string_data() {
     let env = Environment::new("runner_apply_string_data").await;
     // Use an administrator, because the generated roles do not include Secrets.

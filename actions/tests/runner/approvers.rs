@@ -233,25 +233,32 @@ async fn a_late_approval_of_the_plan_does_not_approve_the_next_steps() {
 }
 
 #[tokio::test]
-async fn a_vote_counts_only_while_its_person_has_a_passkey_from_that_time() {
+async fn a_vote_counts_only_while_its_person_has_all_passkeys_from_that_time() {
     let rule = "[[rule]]\nname = 'key'\nwhen = 'target.name == \"checkout\"'\naction = 'set-image'\ndecide = 'approve'\nfrom = ['sre']\npasskey = true\n";
-    let cases = [("kept", Some(-60), Succeeded), ("deleted", None, Failed), ("replaced", Some(60), Failed)];
+    let cases: [(_, &[i64], _); 4] = [
+        ("kept", &[-60], Succeeded),
+        ("none", &[], Failed),
+        ("replaced", &[60], Failed),
+        ("one_deleted", &[-60, -30], Failed),
+    ];
     for (name, added_after_s, end) in cases {
         let env = Environment::new(&format!("runner_passkey_{name}")).await.with_rules(rule);
         env.deployment("checkout", 1).await;
         let request = ask_for_a_vote(&env).await;
         let (actor, verdict, now) =
             (ledger::testing::actor("bob"), ledger::Verdict::Approve, Timestamp::now());
-        if let Some(seconds) = added_after_s {
+        for (count, &seconds) in added_after_s.iter().enumerate() {
             let added_at = now + SignedDuration::from_secs(seconds);
-            let passkey = ledger::Passkey { id: name.into(), key: vec![4; 65], counter: 0, added_at };
-            env.ledger.add_passkey(&Person("bob".into()), &actor, &passkey, 0).await.expect("a passkey");
+            let passkey = ledger::Passkey { id: count.to_string(), key: vec![4; 65], counter: 0, added_at };
+            env.ledger.add_passkey(&Person("bob".into()), &actor, &passkey, count).await.expect("a passkey");
         }
         let passkey_for = Some(env.view(request).await.request.digest_for_votes());
         let ballot = Ballot { request, actor, verdict, digest: None, reason: None, typed: None, passkey_for };
         env.gate().vote(&ballot, now).await.expect("a vote");
+        // Only the last case has a second passkey.
+        ledger::testing::delete_passkey(&env.owner_url, "1").await;
         let _runner = env.runner("w1").await;
         let note = env.ends(request, end).await;
-        assert_eq!(note.contains("a passkey that no longer exists"), end == Failed, "{note}");
+        assert_eq!(note.contains("passkeys has been deleted"), end == Failed, "{note}");
     }
 }

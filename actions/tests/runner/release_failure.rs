@@ -1,13 +1,10 @@
 //! Tests changes of Helm releases that fail, are interrupted, or lose their cluster.
 
-use super::apply::cordon_all;
 use super::environment::{NAMESPACE, broken_webhook, eventually};
 use super::release::{HOOK, Helm, LEVEL, WORKLOAD};
 use actions::helm::Revision;
 use jiff::Timestamp;
-use k8s_openapi::api::apps::v1::Deployment;
-use kube::api::{Api, Patch, PatchParams};
-use ledger::{Condition, ObjectRef, Phase, Plan, RequestId, RequestState};
+use ledger::{Condition, ObjectRef, Phase, Plan, RequestState};
 use serde_json::json;
 use std::time::Duration;
 
@@ -176,131 +173,6 @@ async fn a_new_claim_must_be_bound_unless_it_waits_for_a_pod() {
     assert_eq!(helm.env.view(id).await.request.plan.verify.conditions, [bound]);
     let _runner = helm.env.runner("w1").await;
     helm.env.ends(id, RequestState::Succeeded).await;
-}
-
-#[tokio::test]
-async fn an_upgrade_neither_succeeds_nor_is_rolled_back_if_somebody_pauses_its_rollout() {
-    let pause = json!({"spec": {"paused": true}});
-    interfere_with_upgrade("release_paused", pause, "has paused Deployment web", "shop/app:2").await;
-}
-
-#[tokio::test]
-async fn an_upgrade_neither_succeeds_nor_is_rolled_back_if_somebody_replaces_its_image() {
-    let fix =
-        json!({"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "shop/app:fix"}]}}}});
-    interfere_with_upgrade(
-        "release_fixed",
-        fix,
-        "changed the pod template of Deployment web",
-        "shop/app:fix",
-    )
-    .await;
-}
-
-/// Patches the Deployment of an upgrade whose pods are not ready. Asserts that the request fails
-/// for the reason `why`, and that the Deployment keeps `image`.
-async fn interfere_with_upgrade(name: &str, patch: serde_json::Value, why: &str, image: &str) {
-    let Some(helm) = Helm::new(name).await else { return };
-    let _runner = helm.env.runner("w1").await;
-    let unready = r#"{annotations: {practice.petrel.dev/behaviour: "unready with shop/app:2"}, labels:"#;
-    let chart = helm.upload("1.0.0", &WORKLOAD.replace("{labels:", unready)).await;
-    helm.succeeds(&format!("helm-install web {chart}")).await;
-    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
-    eventually("the worker's first read of the Deployment", || async {
-        let progress = helm.env.view(id).await.run.and_then(|run| run.progress);
-        progress.is_some_and(|line| line.contains("pods updated"))
-    })
-    .await;
-    let deployments: Api<Deployment> = Api::namespaced(helm.env.client().await, NAMESPACE);
-    deployments.patch("web", &PatchParams::default(), &Patch::Strategic(patch)).await.expect("patched");
-    let note = helm.env.ends(id, RequestState::Failed).await;
-    assert!(note.contains(why) && note.contains("Helm could discard"), "{note}");
-    assert_eq!(helm.env.image("web"), image);
-    assert_eq!(helm.history().await.len(), 2);
-}
-
-/// Installs the template `old`, and starts an upgrade to `new` while all nodes are cordoned.
-async fn stalled_upgrade(helm: &Helm, old: &str, new: &str) -> RequestId {
-    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", old).await)).await;
-    cordon_all(&helm.env, true).await;
-    let id = helm.env.ask(&format!("helm-upgrade web {}", helm.upload("2.0.0", new).await)).await;
-    let progress = async || helm.env.view(id).await.run?.progress.filter(|line| line.contains("pod"));
-    eventually("the verification", progress).await;
-    id
-}
-
-fn with_annotations(annotations: &str) -> String {
-    WORKLOAD.replace("{labels:", &format!("{{annotations: {{{annotations}}}, labels:"))
-}
-
-#[tokio::test]
-async fn only_fields_of_the_chart_count_as_a_change_by_others() {
-    for (name, new, written, end) in [
-        ("changed", "checksum: b", "checksum", RequestState::Failed),
-        ("removed", "", "checksum", RequestState::Failed),
-        ("foreign", "checksum: b", "reloader", RequestState::Succeeded),
-    ] {
-        let Some(helm) = Helm::new(&format!("release_field_{name}")).await else { return };
-        let _runner = helm.env.runner("w1").await;
-        let id = stalled_upgrade(&helm, &with_annotations("checksum: a"), &with_annotations(new)).await;
-        let mut live = helm.env.get("Deployment", "web").expect("it");
-        live["spec"]["template"]["metadata"]["annotations"][written] = "a".into();
-        helm.env.practice.apply(live);
-        cordon_all(&helm.env, false).await;
-        helm.env.ends(id, end).await;
-    }
-}
-
-#[tokio::test]
-async fn an_upgrade_fails_if_somebody_reverts_or_deletes_its_config_map() {
-    for what in ["restored", "deleted"] {
-        let Some(helm) = Helm::new(&format!("release_map_{what}")).await else { return };
-        let _runner = helm.env.runner("w1").await;
-        let old = format!("{}---{LEVEL}", with_annotations("checksum: info"));
-        let id = stalled_upgrade(&helm, &old, &old.replace("info", "debug")).await;
-        let mut map = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it");
-        map["data"]["LEVEL"] = "info".into();
-        helm.env.practice.apply(map);
-        if what == "deleted" {
-            helm.env.practice.delete("v1", "ConfigMap", Some(NAMESPACE), "level");
-        }
-        cordon_all(&helm.env, false).await;
-        let note = helm.env.ends(id, RequestState::Failed).await;
-        assert!(note.contains(what) && !note.contains("remains in effect"), "{note}");
-    }
-}
-
-#[tokio::test]
-async fn an_upgrade_fails_if_somebody_adds_a_newer_revision() {
-    let Some(helm) = Helm::new("release_rolled_back").await else { return };
-    let _runner = helm.env.runner("w1").await;
-    let id = stalled_upgrade(&helm, WORKLOAD, &with_annotations("checksum: b")).await;
-    let mut third =
-        helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v2").unwrap();
-    let mut labels = third["metadata"]["labels"].take();
-    labels["version"] = "3".into();
-    third["metadata"] =
-        json!({"name": "sh.helm.release.v1.web.v3", "namespace": NAMESPACE, "labels": labels});
-    helm.env.practice.apply(third);
-    cordon_all(&helm.env, false).await;
-    let note = helm.env.ends(id, RequestState::Failed).await;
-    assert!(note.contains("somebody else has changed release web"), "{note}");
-}
-
-#[tokio::test]
-async fn a_failed_upgrade_keeps_the_fix_of_a_workload_that_it_has_not_changed() {
-    let Some(helm) = Helm::new("release_other_fix").await else { return };
-    let _runner = helm.env.runner("w1").await;
-    let old = format!("{WORKLOAD}---\n{:#}\n", super::environment::deployment("side", 1, "shop/app:1"));
-    let id = stalled_upgrade(&helm, &old, &old.replace("{{ .Values.image }}", "crash")).await;
-    let mut live = helm.env.get("Deployment", "side").expect("it");
-    live["spec"]["template"]["spec"]["containers"][0]["image"] = "shop/app:fix".into();
-    helm.env.practice.apply(live);
-    cordon_all(&helm.env, false).await;
-    let note = helm.env.ends(id, RequestState::Failed).await;
-    let note: String = actions::runner::main_reasons(&note).collect();
-    assert!(note.contains("pod web-") && note.contains("template of Deployment side"), "{note}");
-    assert_eq!(helm.env.image("side"), "shop/app:fix");
 }
 
 #[tokio::test]

@@ -59,7 +59,7 @@ impl DatabaseGauges {
                 registry,
                 "unverified_changes",
                 "request",
-                "Changes of the last hour that failed their verification and were not undone",
+                "Changes of the last hour that failed and may still be in effect",
             ),
             unhealthy_undos: FlagGauge::register(
                 registry,

@@ -79,7 +79,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A failed change may still be in effect
-          description: "The change failed its verification, and Petrel did not undo it. For example, somebody else changed the workload at the same time. Type `request {{ $labels.request }}` to see what to do."
+          description: "A step or the verification failed, and Petrel did not undo everything. For example, somebody else changed the workload at the same time. Type `request {{ $labels.request }}` to see what to do."
 
       - alert: PetrelUnhealthyAfterUndo
         expr: max by (request) (last_over_time(petrel_unhealthy_undos[5m])) > 0

@@ -89,6 +89,8 @@ names! {
         /// The change was undone for another reason, such as its planned end, but the target has a
         /// problem.
         UndoneUnhealthy = "undone_unhealthy",
+        /// The run stopped before its last step, and some of its changes may still be in effect.
+        Incomplete = "incomplete",
         /// The undo or the cleanup was incomplete, and a restored workload has a problem.
         PartlyUndoneUnhealthy = "partly_undone_unhealthy",
         /// Petrel gave up an undo. The request gets the state `Unknown`, so that Petrel alerts
@@ -111,7 +113,9 @@ impl RunFailure {
     /// Returns the state in which the request ends.
     pub fn state(self) -> RequestState {
         match self {
-            RunFailure::Unverified | RunFailure::PartlyUndoneUnhealthy => RequestState::Failed,
+            RunFailure::Unverified | RunFailure::Incomplete | RunFailure::PartlyUndoneUnhealthy => {
+                RequestState::Failed
+            }
             RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy | RunFailure::UndoneUnhealthy => {
                 RequestState::RolledBack
             }

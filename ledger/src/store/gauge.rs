@@ -12,7 +12,7 @@ pub struct Gauges {
     pub held_runs: u64,
     /// Requests of the last day whose result is unknown.
     pub unknown_runs: Vec<RequestId>,
-    /// Requests of the last hour that failed their verification, and were not undone.
+    /// Requests of the last hour that failed, and whose changes may still be in effect.
     pub unverified_changes: Vec<RequestId>,
     /// Requests of the last hour whose target may be unhealthy after their undo.
     pub unhealthy_undos: Vec<RequestId>,
@@ -65,7 +65,7 @@ impl Ledger {
                     where kind = 'unknown' and due_at > now() - interval '1 day'
                     order by due_at desc limit 100) as "unknown_runs!",
                 array(select id from request
-                    where failure = 'unverified' and updated_at > now() - interval '1 hour'
+                    where failure in ('unverified', 'incomplete') and updated_at > now() - interval '1 hour'
                     order by updated_at desc limit 100) as "unverified_changes!",
                 array(select id from request
                     where failure in ('unverified_unhealthy', 'undone_unhealthy', 'partly_undone_unhealthy')

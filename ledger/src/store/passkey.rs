@@ -72,6 +72,12 @@ impl Ledger {
         count(&self.pool, person).await
     }
 
+    /// Returns when an administrator last deleted a passkey of a person, by the database's clock.
+    pub async fn last_passkey_deletion(&self, person: &Person) -> Result<Option<Timestamp>> {
+        let query = sqlx::query_scalar!("select at from passkey_deletion where person = $1", person.0);
+        Ok(query.fetch_optional(&self.pool).await.map_err(sql("read deleted passkeys"))?.map(timestamp))
+    }
+
     fn is_signed_passkey(&self, row: &PasskeyRow) -> bool {
         self.is_signed("passkey", format_args!("of {}", row.person), &row.signed(), &row.signature)
     }

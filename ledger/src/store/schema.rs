@@ -72,6 +72,7 @@ const GRANTS: &[(&str, &str)] = &[
     ("session", "select, insert (id, actor, groups, expires_at, token, signature), delete"),
     ("chart", "select, insert (id, person, archive, at), update (at), delete"),
     ("audit_position", "select, insert (receiver, seq, signature), update"),
+    ("passkey_deletion", "select"),
     (
         "passkey",
         "select, insert (id, person, key, counter, added_at, signature), update (counter, signature)",

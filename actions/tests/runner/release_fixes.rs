@@ -1,0 +1,257 @@
+//! Tests changes of Helm releases during which somebody else changes an object (G7).
+
+use super::apply::cordon_all;
+use super::environment::{NAMESPACE, eventually};
+use super::release::{HOOK, Helm, LEVEL, WORKLOAD};
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::batch::v1::Job;
+use kube::api::{Api, Patch, PatchParams};
+use ledger::{RequestId, RequestState};
+use serde_json::json;
+
+#[tokio::test]
+async fn an_upgrade_neither_succeeds_nor_is_rolled_back_if_somebody_pauses_its_rollout() {
+    let pause = json!({"spec": {"paused": true}});
+    interfere_with_upgrade("release_paused", pause, "has paused Deployment web", "shop/app:2").await;
+}
+
+#[tokio::test]
+async fn an_upgrade_neither_succeeds_nor_is_rolled_back_if_somebody_replaces_its_image() {
+    let fix =
+        json!({"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "shop/app:fix"}]}}}});
+    interfere_with_upgrade(
+        "release_fixed",
+        fix,
+        "changed the pod template of Deployment web",
+        "shop/app:fix",
+    )
+    .await;
+}
+
+/// Patches the Deployment of an upgrade whose pods are not ready. Asserts that the request fails
+/// for the reason `why`, and that the Deployment keeps `image`.
+async fn interfere_with_upgrade(name: &str, patch: serde_json::Value, why: &str, image: &str) {
+    let Some(helm) = Helm::new(name).await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let unready = r#"{annotations: {practice.petrel.dev/behaviour: "unready with shop/app:2"}, labels:"#;
+    let chart = helm.upload("1.0.0", &WORKLOAD.replace("{labels:", unready)).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    eventually("the worker's first read of the Deployment", || async {
+        let progress = helm.env.view(id).await.run.and_then(|run| run.progress);
+        progress.is_some_and(|line| line.contains("pods updated"))
+    })
+    .await;
+    let deployments: Api<Deployment> = Api::namespaced(helm.env.client().await, NAMESPACE);
+    deployments.patch("web", &PatchParams::default(), &Patch::Strategic(patch)).await.expect("patched");
+    let note = helm.env.ends(id, RequestState::Failed).await;
+    assert!(note.contains(why) && note.contains("Helm could discard"), "{note}");
+    assert_eq!(helm.env.image("web"), image);
+    assert_eq!(helm.history().await.len(), 2);
+}
+
+/// Installs the template `old`, and starts an upgrade to `new` while all nodes are cordoned.
+async fn stalled_upgrade(helm: &Helm, old: &str, new: &str) -> RequestId {
+    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", old).await)).await;
+    cordon_all(&helm.env, true).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {}", helm.upload("2.0.0", new).await)).await;
+    let progress = async || helm.env.view(id).await.run?.progress.filter(|line| line.contains("pod"));
+    eventually("the verification", progress).await;
+    id
+}
+
+fn with_annotations(annotations: &str) -> String {
+    WORKLOAD.replace("{labels:", &format!("{{annotations: {{{annotations}}}, labels:"))
+}
+
+#[tokio::test]
+async fn only_fields_of_the_chart_count_as_a_change_by_others() {
+    for (name, new, written, end) in [
+        ("changed", "checksum: b", "checksum", RequestState::Failed),
+        ("removed", "", "checksum", RequestState::Failed),
+        ("foreign", "checksum: b", "reloader", RequestState::Succeeded),
+    ] {
+        let Some(helm) = Helm::new(&format!("release_field_{name}")).await else { return };
+        let _runner = helm.env.runner("w1").await;
+        let id = stalled_upgrade(&helm, &with_annotations("checksum: a"), &with_annotations(new)).await;
+        let mut live = helm.env.get("Deployment", "web").expect("it");
+        live["spec"]["template"]["metadata"]["annotations"][written] = "a".into();
+        helm.env.practice.apply(live);
+        cordon_all(&helm.env, false).await;
+        helm.env.ends(id, end).await;
+    }
+}
+
+#[tokio::test]
+async fn an_upgrade_fails_if_somebody_reverts_or_deletes_its_config_map() {
+    for what in ["restored", "deleted"] {
+        let Some(helm) = Helm::new(&format!("release_map_{what}")).await else { return };
+        let _runner = helm.env.runner("w1").await;
+        let old = format!("{}---{LEVEL}", with_annotations("checksum: info"));
+        let id = stalled_upgrade(&helm, &old, &old.replace("info", "debug")).await;
+        let mut map = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it");
+        map["data"]["LEVEL"] = "info".into();
+        helm.env.practice.apply(map);
+        if what == "deleted" {
+            helm.env.practice.delete("v1", "ConfigMap", Some(NAMESPACE), "level");
+        }
+        cordon_all(&helm.env, false).await;
+        let note = helm.env.ends(id, RequestState::Failed).await;
+        assert!(note.contains(what) && !note.contains("remains in effect"), "{note}");
+    }
+}
+
+#[tokio::test]
+async fn an_upgrade_fails_if_somebody_adds_a_newer_revision() {
+    let Some(helm) = Helm::new("release_rolled_back").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let id = stalled_upgrade(&helm, WORKLOAD, &with_annotations("checksum: b")).await;
+    let mut third =
+        helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v2").unwrap();
+    let mut labels = third["metadata"]["labels"].take();
+    labels["version"] = "3".into();
+    third["metadata"] =
+        json!({"name": "sh.helm.release.v1.web.v3", "namespace": NAMESPACE, "labels": labels});
+    helm.env.practice.apply(third);
+    cordon_all(&helm.env, false).await;
+    let note = helm.env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("somebody else has changed release web"), "{note}");
+}
+
+#[tokio::test]
+async fn a_failed_upgrade_keeps_the_fix_of_a_workload_that_it_has_not_changed() {
+    let Some(helm) = Helm::new("release_other_fix").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let old = format!("{WORKLOAD}---\n{:#}\n", super::environment::deployment("side", 1, "shop/app:1"));
+    let id = stalled_upgrade(&helm, &old, &old.replace("{{ .Values.image }}", "crash")).await;
+    let mut live = helm.env.get("Deployment", "side").expect("it");
+    live["spec"]["template"]["spec"]["containers"][0]["image"] = "shop/app:fix".into();
+    helm.env.practice.apply(live);
+    cordon_all(&helm.env, false).await;
+    let note = helm.env.ends(id, RequestState::Failed).await;
+    let note: String = actions::runner::main_reasons(&note).collect();
+    assert!(note.contains("pod web-") && note.contains("has changed Deployment side"), "{note}");
+    assert_eq!(helm.env.image("side"), "shop/app:fix");
+}
+
+/// Starts an upgrade to a broken image, and waits until the endless hook for `event` runs.
+async fn upgrade_until_hook(helm: &Helm, event: &str) -> RequestId {
+    let hook =
+        HOOK.replace("pre-upgrade", event).replace("{name: app,", "{name: app, command: [sleep, infinity],");
+    let chart = helm.upload("1.0.0", &format!("{WORKLOAD}{hook}")).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
+    eventually("the Job of the hook", async || helm.env.get("Job", "migrate").is_some()).await;
+    id
+}
+
+async fn end_hook(helm: &Helm, condition: &str) {
+    let jobs: Api<Job> = Api::namespaced(helm.env.client().await, NAMESPACE);
+    let status = json!({"status": {"conditions": [{"type": condition, "status": "True"}]}});
+    jobs.patch_status("migrate", &PatchParams::default(), &Patch::Merge(status)).await.expect("patched");
+}
+
+async fn fix_image(helm: &Helm) {
+    let deployments: Api<Deployment> = Api::namespaced(helm.env.client().await, NAMESPACE);
+    let fix =
+        json!({"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "shop/app:fix"}]}}}});
+    deployments.patch("web", &PatchParams::default(), &Patch::Strategic(fix)).await.expect("patched");
+}
+
+/// Asserts that the request fails with an alert, and that the result of [`fix_image`] remains.
+async fn assert_fix_remains(helm: &Helm, id: RequestId) {
+    let note = helm.env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("Helm could discard"), "{note}");
+    assert_eq!(helm.env.image("web"), "shop/app:fix", "{note}");
+    assert_eq!(helm.env.ledger.gauges().await.unwrap().unverified_changes, [id], "{note}");
+}
+
+#[tokio::test]
+async fn a_fix_during_a_hook_remains() {
+    let cases = [("pre-upgrade", "Complete"), ("post-upgrade", "Complete"), ("post-upgrade", "Failed")];
+    for (number, (event, end)) in cases.into_iter().enumerate() {
+        let Some(helm) = Helm::new(&format!("release_hook_fix_{number}")).await else { return };
+        let _runner = helm.env.runner("w1").await;
+        let id = upgrade_until_hook(&helm, event).await;
+        fix_image(&helm).await;
+        end_hook(&helm, end).await;
+        assert_fix_remains(&helm, id).await;
+    }
+}
+
+#[tokio::test]
+async fn a_fix_during_a_hook_of_the_undo_remains() {
+    let Some(helm) = Helm::new("release_undo_hook_fix").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let id = upgrade_until_hook(&helm, "pre-rollback").await;
+    fix_image(&helm).await;
+    end_hook(&helm, "Complete").await;
+    let note = helm.env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("Petrel keeps Deployment web"), "{note}");
+    assert_eq!(helm.env.image("web"), "shop/app:fix");
+}
+
+#[tokio::test]
+async fn after_a_crash_during_helm_only_a_fix_prevents_the_undo() {
+    for has_fix in [true, false] {
+        let Some(helm) = Helm::new(&format!("release_crash_fix_{has_fix}")).await else { return };
+        let first = helm.env.runner("w1").await;
+        let id = upgrade_until_hook(&helm, "post-upgrade").await;
+        drop(first);
+        end_hook(&helm, "Failed").await;
+        if has_fix {
+            fix_image(&helm).await;
+        }
+        let _second = helm.env.runner("w2").await;
+        if has_fix {
+            assert_fix_remains(&helm, id).await;
+        } else {
+            helm.env.ends(id, RequestState::RolledBack).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_next_worker_notices_a_fix_in_a_field_that_the_upgrade_has_removed() {
+    let Some(helm) = Helm::new("release_takeover_fix").await else { return };
+    let first = helm.env.runner("w1").await;
+    let id = stalled_upgrade(&helm, &with_annotations("mode: a"), &with_annotations("")).await;
+    drop(first);
+    let mut live = helm.env.get("Deployment", "web").expect("it");
+    live["spec"]["template"]["metadata"]["annotations"]["mode"] = "b".into();
+    helm.env.practice.apply(live);
+    cordon_all(&helm.env, false).await;
+    let _second = helm.env.runner("w2").await;
+    let note = helm.env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("changed the pod template of Deployment web"), "{note}");
+}
+
+#[tokio::test]
+async fn a_failed_upgrade_keeps_the_fix_of_a_config_map() {
+    let Some(helm) = Helm::new("release_map_fix").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let old = format!("{WORKLOAD}---{LEVEL}");
+    let id = stalled_upgrade(&helm, &old, &old.replace("{{ .Values.image }}", "crash")).await;
+    let level = || helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it");
+    let mut fixed = level();
+    fixed["data"]["LEVEL"] = "debug".into();
+    helm.env.practice.apply(fixed);
+    cordon_all(&helm.env, false).await;
+    let note = helm.env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("has changed ConfigMap level") && note.contains("`release web"), "{note}");
+    assert_eq!(level()["data"]["LEVEL"], "debug");
+}
+
+#[tokio::test]
+async fn a_config_map_that_somebody_has_restored_does_not_prevent_the_undo() {
+    let Some(helm) = Helm::new("release_map_back").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let old = format!("{WORKLOAD}---{LEVEL}");
+    let new = old.replace("{{ .Values.image }}", "crash").replace("info", "debug");
+    let id = stalled_upgrade(&helm, &old, &new).await;
+    let mut map = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it");
+    map["data"]["LEVEL"] = "info".into();
+    helm.env.practice.apply(map);
+    cordon_all(&helm.env, false).await;
+    helm.env.ends(id, RequestState::RolledBack).await;
+}
