@@ -1,8 +1,7 @@
 //! Creates minimal patches: RFC 7386 merge patches, and strategic merge patches for pod templates.
 
-use crate::objects::keep_secret_names;
+use crate::objects::{are_unique, keep_secret_names, merge_key};
 use serde_json::{Map, Value, json};
-use std::collections::BTreeSet;
 
 /// The maps in a pod template whose keys users choose.
 pub const MAPS: [&str; 5] = ["labels", "annotations", "limits", "requests", "nodeSelector"];
@@ -102,27 +101,6 @@ pub fn is_empty_collection(field: &str, value: &Value) -> bool {
     }
 }
 
-/// Returns the merge key of a list in a pod template (`patchMergeKey` in k8s.io/api/core/v1).
-/// Lists without a merge key are replaced as a whole.
-pub fn merge_key(list: &str) -> Option<&'static str> {
-    Some(match list {
-        "containers"
-        | "initContainers"
-        | "ephemeralContainers"
-        | "env"
-        | "volumes"
-        | "imagePullSecrets"
-        | "resourceClaims"
-        | "webhooks" => "name",
-        "volumeMounts" => "mountPath",
-        "volumeDevices" => "devicePath",
-        "ports" => "containerPort",
-        "hostAliases" => "ip",
-        "topologySpreadConstraints" => "topologyKey",
-        _ => return None,
-    })
-}
-
 fn list_patch(list: &str, merge_key: &str, old: &[Value], new: &[Value], patch: &mut Map<String, Value>) {
     let keys = |items: &[Value]| -> Option<Vec<Value>> {
         let mut keys: Vec<Value> = Vec::new();
@@ -203,12 +181,6 @@ pub fn three_way(list: &str, old: &Value, new: &Value, live: &Value) -> Value {
         }
         _ => new.clone(),
     }
-}
-
-/// Returns true if each item has this key, with a value that no other item has.
-pub fn are_unique(items: &[Value], key: &str) -> bool {
-    let keys: BTreeSet<String> = items.iter().map(|item| item[key].to_string()).collect();
-    keys.len() == items.len() && !keys.contains("null")
 }
 
 #[cfg(test)]

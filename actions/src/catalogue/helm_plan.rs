@@ -158,7 +158,11 @@ async fn read_revision(
     let _permit = helm::render_permit(context.person).await.ok_or_else(busy_error)?;
     let secrets = Secrets::of([&content.config]);
     let normalized = helm::normalized(context.cluster, content).await;
-    normalized.map_err(|why| PlanError::Invalid(helm::sanitize_error(&why, &secrets)))
+    normalized.map_err(|why| match why.starts_with(helm::TIMED_OUT) {
+        // The runner retries this error, so a short overload does not fail an approved request.
+        true => PlanError::Unavailable(format!("{why}; Petrel may be overloaded, so try again soon")),
+        false => PlanError::Invalid(helm::sanitize_error(&why, &secrets)),
+    })
 }
 
 fn busy_error() -> PlanError {

@@ -3,7 +3,7 @@
 //! The undo applies a stored revision. That revision can differ from the cluster, because it has
 //! failed, because people have changed objects by hand, or because somebody has forged it.
 
-use super::change::{are_unique, merge_key, merge_patch};
+use super::change::merge_patch;
 use super::helm_impact::{diff_section, warn_of_object};
 use super::helm_predict::{
     ApplyMethod, HelmOperation, ManifestPair, Objects, find_in_any_version, find_live, pair_manifests,
@@ -14,7 +14,7 @@ use super::prelude::*;
 use crate::cluster::{ClusterError, with_warnings};
 use crate::helm::Release;
 use crate::json::items;
-use crate::objects::{Secrets, configured, diff_with_copies, without_replicas};
+use crate::objects::{Secrets, are_unique, configured, diff_with_copies, merge_key, without_replicas};
 use futures::future::try_join_all;
 
 const AFTER_FAILURE: &str = "after a failure";

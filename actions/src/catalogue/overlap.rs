@@ -4,8 +4,8 @@
 //! same field, and people who request a lasting change need a warning.
 
 use super::action::{Action, PlanContext, PlanError, Result};
-use super::change::{are_unique, merge_key};
 use crate::json::{IF_EMPTY, items};
+use crate::objects::{are_unique, merge_key};
 use ledger::{
     ObjectRef, PatchKind, Plan, Request, RequestFilter, RequestState, Step, Target, UndoWhen, is_placeholder,
 };

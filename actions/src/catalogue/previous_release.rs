@@ -3,11 +3,10 @@
 //! This is not always the previous revision. Restarts, drills, temporary changes and failed changes
 //! also create revisions, or give an old revision a new number.
 
-use super::change::merge_key;
 use super::prelude::*;
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
-use crate::objects::{self, PodRevision, RESTARTED_AT, STEP_ANNOTATION, canonical, is_undo_key};
+use crate::objects::{self, PodRevision, RESTARTED_AT, STEP_ANNOTATION, canonical, is_undo_key, merge_key};
 use crate::owner;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{

@@ -3,10 +3,9 @@
 //! Such a repair often creates a new revision instead of reusing an old one, because it keeps a
 //! restart, a temporary change or a later setting. So this module compares single fields.
 
-use super::change::merge_key;
 use super::drill::adds_fault;
 use super::previous_release::without_restart;
-use crate::objects::PodRevision;
+use crate::objects::{PodRevision, merge_key};
 use serde_json::Value;
 use std::collections::BTreeMap;
 

@@ -26,7 +26,7 @@ pub use health::{health, object_names};
 pub(crate) use proxy::ProxyRules;
 pub(crate) use release::{HistoryEntry, Hook, history, objects, parse_objects};
 pub use release::{Release, Revision, newest, revisions};
-pub(crate) use run::{RenderedChart, change, normalized, render, render_permit, sanitize_error};
+pub(crate) use run::{RenderedChart, TIMED_OUT, change, normalized, render, render_permit, sanitize_error};
 pub(crate) use snapshots::{ObjectManifests, ReleaseSnapshots, is_protected};
 pub use source::{Settings, Source, configure, qualified_chart_name};
 pub(crate) use stored::check_stored;

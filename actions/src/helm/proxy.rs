@@ -107,8 +107,8 @@ impl ApiProxy {
         let sent: Value = crate::json::read(&body).unwrap_or_default();
         let snapshot =
             snapshots.filter(|_| parts.method != Method::GET).and_then(|all| all.written_by(path, &sent));
-        if let Some(snapshot) = snapshot {
-            match snapshot.why_not_writable(cluster, &sent).await {
+        if let Some((all, snapshot)) = snapshots.zip(snapshot) {
+            match all.why_not_writable(cluster, snapshot).await {
                 Ok(None) => {}
                 Ok(Some(why)) => return Ok(refusal(StatusCode::FORBIDDEN, &why)),
                 Err(error) => return Ok(try_again(&error)),

@@ -245,6 +245,8 @@ fn is_history(path: &str, release: &ObjectRef) -> bool {
     matches!(path.strip_prefix(&list), Some("" | "%2Cstatus%3Ddeployed"))
 }
 
+/// The start of the error after a timeout. The errors of `helm` itself start with `helm:`.
+pub const TIMED_OUT: &str = "helm did not end within";
 const NO_MEMORY: &str = "there is not enough memory for the chart";
 
 /// Creates a file in memory, and returns it with its path for `helm`.
@@ -301,7 +303,7 @@ async fn run(
     };
     let (status, printed, complaints) = tokio::select! {
         ended = timeout(within, ended) => {
-            ended.map_err(|_| format!("helm did not end within {} s", within.as_secs()))?
+            ended.map_err(|_| format!("{TIMED_OUT} {} s", within.as_secs()))?
         }
         never = proxy.serve(cluster, rules) => match never {},
     };

@@ -1,12 +1,13 @@
 //! Remembers the objects of a release as `helm` found or wrote them. Any other content is somebody
 //! else's change, which `helm` would overwrite without asking (G7).
 
+use super::release::newest;
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
-use crate::objects::WORKLOADS;
+use crate::objects::{WORKLOADS, are_unique, merge_key};
 use ledger::ObjectRef;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 /// The kinds that people repair by hand, apart from [`WORKLOADS`]. Controllers routinely rewrite
@@ -22,9 +23,8 @@ const OTHER_PROTECTED_KINDS: [&str; 8] = [
     "Service",
 ];
 
-/// `helm` replaces these fields as a whole, so it also discards an added key or a first item.
-const ATOMIC_FIELDS: [&str; 8] =
-    ["args", "command", "egress", "envFrom", "ingress", "nodeSelector", "podSelector", "tolerations"];
+/// `helm` replaces these maps as a whole, so it also discards an added key.
+const ATOMIC_MAPS: [&str; 4] = ["nodeSelector", "podSelector", "selector", "valueFrom"];
 
 /// Returns true if somebody else's change of this object prevents a rollback.
 pub fn is_protected(object: &ObjectRef) -> bool {
@@ -48,15 +48,19 @@ impl ObjectManifests {
     }
 }
 
-/// The protected objects of one call of `helm`, by API path.
-pub struct ReleaseSnapshots(BTreeMap<String, ObjectSnapshot>);
+/// The protected objects of one call of `helm`.
+pub struct ReleaseSnapshots {
+    release: ObjectRef,
+    /// The revision that `helm` applies or uninstalls.
+    revision: u32,
+    by_path: BTreeMap<String, ObjectSnapshot>,
+}
 
-pub(super) struct ObjectSnapshot {
-    object: ObjectRef,
-    /// The manifests that were stored when `helm` started.
-    manifests: ObjectManifests,
+pub struct ObjectSnapshot {
+    pub object: ObjectRef,
+    pub manifests: ObjectManifests,
     /// The content when `helm` started.
-    first: Option<Value>,
+    pub first: Option<Value>,
     /// `None` if the object does not exist, or its content is unknown.
     content: Mutex<Option<Value>>,
 }
@@ -65,16 +69,16 @@ impl ReleaseSnapshots {
     /// Reads the protected objects. Leaves out forbidden objects and kinds that the cluster lacks.
     pub async fn read(
         cluster: &Cluster,
-        objects: &[ObjectRef],
+        release: &ObjectRef,
+        revision: u32,
         manifests: &BTreeMap<ObjectRef, ObjectManifests>,
     ) -> Result<ReleaseSnapshots, ClusterError> {
         let mut all = BTreeMap::new();
-        for object in objects.iter().filter(|object| is_protected(object)) {
+        for (object, manifests) in manifests.iter().filter(|(object, _)| is_protected(object)) {
             let read = async { Ok((cluster.path_of(object).await?, cluster.find(object).await?)) };
             match read.await {
                 Ok((path, first)) => {
-                    let own = manifests.iter().find(|(other, _)| other.is_same(object));
-                    let manifests = own.map(|(_, own)| own.clone()).unwrap_or_default();
+                    let manifests = manifests.clone();
                     let content = Mutex::new(first.clone());
                     all.insert(path, ObjectSnapshot { object: object.clone(), manifests, first, content });
                 }
@@ -82,46 +86,53 @@ impl ReleaseSnapshots {
                 Err(error) => return Err(error),
             }
         }
-        Ok(ReleaseSnapshots(all))
+        Ok(ReleaseSnapshots { release: release.clone(), revision, by_path: all })
     }
 
-    /// Returns the objects whose content is known, each with its first and its last content.
-    pub fn known(&self) -> impl Iterator<Item = (&ObjectRef, Option<&Value>, Value)> {
-        self.0
-            .values()
-            .filter_map(|snapshot| Some((&snapshot.object, snapshot.first.as_ref(), snapshot.get()?)))
+    pub fn all(&self) -> impl Iterator<Item = &ObjectSnapshot> {
+        self.by_path.values()
+    }
+
+    /// Returns why `helm` must not write an object: somebody has changed its release or its pod
+    /// template. Hooks change other objects on purpose, for example to show a maintenance page.
+    pub(super) async fn why_not_writable(
+        &self,
+        cluster: &Cluster,
+        snapshot: &ObjectSnapshot,
+    ) -> Result<Option<String>, ClusterError> {
+        let ObjectRef { kind, name, .. } = &snapshot.object;
+        let why =
+            |what: &str| format!("Petrel keeps {kind} {name}, because somebody else has just changed {what}");
+        if newest(cluster, &self.release).await?.is_none_or(|newest| newest.number != self.revision) {
+            return Ok(Some(why("the release")));
+        }
+        let Some(known) = snapshot.last().filter(|_| WORKLOADS.contains(&kind.as_str())) else {
+            return Ok(None);
+        };
+        let fields = |content: &Value| snapshot.manifests.fields_of(content);
+        let is_changed =
+            cluster.find(&snapshot.object).await?.is_some_and(|now| fields(&now) != fields(&known));
+        Ok(is_changed.then(|| why("it")))
     }
 
     /// Returns the snapshot of the object that a call writes. A creation has the name in its body.
     pub(super) fn written_by(&self, path: &str, body: &Value) -> Option<&ObjectSnapshot> {
         let path = path.split('?').next()?;
-        self.0.get(path).or_else(|| self.0.get(&format!("{path}/{}", body["metadata"]["name"].as_str()?)))
+        self.by_path
+            .get(path)
+            .or_else(|| self.by_path.get(&format!("{path}/{}", body["metadata"]["name"].as_str()?)))
     }
 }
 
 impl ObjectSnapshot {
-    fn get(&self) -> Option<Value> {
+    /// Returns the content as `helm` last found or wrote it.
+    pub fn last(&self) -> Option<Value> {
         self.content.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the previous content.
     pub fn replace(&self, content: Option<Value>) -> Option<Value> {
         std::mem::replace(&mut self.content.lock().unwrap_or_else(PoisonError::into_inner), content)
-    }
-
-    /// Returns why `helm` must not send `body`: a pod template has changed since the snapshot. Ignores
-    /// other objects, because hooks change them on purpose, for example to show a maintenance page.
-    pub async fn why_not_writable(
-        &self,
-        cluster: &Cluster,
-        body: &Value,
-    ) -> Result<Option<String>, ClusterError> {
-        let ObjectRef { kind, name, .. } = &self.object;
-        let Some(known) = self.get().filter(|_| WORKLOADS.contains(&kind.as_str())) else { return Ok(None) };
-        let fields = |content: &Value| (chart_fields(body, content), self.manifests.fields_of(content));
-        let is_changed = cluster.find(&self.object).await?.is_some_and(|now| fields(&now) != fields(&known));
-        Ok(is_changed
-            .then(|| format!("Petrel keeps {kind} {name}, because somebody else has just changed it")))
     }
 }
 
@@ -135,33 +146,27 @@ fn chart_fields(manifest: &Value, live: &Value) -> Value {
                 maps.flatten().filter(|(_, value)| value.as_str().is_some_and(|text| !text.is_empty()));
             filled.map(|(key, _)| live["data"][key].clone()).collect()
         }
-        "ConfigMap" => json!(["data", "binaryData"].map(|name| select(&manifest[name], &live[name]))),
-        kind if WORKLOADS.contains(&kind) => select(&manifest["spec"]["template"], &live["spec"]["template"]),
-        _ => select(&manifest["spec"], &live["spec"]),
+        "ConfigMap" => json!(["data", "binaryData"].map(|name| select(name, manifest, live))),
+        kind if WORKLOADS.contains(&kind) => select("template", &manifest["spec"], &live["spec"]),
+        _ => select("spec", manifest, live),
     }
 }
 
-/// Returns the parts of `live` that `manifest` names. Matches list items by name, if possible.
-fn select(manifest: &Value, live: &Value) -> Value {
-    match manifest {
-        Value::Null => Value::Null,
-        Value::Object(fields) => fields
-            .iter()
-            .map(|(name, field)| match ATOMIC_FIELDS.contains(&name.as_str()) {
-                true => live[name].clone(),
-                false => select(field, &live[name]),
-            })
-            .collect(),
-        Value::Array(all) if have_unique_names(all) => {
-            let find = |item: &Value| items(live).find(|other| other["name"] == item["name"]);
-            all.iter().map(|item| select(item, find(item).unwrap_or(&Value::Null))).collect()
+/// Returns the parts of a field that `helm` would overwrite. The arguments are the field's parents.
+fn select(name: &str, manifest: &Value, live: &Value) -> Value {
+    let all_fields = |manifest: &Value, live: &Value| -> Value {
+        manifest.as_object().into_iter().flatten().map(|(name, _)| select(name, manifest, live)).collect()
+    };
+    let (manifest, live) = (&manifest[name], &live[name]);
+    match (manifest, merge_key(name)) {
+        (Value::Null, _) => Value::Null,
+        (Value::Object(_), _) if !ATOMIC_MAPS.contains(&name) => all_fields(manifest, live),
+        (Value::Array(all), Some(key)) if are_unique(all, key) => {
+            let find = |item: &Value| items(live).find(|other| other[key] == item[key]);
+            all.iter().map(|item| all_fields(item, find(item).unwrap_or(&Value::Null))).collect()
         }
         _ => live.clone(),
     }
-}
-
-fn have_unique_names(list: &[Value]) -> bool {
-    list.iter().filter_map(|item| item["name"].as_str()).collect::<BTreeSet<_>>().len() == list.len()
 }
 
 #[cfg(test)]
@@ -192,5 +197,12 @@ mod tests {
         let manifest = json!({"stringData": {"password": "a"}, "data": {"tls.crt": ""}});
         let live = json!({"kind": "Secret", "data": {"password": "Yg==", "tls.crt": "Yw=="}});
         assert_eq!(chart_fields(&manifest, &live), json!(["Yg=="]));
+    }
+
+    #[test]
+    fn an_added_key_of_a_selector_is_a_change() {
+        let service = |selector: Value| json!({"kind": "Service", "spec": {"selector": selector}});
+        let (manifest, live) = (service(json!({"app": "web"})), service(json!({"app": "web", "track": "a"})));
+        assert_ne!(chart_fields(&manifest, &live), chart_fields(&manifest, &manifest));
     }
 }

@@ -3,7 +3,7 @@
 use crate::catalogue::change::{MAPS, is_plain_parent};
 use crate::json::{IF_EMPTY, escape};
 use crate::objects::{masked, to_approve};
-use ledger::{ObjectRef, PatchKind, Read, Step, fill_placeholders, has_placeholder, readable};
+use ledger::{Formula, ObjectRef, PatchKind, Read, Step, has_placeholder, readable};
 use serde_json::{Map, Value, json};
 
 /// A change of one field of an object. The new value may contain placeholders.
@@ -164,38 +164,36 @@ impl FieldChange {
         })
     }
 
-    /// Returns the removed and the added line of the diff, without secrets. `before` is the content
-    /// of `object` before the step.
-    pub fn diff(&self, object: &ObjectRef, before: &Value) -> Vec<String> {
+    /// Returns the removed and the added line of the diff, without secrets.
+    pub fn diff(&self, object: &ObjectRef) -> Vec<String> {
         let (field, old) = self.prior();
         let line = |sign: char, value: &Value, comment: &str| {
             let shown = self.mask_value(&readable(value), to_approve);
             format!("{sign}{}: {shown}{comment}\n", field.escape_debug())
         };
         let removed = (!old.is_null()).then(|| line('-', &old, ""));
-        let added = match self.preview(object, before) {
+        let added = match self.preview(object) {
             Some(value) => Some(line('+', &value, "  # computed again when the step runs")),
             None => (!self.new.is_null()).then(|| line('+', &self.new, "")),
         };
         removed.into_iter().chain(added).collect()
     }
 
-    /// Returns the current result of a formula that needs only the field's old value. Other inputs
-    /// could be secrets, or could change the diff so often that no approval lasts.
-    fn preview(&self, object: &ObjectRef, before: &Value) -> Option<Value> {
+    /// Returns the current result of a formula that reads only its own field. Approvers must see
+    /// any other formula, because the diff does not show its inputs.
+    fn preview(&self, object: &ObjectRef) -> Option<Value> {
         let old = self.old.clone().unwrap_or_default();
         let is_plain =
             self.list_index().is_none() && !has_placeholder(&old) && self.masked_alone(&old) == old;
-        if !is_plain || !has_placeholder(&self.new) {
-            return None;
-        }
-        let result = |content: Value| {
-            let read = Read::Object(ObjectRef { uid: None, ..object.clone() });
-            fill_placeholders(&self.new, &[(read, content)].into()).ok()
-        };
-        let mut field_alone = Value::Null;
-        *slot(&mut field_alone, &self.path) = old;
-        result(field_alone).filter(|value| result(before.clone()).as_ref() == Some(value))
+        let formula: Formula =
+            serde_json::from_value(self.new.get("$").filter(|_| is_plain)?.clone()).ok()?;
+        let read = Read::Object(ObjectRef { uid: None, ..object.clone() });
+        let own_field = self.names().into_iter().fold(Formula::Read(read.clone()), |parent, name| {
+            Formula::Field(Box::new(parent), Box::new(Formula::Value(name.into())))
+        });
+        let mut content = Value::Null;
+        *slot(&mut content, &self.path) = old;
+        formula.value(&[(read, content)].into()).ok().filter(|_| has_only_input(&formula, &own_field))
     }
 
     /// Adds the JSON patch operations for this change or its undo. The patch fails if the order of
@@ -438,6 +436,20 @@ fn replacing(from: Option<&Value>, to: &Value) -> Value {
     removed.chain(kept).collect()
 }
 
+/// Returns true if a formula reads nothing but `input`, and contains no secret.
+fn has_only_input(formula: &Formula, input: &Formula) -> bool {
+    let check = |inner: &Formula| has_only_input(inner, input);
+    match formula {
+        _ if formula == input => true,
+        Formula::Value(_) => true,
+        Formula::Secret(_) | Formula::Name(_) | Formula::Read(_) => false,
+        Formula::Not(inner) => check(inner),
+        Formula::Field(left, right) | Formula::Operation(left, _, right) => check(left) && check(right),
+        Formula::List(items) | Formula::Call(_, items) => items.iter().all(check),
+        Formula::Object(fields) => fields.iter().all(|(_, item)| check(item)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -509,16 +521,16 @@ mod tests {
 
     #[test]
     fn a_diff_shows_the_result_of_a_formula_only_if_it_reads_its_own_field() {
-        use ledger::Formula;
         let object = ObjectRef::new("v1", "ConfigMap", Some("shop"), "web");
         let before = json!({"level": "info", "password": "hunter2"});
         let added = |source: &str| {
             let read = Box::new(Formula::Read(Read::Object(object.clone())));
             let new = ledger::placeholder(&Formula::Field(read, Box::new(Formula::Value(source.into()))));
             let change = FieldChange::apply(&mut before.clone(), &["level".into()], new).unwrap();
-            change.diff(&object, &before).pop().unwrap()
+            change.diff(&object).pop().unwrap()
         };
         assert_eq!(added("level"), "+level: \"info\"  # computed again when the step runs\n");
+        assert_eq!(added("missing"), "+level: \"now(ConfigMap web).missing\"\n");
         assert_eq!(added("password"), "+level: \"now(ConfigMap web).password\"\n");
     }
 }

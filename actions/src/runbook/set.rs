@@ -85,7 +85,7 @@ impl Planner<'_> {
         }
         let mut planned: Vec<PlannedStep> = steps.into_iter().map(PlannedStep::new).collect();
         // Show the diff only at the first step. The other steps change the object's subresources.
-        planned[0].diff = changes.iter().flat_map(|change| change.diff(&object, &before)).collect();
+        planned[0].diff = changes.iter().flat_map(|change| change.diff(&object)).collect();
         planned.iter_mut().for_each(|one| one.acts = changes.iter().any(FieldChange::changes_something));
         if !is_new {
             planned[0].undo = Undo::Fields(object, changes);

@@ -173,7 +173,7 @@ impl Attempt<'_> {
 
     /// Returns a failure that fires an alert if the run has changed something.
     pub fn failed_without_undo(&self, note: String) -> RunOutcome {
-        match self.has_changed() {
+        match self.has_changed() || self.records.iter().any(super::drain::has_evicted) {
             true => RunOutcome::FailedWith(RunFailure::Incomplete, note),
             false => RunOutcome::Failed(note),
         }

@@ -155,7 +155,7 @@ impl<'a> Verifier<'a> {
         };
         if verdict.state == ConditionState::Holds && self.attempt.is_lasting() {
             match Box::pin(self.attempt.why_reverted()).await {
-                Ok(Some(why)) => verdict = interference.insert(Interference::Reverted(why)).verdict(),
+                Ok(Some(found)) => verdict = interference.insert(found).verdict(),
                 Ok(None) => {}
                 Err(error) => verdict = ConditionVerdict::inconclusive(error.to_string(), &error),
             }

@@ -19,8 +19,6 @@ use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long Petrel tries to read the new revision for its signatures. The run can do without them.
-const SIGNING_TIMEOUT: Duration = Duration::from_secs(5);
 const DEFINITIONS_NOTE: &str = ". The CustomResourceDefinitions of the chart may remain";
 
 /// The fields of a [`Step::Helm`], with the step's place in the run.
@@ -79,6 +77,8 @@ struct HelmFacts {
     is_partly_uninstalled: bool,
     /// Why the step must not begin any more.
     too_late: Option<String>,
+    /// True if this worker or an earlier one may have started `helm`.
+    has_started: bool,
     /// True if `helm` may already have installed the chart's CustomResourceDefinitions.
     has_definitions: bool,
 }
@@ -91,15 +91,7 @@ impl Attempt<'_> {
         let result = Box::pin(self.complete_helm_step(&step, &mut snapshots)).await?;
         let mut outcome = StepOutcome { at: Some(Timestamp::now()), ..StepOutcome::default() };
         if let Some(snapshots) = snapshots.filter(|_| step.phase == Phase::Act) {
-            match self
-                .read_with_retries(Instant::now() + SIGNING_TIMEOUT, || self.sign_release(&snapshots))
-                .await?
-            {
-                ReadOutcome::Read(signatures) => outcome.release_signatures = signatures,
-                ReadOutcome::Unreadable(error) => {
-                    tracing::warn!(%error, "cannot record the objects of the release; using dry runs to detect fixes");
-                }
-            }
+            outcome.release_signatures = self.sign_release(&snapshots);
         }
         self.store_result(step.phase, step.index, &result, outcome).await?;
         Ok(result)
@@ -122,8 +114,8 @@ impl Attempt<'_> {
                     return Ok(self.unreadable_result(step, exit.is_some(), "history", &error));
                 }
             };
-            let history = self.step_in_history(step, newest.as_ref());
             let facts = self.helm_facts(step, newest.as_ref(), exit.as_ref()).await?;
+            let history = self.step_in_history(step, newest.as_ref(), facts.has_started);
             // A call of a crashed worker's `helm` can still arrive, and create a revision.
             let begun_at = self.record(step.phase, step.index).map(|record| record.intended_at);
             if history == StepInHistory::NotApplied
@@ -167,7 +159,8 @@ impl Attempt<'_> {
         step: &HelmStep<'_>,
     ) -> Result<Result<ReleaseSnapshots, String>, ClusterError> {
         let manifests = self.read_manifests().await?;
-        let snapshots = ReleaseSnapshots::read(as_requester, step.objects, &manifests).await?;
+        let revision = step.revision + u32::from(!is_uninstall(step.arguments));
+        let snapshots = ReleaseSnapshots::read(as_requester, step.release, revision, &manifests).await?;
         if step.phase == Phase::Undo
             && let Some(why) = self.why_helm_must_not_undo(as_requester, &manifests).await?
         {
@@ -278,17 +271,27 @@ impl Attempt<'_> {
             has_uninstall_failed: uninstalls && is_act && matches!(exit, Some(HelmExit::Failed(_))),
             is_partly_uninstalled,
             too_late,
+            has_started,
             has_definitions: has_started && !definitions.trim().is_empty(),
         })
     }
 
     /// Like [`find_in_history`], with the additional rules for undo steps.
-    fn step_in_history(&self, step: &HelmStep<'_>, newest: Option<&NewestRevision>) -> StepInHistory {
+    fn step_in_history(
+        &self,
+        step: &HelmStep<'_>,
+        newest: Option<&NewestRevision>,
+        has_started: bool,
+    ) -> StepInHistory {
         match newest.filter(|_| step.phase == Phase::Undo) {
             // An undo step must begin with the revision that this run has created.
             Some(newest)
                 if newest.revision.number == step.revision && !self.is_from_first_step(&newest.content) =>
             {
+                StepInHistory::ChangedByOthers
+            }
+            // Somebody's rollback proves nothing if this run's `helm` may have continued after it.
+            Some(newest) if newest.revision.number > step.revision && !has_started && !self.has_acted() => {
                 StepInHistory::ChangedByOthers
             }
             Some(newest) if newest.revision.number < step.revision => StepInHistory::Done,
@@ -324,9 +327,8 @@ fn result_from_history(release: &str, history: StepInHistory, facts: HelmFacts) 
         }
         StepInHistory::ChangedByOthers => {
             let changed = format!("somebody else has changed release {release}");
-            Some(StepResult::Failed(
-                facts.last_error.map_or(changed.clone(), |why| format!("{changed}. {why}")),
-            ))
+            let why = facts.last_error.map_or(changed.clone(), |why| format!("{changed}. {why}"));
+            Some(if facts.has_started { StepResult::Unknown(why) } else { StepResult::Failed(why) })
         }
     }
 }

@@ -7,8 +7,10 @@ use super::attempt::{Attempt, is_transient};
 use super::effect::{StepOutcome, is_terminating, step_key};
 use super::written::WrittenValues;
 use crate::catalogue::{helm_undo_differs, is_refusal, with_release_metadata};
-use crate::cluster::{Cluster, Result};
+use crate::cluster::{Cluster, ClusterError, Result};
 use crate::helm::{self, ObjectManifests, ReleaseSnapshots};
+use crate::json::items;
+use crate::objects::WORKLOADS;
 use ledger::{ObjectRef, Phase, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -26,29 +28,23 @@ pub(super) struct ObjectSignatures {
 }
 
 impl Attempt<'_> {
-    /// Returns the manifests of the plan's objects. Leaves out hooks and cluster-wide objects.
+    /// Returns the approved manifests of the plan's objects, without hooks and cluster-wide objects.
+    /// Fails with `Conflict` if the history of the release no longer has them.
     pub async fn read_manifests(&self) -> Result<BTreeMap<ObjectRef, ObjectManifests>> {
         let mut all = BTreeMap::<ObjectRef, ObjectManifests>::new();
-        let plan = self.plan();
-        let Some(Step::Helm { release, revision, objects, .. }) = plan.steps.first() else { return Ok(all) };
-        // The undo's command is `rollback REVISION` or `uninstall`.
-        let restored = match plan.undo.first() {
-            Some(Step::Helm { command, .. }) => command.get(1).and_then(|number| number.parse().ok()),
-            _ => None,
+        let (Some(step @ Step::Helm { release, objects, .. }), Some(undo)) =
+            (self.plan().steps.first(), self.plan().undo.first())
+        else {
+            return Ok(all);
         };
-        for stored in
-            helm::revisions(&self.cluster, release.namespace.as_deref(), Some(&release.name)).await?
-        {
-            let is_new = stored.number == revision + 1;
-            if !is_new && Some(stored.number) != restored {
-                continue;
-            }
-            let content = stored.read(&self.cluster).await?;
+        for (step, is_new) in [(step, true), (undo, false)] {
             // A failed upgrade can have stored a manifest that Petrel cannot parse.
-            for (mut object, manifest) in helm::parse_objects(&content.manifest).unwrap_or_default() {
+            for (mut object, manifest) in
+                helm::parse_objects(&self.applied_by(step).await?).unwrap_or_default()
+            {
                 object.namespace = object.namespace.or_else(|| release.namespace.clone());
                 if objects.iter().any(|planned| planned.is_same(&object)) {
-                    // Keep one entry if the API version changes. The newest revision comes first.
+                    // Keep one entry if the API version changes.
                     let known = all.keys().find(|known| known.is_same(&object)).cloned();
                     let ObjectManifests { new, old } = all.entry(known.unwrap_or(object)).or_default();
                     *(if is_new { new } else { old }) = manifest;
@@ -58,22 +54,44 @@ impl Attempt<'_> {
         Ok(all)
     }
 
+    /// Returns the manifest that a Helm step applies. Anybody who may write Secrets can forge a
+    /// stored revision, so it must have the digest from the plan.
+    async fn applied_by(&self, step: &Step) -> Result<String> {
+        let Step::Helm { release, revision, command, chart, history, .. } = step else {
+            return Ok(String::new());
+        };
+        let is_restored = |number: u32| command.starts_with(&["rollback".into(), number.to_string()]);
+        let Some((restored, digest)) = history.iter().find(|(number, _)| is_restored(*number)) else {
+            return Ok(helm::approved_release(chart).unwrap_or_default().manifest);
+        };
+        let all = helm::revisions(&self.cluster, release.namespace.as_deref(), Some(&release.name)).await?;
+        // A rollback copies the revision, and can delete the original to keep the history short.
+        for stored in all.iter().filter(|stored| [*restored, revision + 1].contains(&stored.number)) {
+            let content = stored.read(&self.cluster).await?;
+            if content.digest() == *digest {
+                return Ok(content.manifest);
+            }
+        }
+        Err(ClusterError::Conflict {
+            message: "somebody has replaced a revision since Petrel checked it".into(),
+            reason: String::new(),
+        })
+    }
+
     /// Returns the value of [`StepOutcome::release_signatures`].
-    pub async fn sign_release(
-        &self,
-        snapshots: &ReleaseSnapshots,
-    ) -> Result<BTreeMap<String, ObjectSignatures>> {
-        let all = self.read_manifests().await?;
-        let all: BTreeMap<_, _> = all.iter().map(|(object, one)| (signature_name(object), one)).collect();
-        let signatures = snapshots.known().filter_map(|(object, first, last)| {
-            let name = signature_name(object);
-            let manifests = *all.get(&name)?;
+    pub fn sign_release(&self, snapshots: &ReleaseSnapshots) -> BTreeMap<String, ObjectSignatures> {
+        let signatures = snapshots.all().filter_map(|snapshot| {
             let sign = |content: &Value| {
-                self.runner.ledger.keys().sign(RELEASE_OBJECT, &self.signed(manifests, content))
+                self.runner.ledger.keys().sign(RELEASE_OBJECT, &self.signed(&snapshot.manifests, content))
             };
-            Some((name, ObjectSignatures { before: first.map(sign), after: sign(&last) }))
+            let (before, after) = (snapshot.first.as_ref().map(sign), sign(&snapshot.last()?));
+            Some((signature_name(&snapshot.object), ObjectSignatures { before, after }))
         });
-        Ok(signatures.collect())
+        signatures.collect()
+    }
+
+    fn signatures_of(&self, object: &ObjectRef) -> Option<ObjectSignatures> {
+        StepOutcome::of(self.record(Phase::Act, 0)?)?.release_signatures.remove(&signature_name(object))
     }
 
     /// Includes the step's key, so that nobody can confirm a guessed secret with another request.
@@ -88,10 +106,11 @@ impl Attempt<'_> {
         all: &BTreeMap<ObjectRef, ObjectManifests>,
     ) -> Result<Option<String>> {
         for (object, manifests) in all.iter().filter(|(object, _)| helm::is_protected(object)) {
-            let Some(live) = as_requester.find(object).await?.filter(|live| !is_terminating(live)) else {
-                continue;
+            let is_free = match as_requester.find(object).await?.filter(|live| !is_terminating(live)) {
+                Some(live) => self.is_free_of_fixes(object, manifests, &live).await?,
+                None => Some(!self.is_switched_off(object, manifests)),
             };
-            let has = match self.is_free_of_fixes(as_requester, object, manifests, &live).await? {
+            let has = match is_free {
                 Some(true) => continue,
                 Some(false) => "has",
                 None => "may have",
@@ -102,6 +121,13 @@ impl Attempt<'_> {
             )));
         }
         Ok(None)
+    }
+
+    /// Returns true if somebody has probably deleted this missing object to stop it, and the undo
+    /// would bring it back. An example is an Ingress. Workloads and their settings should return.
+    fn is_switched_off(&self, object: &ObjectRef, ObjectManifests { new, old }: &ObjectManifests) -> bool {
+        let is_needed = WORKLOADS.iter().chain(&["ConfigMap", "Secret"]).any(|kind| *kind == object.kind);
+        !is_needed && !new.is_null() && !old.is_null() && self.signatures_of(object).is_some()
     }
 
     /// Returns a warning if the change has deleted a volume claim that still exists, or else "".
@@ -118,15 +144,11 @@ impl Attempt<'_> {
     /// Returns `None` if there is no signature, and the API server refuses a dry run.
     pub async fn is_free_of_fixes(
         &self,
-        cluster: &Cluster,
         object: &ObjectRef,
         manifests: &ObjectManifests,
         live: &Value,
     ) -> Result<Option<bool>> {
-        let outcome = self.record(Phase::Act, 0).and_then(StepOutcome::of).unwrap_or_default();
-        if let Some(ObjectSignatures { before, after }) =
-            outcome.release_signatures.get(&signature_name(object))
-        {
+        if let Some(ObjectSignatures { before, after }) = &self.signatures_of(object) {
             let signed = self.signed(manifests, live);
             let matches =
                 |signature: &String| self.runner.ledger.keys().verify(RELEASE_OBJECT, &signed, signature);
@@ -134,12 +156,17 @@ impl Attempt<'_> {
             return Ok(Some(matches(after) || restores_previous && before.as_ref().is_some_and(matches)));
         }
         let candidates = [self.is_undoing.then_some(&manifests.old), Some(&manifests.new)];
+        let Ok(cluster) = self.cluster_as_requester() else { return Ok(None) };
         let mut verdict = Some(false);
         for manifest in candidates.into_iter().flatten().filter(|manifest| !manifest.is_null()) {
             // A dry run applies defaults and webhooks, so they do not look like somebody's change.
             match cluster.try_helm_apply(object, &with_release_metadata(manifest, &self.plan().target)).await
             {
                 Ok(applied) if manifests.fields_of(&applied) == manifests.fields_of(live) => {
+                    return Ok(Some(true));
+                }
+                // A webhook can answer differently now, for example with a newer digest of an image.
+                Ok(applied) if helm_fields(live).is_some_and(|own| helm_fields(&applied) == Some(own)) => {
                     return Ok(Some(true));
                 }
                 Ok(_) => {}
@@ -151,6 +178,15 @@ impl Attempt<'_> {
         }
         Ok(verdict)
     }
+}
+
+/// Returns the fields of a pod template that Helm has applied. A field leaves this set when somebody
+/// else changes or removes it.
+fn helm_fields(workload: &Value) -> Option<&Value> {
+    let mut entries = items(&workload["metadata"]["managedFields"]);
+    entries
+        .find(|entry| entry["manager"] == "helm" && entry["operation"] == "Apply")?
+        .pointer("/fieldsV1/f:spec/f:template")
 }
 
 fn signature_name(ObjectRef { api_version, kind, namespace, name, .. }: &ObjectRef) -> String {

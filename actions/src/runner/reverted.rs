@@ -2,11 +2,12 @@
 //! Rollouts also complete after somebody else's rollback, so they alone prove nothing.
 
 use super::attempt::{Attempt, is_transient};
+use super::check::Interference::{self, Overwritten, Reverted};
 use super::comparison::object_name;
 use super::condition::object_of;
 use super::effect::is_terminating;
 use super::written::{changes_nothing, has_previous_values};
-use crate::cluster::Result;
+use crate::cluster::{ClusterError, Result};
 use crate::helm;
 use crate::objects::WORKLOADS;
 use ledger::{ObjectRef, Step};
@@ -14,24 +15,28 @@ use serde_json::Value;
 
 impl Attempt<'_> {
     /// Returns why a file or a Helm change is no longer in effect, although its conditions hold.
-    pub async fn why_reverted(&self) -> Result<Option<String>> {
+    pub async fn why_reverted(&self) -> Result<Option<Interference>> {
         match self.plan().steps.first() {
             Some(Step::Helm { release, revision, command, .. }) if !super::helm::is_uninstall(command) => {
                 let newest = helm::newest(&self.cluster, release).await?;
                 if newest.is_none_or(|newest| newest.number != revision + 1) {
-                    return Ok(Some(format!("somebody else has changed release {}", release.name)));
+                    return Ok(Some(Reverted(format!("somebody else has changed release {}", release.name))));
                 }
                 self.find_reverted_in_release().await
             }
-            _ if self.applies_file() => self.find_reverted_in_file().await,
+            _ if self.applies_file() => Ok(self.find_reverted_in_file().await?.map(Reverted)),
             _ => Ok(None),
         }
     }
 
     /// Describes the first object of a release that is gone, has its previous values, or has
     /// somebody else's pod template. Checks only the objects that this run changes or verifies.
-    async fn find_reverted_in_release(&self) -> Result<Option<String>> {
-        for (object, manifests) in self.read_manifests().await? {
+    async fn find_reverted_in_release(&self) -> Result<Option<Interference>> {
+        let all = match self.read_manifests().await {
+            Err(ClusterError::Conflict { message, .. }) => return Ok(Some(Reverted(message))),
+            read => read?,
+        };
+        for (object, manifests) in all {
             let mut verified = self.plan().verify.conditions.iter().filter_map(object_of);
             let is_relevant = manifests.new != manifests.old || verified.any(|one| one.is_same(&object));
             if manifests.new.is_null() || !is_relevant {
@@ -40,18 +45,26 @@ impl Attempt<'_> {
             let name = format!("{} {}", object.kind, object.name);
             let seen = match self.cluster.find(&object).await {
                 Ok(Some(seen)) => seen,
-                Ok(None) if !may_disappear(&object) => return Ok(Some(format!("{name} was deleted"))),
+                Ok(None) if !may_disappear(&object) => {
+                    return Ok(Some(Reverted(format!("{name} was deleted"))));
+                }
                 Err(error) if is_transient(&error) => return Err(error),
                 // With impersonation, Petrel itself can lack the right to read an object.
                 _ => continue,
             };
-            if has_previous_values(&manifests.new, &manifests.old, &seen) {
-                return Ok(Some(format!("somebody else has restored the previous values of {name}")));
-            }
+            // The undo keeps a fix, but completes a `kubectl rollout undo`. The old pods can need
+            // objects that the change has deleted.
             if WORKLOADS.contains(&object.kind.as_str())
-                && self.is_free_of_fixes(&self.cluster, &object, &manifests, &seen).await? == Some(false)
+                && self.is_free_of_fixes(&object, &manifests, &seen).await? == Some(false)
             {
-                return Ok(Some(format!("somebody else has changed the pod template of {name}")));
+                return Ok(Some(Overwritten(format!(
+                    "somebody else has changed the pod template of {name}"
+                ))));
+            }
+            if has_previous_values(&manifests.new, &manifests.old, &seen) {
+                return Ok(Some(Reverted(format!(
+                    "somebody else has restored the previous values of {name}"
+                ))));
             }
         }
         Ok(None)

@@ -4,9 +4,8 @@
 //! webhook. These values can be secrets, so the outcome of a step keeps only their signatures.
 
 use super::json_patch::{FieldLocation, ItemNames};
-use crate::catalogue::change::{are_unique, merge_key};
 use crate::json::{IF_EMPTY, escape, items};
-use crate::objects::{RESTARTED_AT, WORKLOADS, quantity};
+use crate::objects::{RESTARTED_AT, WORKLOADS, are_unique, merge_key, quantity};
 use jiff::Timestamp;
 use ledger::{Keys, PatchKind, Plan, Step};
 use serde_json::{Value, json};

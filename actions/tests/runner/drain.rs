@@ -60,7 +60,19 @@ async fn a_cancelled_drain_evicts_no_more_pods() {
 
 #[tokio::test]
 async fn a_drain_that_another_worker_continues_after_its_time_limit_evicts_no_pod() {
-    let env = cordoned("runner_drain_late", deployment("checkout", 2, "shop/app:1")).await;
+    let (env, _) = continue_too_late("runner_drain_late", json!({})).await;
+    assert!(env.effects().iter().all(|call| call.subresource != "eviction"));
+}
+
+#[tokio::test]
+async fn a_drain_that_fails_after_an_eviction_fires_an_alert() {
+    let (env, id) = continue_too_late("runner_drain_half", json!({"hasEvicted": true})).await;
+    assert_eq!(env.ledger.gauges().await.unwrap().unverified_changes, [id]);
+}
+
+/// Lets a worker take over a drain with this stored intent after its time limit. The request fails.
+async fn continue_too_late(name: &str, intent: Value) -> (Environment, RequestId) {
+    let env = cordoned(name, deployment("checkout", 2, "shop/app:1")).await;
     let without_time = |plan: &mut ledger::Plan| {
         let Step::Drain { within_s, .. } = &mut plan.steps[0] else { panic!("no drain") };
         *within_s = 0;
@@ -68,12 +80,12 @@ async fn a_drain_that_another_worker_continues_after_its_time_limit_evicts_no_po
     let id = env.ask_with("drain node/node-1", without_time).await;
     let now = Timestamp::now();
     let claims = env.ledger.claim_runs("dead", Duration::ZERO, 1, now).await.expect("a claim");
-    env.ledger.intend_step(&claims[0].fence, Phase::Act, 0, &json!({}), now).await.expect("an intent");
+    env.ledger.intend_step(&claims[0].fence, Phase::Act, 0, &intent, now).await.expect("an intent");
     env.ledger.store_progress(&claims[0].fence, "a webhook refuses", now).await.expect("a status");
     let _runner = env.runner("w1").await;
     let note = env.ends(id, RequestState::Failed).await;
     assert!(note.contains("time is up") && note.contains("a webhook refuses"), "{note}");
-    assert!(env.effects().iter().all(|call| call.subresource != "eviction"));
+    (env, id)
 }
 
 #[tokio::test]

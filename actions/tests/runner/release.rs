@@ -150,7 +150,7 @@ impl Helm {
     }
 
     /// Changes the stored manifest of a revision of the release `web`.
-    fn forge_manifest(&self, number: u32, forge: impl FnOnce(&str) -> String) {
+    pub fn forge_manifest(&self, number: u32, forge: impl FnOnce(&str) -> String) {
         self.forge_field(number, "/manifest", forge);
     }
 
@@ -164,7 +164,7 @@ impl Helm {
     }
 
     /// Changes a text field of a stored revision of the release `web`.
-    fn forge_field(&self, number: u32, pointer: &str, forge: impl FnOnce(&str) -> String) {
+    pub fn forge_field(&self, number: u32, pointer: &str, forge: impl FnOnce(&str) -> String) {
         let name = format!("sh.helm.release.v1.web.v{number}");
         let mut secret = self.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision");
         let inner = BASE64_STANDARD.decode(secret["data"]["release"].as_str().expect("a text"));

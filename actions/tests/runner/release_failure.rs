@@ -2,10 +2,11 @@
 
 use super::environment::{NAMESPACE, broken_webhook, eventually};
 use super::release::{HOOK, Helm, LEVEL, WORKLOAD};
-use actions::helm::Revision;
+use actions::helm::{Revision, Settings};
 use jiff::Timestamp;
 use ledger::{Condition, ObjectRef, Phase, Plan, RequestState};
 use serde_json::json;
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 #[tokio::test]
@@ -309,4 +310,27 @@ async fn an_error_after_a_long_change_does_not_hide_its_result() {
     helm.env.practice.faults().fail_next(1, 503);
     helm.env.practice.faults().latency(Duration::ZERO);
     helm.env.ends(id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn an_approved_upgrade_survives_a_timeout_of_helm_before_its_change() {
+    let Some(helm) = Helm::new("release_slow_helm").await else { return };
+    let (program, marker) = (helm.folder.path().join("helm"), helm.folder.path().join("slow"));
+    let script = format!(
+        "#!/bin/sh\nrm {} 2>&- && exec sleep 60\nexec {} \"$@\"\n",
+        marker.display(),
+        helm.program.display()
+    );
+    std::fs::write(&program, script).expect("a file");
+    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("a program");
+    actions::helm::configure(Settings { program, sources: Vec::new() });
+    let first = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    drop(first);
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set replicas=2")).await;
+    std::fs::write(&marker, "").expect("a file");
+    let _second = helm.env.runner("w2").await;
+    helm.env.ends(id, RequestState::Succeeded).await;
+    assert!(!marker.exists());
 }

@@ -60,6 +60,19 @@ async fn stalled_upgrade(helm: &Helm, old: &str, new: &str) -> RequestId {
     id
 }
 
+/// Stores revision 3, as a `helm rollback` by somebody else would.
+fn add_rollback_to_history(helm: &Helm) {
+    let mut third =
+        helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v1").unwrap();
+    let mut labels = third["metadata"]["labels"].take();
+    labels["version"] = "3".into();
+    third["metadata"] =
+        json!({"name": "sh.helm.release.v1.web.v3", "namespace": NAMESPACE, "labels": labels});
+    helm.env.practice.apply(third);
+    helm.forge_field(3, "/info/description", |_| "Rollback to 1".into());
+    helm.mark(3, "deployed");
+}
+
 fn with_annotations(annotations: &str) -> String {
     WORKLOAD.replace("{labels:", &format!("{{annotations: {{{annotations}}}, labels:"))
 }
@@ -67,8 +80,8 @@ fn with_annotations(annotations: &str) -> String {
 #[tokio::test]
 async fn only_fields_of_the_chart_count_as_a_change_by_others() {
     for (name, new, written, end) in [
-        ("changed", "checksum: b", "checksum", RequestState::Failed),
-        ("removed", "", "checksum", RequestState::Failed),
+        ("changed", "checksum: b", "checksum", RequestState::RolledBack),
+        ("removed", "", "checksum", RequestState::RolledBack),
         ("foreign", "checksum: b", "reloader", RequestState::Succeeded),
     ] {
         let Some(helm) = Helm::new(&format!("release_field_{name}")).await else { return };
@@ -106,13 +119,7 @@ async fn an_upgrade_fails_if_somebody_adds_a_newer_revision() {
     let Some(helm) = Helm::new("release_rolled_back").await else { return };
     let _runner = helm.env.runner("w1").await;
     let id = stalled_upgrade(&helm, WORKLOAD, &with_annotations("checksum: b")).await;
-    let mut third =
-        helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v2").unwrap();
-    let mut labels = third["metadata"]["labels"].take();
-    labels["version"] = "3".into();
-    third["metadata"] =
-        json!({"name": "sh.helm.release.v1.web.v3", "namespace": NAMESPACE, "labels": labels});
-    helm.env.practice.apply(third);
+    add_rollback_to_history(&helm);
     cordon_all(&helm.env, false).await;
     let note = helm.env.ends(id, RequestState::Failed).await;
     assert!(note.contains("somebody else has changed release web"), "{note}");
@@ -155,7 +162,8 @@ async fn fix_image(helm: &Helm) {
     let deployments: Api<Deployment> = Api::namespaced(helm.env.client().await, NAMESPACE);
     let fix =
         json!({"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "shop/app:fix"}]}}}});
-    deployments.patch("web", &PatchParams::default(), &Patch::Strategic(fix)).await.expect("patched");
+    let as_kubectl = PatchParams { field_manager: Some("kubectl-set".into()), ..PatchParams::default() };
+    deployments.patch("web", &as_kubectl, &Patch::Strategic(fix)).await.expect("patched");
 }
 
 /// Asserts that the request fails with an alert, and that the result of [`fix_image`] remains.
@@ -202,6 +210,12 @@ async fn after_a_crash_during_helm_only_a_fix_prevents_the_undo() {
         if has_fix {
             fix_image(&helm).await;
         }
+        // With this new webhook, no dry run gives the live image.
+        helm.env.practice.mutate_writes(|object| {
+            if let Some(image) = object.pointer_mut("/spec/template/spec/containers/0/image") {
+                *image = "mirror/app:1".into();
+            }
+        });
         let _second = helm.env.runner("w2").await;
         if has_fix {
             assert_fix_remains(&helm, id).await;
@@ -254,4 +268,42 @@ async fn a_config_map_that_somebody_has_restored_does_not_prevent_the_undo() {
     helm.env.practice.apply(map);
     cordon_all(&helm.env, false).await;
     helm.env.ends(id, RequestState::RolledBack).await;
+}
+
+#[tokio::test]
+async fn a_forged_revision_does_not_hide_another_image() {
+    for (revision, why) in [(2, "changed the pod template"), (1, "replaced a revision")] {
+        let Some(helm) = Helm::new(&format!("release_forged_{revision}")).await else { return };
+        let _runner = helm.env.runner("w1").await;
+        let id = stalled_upgrade(&helm, WORKLOAD, &with_annotations("checksum: b")).await;
+        helm.forge_manifest(revision, |_| String::new());
+        fix_image(&helm).await;
+        cordon_all(&helm.env, false).await;
+        let note = helm.env.ends(id, RequestState::Failed).await;
+        assert!(note.contains(why), "{note}");
+    }
+}
+
+#[tokio::test]
+async fn a_failed_upgrade_does_not_bring_back_a_service_that_somebody_has_deleted() {
+    let Some(helm) = Helm::new("release_cut_off").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let service = "apiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {ports: [{port: 80}]}";
+    let old = format!("{WORKLOAD}---\n{service}\n");
+    let id = stalled_upgrade(&helm, &old, &old.replace("{{ .Values.image }}", "crash")).await;
+    assert!(helm.env.practice.delete("v1", "Service", Some(NAMESPACE), "web"));
+    cordon_all(&helm.env, false).await;
+    let note = helm.env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("has changed Service web"), "{note}");
+}
+
+#[tokio::test]
+async fn an_upgrade_does_not_continue_after_a_rollback_by_somebody_else_during_its_hook() {
+    let Some(helm) = Helm::new("release_plain_rollback").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let id = upgrade_until_hook(&helm, "pre-upgrade").await;
+    add_rollback_to_history(&helm);
+    end_hook(&helm, "Complete").await;
+    let note = helm.env.ends(id, RequestState::Unknown).await;
+    assert_eq!(helm.env.image("web"), "shop/app:1", "{note}");
 }
