@@ -120,6 +120,8 @@ async fn a_pipeline_gets_a_proof_when_somebody_else_approves() {
 
     // The result is ready only after the hour for which the approval counts.
     let mut late = env.app.ledger.view(id.parse().unwrap()).await.unwrap().unwrap();
+    let card = bot::cards::draw::json(&bot::cards::request::request(&env.app, &late, Timestamp::now()));
+    assert!(card["fields"].to_string().contains("Namespace"), "{card:#}");
     late.request.created_at -= jiff::SignedDuration::from_hours(2);
     let Ok(late) = bot::interfaces::api::Approval::of(&env.app, &late) else { panic!("no answer") };
     assert_eq!((late.state, late.proof), ("expired", None));

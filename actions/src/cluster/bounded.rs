@@ -1,6 +1,8 @@
 //! Limits how much a cluster can send.
 //! Without a limit, one broken cluster could use up the memory that Petrel needs for all clusters.
 
+use super::nesting::NestingFilter;
+use http::{Response, header::CONTENT_TYPE};
 use hyper::body::{Body, Bytes, Frame};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -16,11 +18,23 @@ pub struct BoundedBody<B> {
     /// Size of the response so far, or of the current line of a watch.
     length: usize,
     longest: usize,
+    /// `None` if the response is not JSON.
+    nesting: Option<NestingFilter>,
 }
 
 impl<B> BoundedBody<B> {
     pub fn new(body: B, is_watch: bool) -> BoundedBody<B> {
-        BoundedBody { body, is_watch, length: 0, longest: MAX_RESPONSE_BYTES }
+        BoundedBody { body, is_watch, length: 0, longest: MAX_RESPONSE_BYTES, nesting: None }
+    }
+
+    /// Limits the body of a response, and also its nesting if it is JSON.
+    pub fn wrap(response: Response<B>, is_watch: bool) -> Response<BoundedBody<B>> {
+        let is_json = response
+            .headers()
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+        let nesting = is_json.then(NestingFilter::default);
+        response.map(|body| BoundedBody { nesting, ..BoundedBody::new(body, is_watch) })
     }
 }
 
@@ -36,11 +50,11 @@ where
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let frame = match Pin::new(&mut self.body).poll_frame(context) {
+        let mut frame = match Pin::new(&mut self.body).poll_frame(context) {
             Poll::Ready(Some(Ok(frame))) => frame,
             other => return other.map_err(Into::into),
         };
-        if let Some(data) = frame.data_ref() {
+        if let Some(data) = frame.data_mut() {
             let line_end = data.iter().rposition(|byte| *byte == b'\n').filter(|_| self.is_watch);
             self.length = match line_end {
                 Some(at) => data.len() - at - 1,
@@ -49,6 +63,11 @@ where
             if self.length > self.longest {
                 let why = format!("the cluster sent more than {} MiB at once", self.longest >> 20);
                 return Poll::Ready(Some(Err(why.into())));
+            }
+            if let Some(nesting) = &mut self.nesting {
+                let mut part = data.to_vec();
+                nesting.apply(&mut part);
+                *data = part.into();
             }
         }
         Poll::Ready(Some(Ok(frame)))
@@ -65,7 +84,7 @@ mod tests {
         let frames =
             parts.iter().map(|part| Ok::<_, BoxError>(Frame::data(Bytes::from_static(part.as_bytes()))));
         let body = StreamBody::new(stream::iter(frames));
-        let all = BoundedBody { body, is_watch, length: 0, longest: 4 }.collect().await?;
+        let all = BoundedBody { body, is_watch, length: 0, longest: 4, nesting: None }.collect().await?;
         Ok(all.to_bytes().len())
     }
 
@@ -75,5 +94,15 @@ mod tests {
         assert!(read(true, &["abc", "de"]).await.is_err());
         assert_eq!(read(false, &["abc", "\n"]).await.unwrap(), 4);
         assert!(read(false, &["abc\n", "abc\n"]).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn deep_managed_fields_are_readable_in_json_and_unchanged_in_logs() {
+        let text = format!("{{\"fieldsV1\":{}{}}}", "[".repeat(200), "]".repeat(200));
+        for (kind, is_cut) in [("application/json;stream=watch", true), ("text/plain", false)] {
+            let response = Response::builder().header(CONTENT_TYPE, kind).body(text.clone()).unwrap();
+            let body = BoundedBody::wrap(response, false).into_body().collect().await.unwrap().to_bytes();
+            assert_eq!(serde_json::from_slice::<serde_json::Value>(&body).is_ok(), is_cut);
+        }
     }
 }

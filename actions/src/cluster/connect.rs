@@ -83,7 +83,7 @@ fn renewing(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle)
     let service = tower::service_fn(move |request: Request<Body>| {
         let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
         let answer = connection.clone().send(request);
-        async move { Ok::<_, kube::Error>(answer.await?.map(|body| BoundedBody::new(body, is_watch))) }
+        async move { Ok::<_, kube::Error>(BoundedBody::wrap(answer.await?, is_watch)) }
     });
     Ok(Client::new(service, "default"))
 }

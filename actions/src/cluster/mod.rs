@@ -17,6 +17,7 @@ mod health;
 mod impersonate;
 mod kind;
 mod list;
+mod nesting;
 mod object;
 mod path;
 mod pool;

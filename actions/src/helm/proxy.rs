@@ -114,6 +114,9 @@ impl ApiProxy {
                 Err(error) => return Ok(try_again(&error)),
             }
         }
+        if snapshots.is_some_and(|all| all.forbids(&parts.method)) {
+            return Ok(refusal(StatusCode::FORBIDDEN, "Petrel keeps it because of somebody else's change"));
+        }
         // Ask last, because this also checks the lease.
         if let Err(status) = may(&parts.method, path, &body) {
             return Ok(refusal(status, "Petrel does not forward this call"));

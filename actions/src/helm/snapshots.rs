@@ -1,13 +1,16 @@
 //! Remembers the objects of a release as `helm` found or wrote them. Any other content is somebody
 //! else's change, which `helm` would overwrite without asking (G7).
 
-use super::release::newest;
+use super::names::UNINSTALLING;
+use super::release::{Revision, newest};
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
 use crate::objects::{WORKLOADS, are_unique, merge_key};
+use http::Method;
 use ledger::ObjectRef;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 
 /// The kinds that people repair by hand, apart from [`WORKLOADS`]. Controllers routinely rewrite
@@ -54,6 +57,10 @@ pub struct ReleaseSnapshots {
     /// The revision that `helm` applies or uninstalls.
     revision: u32,
     by_path: BTreeMap<String, ObjectSnapshot>,
+    /// True after Petrel has noticed that somebody else changed the release.
+    is_taken_over: AtomicBool,
+    /// True after Petrel has refused to overwrite a pod template.
+    keeps_workload: AtomicBool,
 }
 
 pub struct ObjectSnapshot {
@@ -86,7 +93,13 @@ impl ReleaseSnapshots {
                 Err(error) => return Err(error),
             }
         }
-        Ok(ReleaseSnapshots { release: release.clone(), revision, by_path: all })
+        Ok(ReleaseSnapshots {
+            release: release.clone(),
+            revision,
+            by_path: all,
+            is_taken_over: false.into(),
+            keeps_workload: false.into(),
+        })
     }
 
     pub fn all(&self) -> impl Iterator<Item = &ObjectSnapshot> {
@@ -103,7 +116,11 @@ impl ReleaseSnapshots {
         let ObjectRef { kind, name, .. } = &snapshot.object;
         let why =
             |what: &str| format!("Petrel keeps {kind} {name}, because somebody else has just changed {what}");
-        if newest(cluster, &self.release).await?.is_none_or(|newest| newest.number != self.revision) {
+        let is_in_progress = |newest: Revision| {
+            newest.number == self.revision && (newest.is_pending() || newest.status == UNINSTALLING)
+        };
+        if !newest(cluster, &self.release).await?.is_some_and(is_in_progress) {
+            self.is_taken_over.store(true, Relaxed);
             return Ok(Some(why("the release")));
         }
         let Some(known) = snapshot.last().filter(|_| WORKLOADS.contains(&kind.as_str())) else {
@@ -112,7 +129,15 @@ impl ReleaseSnapshots {
         let fields = |content: &Value| snapshot.manifests.fields_of(content);
         let is_changed =
             cluster.find(&snapshot.object).await?.is_some_and(|now| fields(&now) != fields(&known));
+        self.keeps_workload.fetch_or(is_changed, Relaxed);
         Ok(is_changed.then(|| why("it")))
+    }
+
+    /// Returns true if an earlier refusal forbids this call. `helm` continues after errors, and
+    /// would overwrite somebody's revision, or delete what a kept workload needs.
+    pub(super) fn forbids(&self, method: &Method) -> bool {
+        self.is_taken_over.load(Relaxed) && method != Method::GET
+            || self.keeps_workload.load(Relaxed) && method == Method::DELETE
     }
 
     /// Returns the snapshot of the object that a call writes. A creation has the name in its body.
@@ -157,9 +182,11 @@ fn select(name: &str, manifest: &Value, live: &Value) -> Value {
     let all_fields = |manifest: &Value, live: &Value| -> Value {
         manifest.as_object().into_iter().flatten().map(|(name, _)| select(name, manifest, live)).collect()
     };
-    let (manifest, live) = (&manifest[name], &live[name]);
+    let (Some(manifest), live) = (manifest.get(name), &live[name]) else { return Value::Null };
     match (manifest, merge_key(name)) {
-        (Value::Null, _) => Value::Null,
+        // An empty `args:` in a template removes all arguments, but others may fill `env:`.
+        (Value::Null, Some(_)) => Value::Null,
+        (Value::Null, None) if live.is_object() && !ATOMIC_MAPS.contains(&name) => Value::Null,
         (Value::Object(_), _) if !ATOMIC_MAPS.contains(&name) => all_fields(manifest, live),
         (Value::Array(all), Some(key)) if are_unique(all, key) => {
             let find = |item: &Value| items(live).find(|other| other[key] == item[key]);
@@ -203,6 +230,8 @@ mod tests {
     fn an_added_key_of_a_selector_is_a_change() {
         let service = |selector: Value| json!({"kind": "Service", "spec": {"selector": selector}});
         let (manifest, live) = (service(json!({"app": "web"})), service(json!({"app": "web", "track": "a"})));
-        assert_ne!(chart_fields(&manifest, &live), chart_fields(&manifest, &manifest));
+        for manifest in [manifest, service(Value::Null)] {
+            assert_ne!(chart_fields(&manifest, &live), chart_fields(&manifest, &manifest));
+        }
     }
 }

@@ -7,7 +7,6 @@
 //! Therefore, at most one copy of the patch can succeed, even if some arrive late.
 //! The plan fixes the names of created objects and the uids of deleted ones.
 
-use super::helm_fixes::ObjectSignatures;
 use super::written::has_values;
 use crate::cluster::FIELD_MANAGER;
 use crate::json::items;
@@ -134,6 +133,14 @@ pub(super) enum Evictions {
     Possible,
     /// At least one eviction has succeeded. Only then does the drain count as a change (G2).
     Confirmed,
+}
+
+/// Signatures of the chart's fields in one object of a Helm release.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ObjectSignatures {
+    /// Before `helm` ran. `None` for a new object.
+    pub before: Option<String>,
+    pub after: String,
 }
 
 /// The stored outcome of a step.

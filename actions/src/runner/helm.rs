@@ -84,8 +84,8 @@ struct HelmFacts {
 }
 
 impl Attempt<'_> {
-    /// Executes a Helm step, or continues the step of an earlier worker, and stores the outcome. The
-    /// caller must store the intent first. An undo returns `Conflict` if it could discard a fix.
+    /// Executes a Helm step, or continues the step of an earlier worker, and stores the outcome.
+    /// The caller must store the intent first. An undo returns `Conflict` if it could lose a fix.
     pub async fn execute_helm_step(&mut self, step: HelmStep<'_>) -> Result<StepResult> {
         let mut snapshots = None;
         let result = Box::pin(self.complete_helm_step(&step, &mut snapshots)).await?;
@@ -97,7 +97,7 @@ impl Attempt<'_> {
         Ok(result)
     }
 
-    /// Runs `helm` unless the history already shows a result. Sets `snapshots` before `helm` starts.
+    /// Runs `helm` unless the history shows a result. Sets `snapshots` before `helm` starts.
     async fn complete_helm_step(
         &self,
         step: &HelmStep<'_>,
@@ -290,6 +290,8 @@ impl Attempt<'_> {
             {
                 StepInHistory::ChangedByOthers
             }
+            // A rollback after `helm uninstall --keep-history` would install the release again.
+            Some(newest) if newest.revision.status == "uninstalled" => StepInHistory::ChangedByOthers,
             // Somebody's rollback proves nothing if this run's `helm` may have continued after it.
             Some(newest) if newest.revision.number > step.revision && !has_started && !self.has_acted() => {
                 StepInHistory::ChangedByOthers

@@ -4,7 +4,7 @@
 //! it. After a crash during `helm` there are no signatures, and dry runs take their place.
 
 use super::attempt::{Attempt, is_transient};
-use super::effect::{StepOutcome, is_terminating, step_key};
+use super::effect::{ObjectSignatures, StepOutcome, is_terminating, step_key};
 use super::written::WrittenValues;
 use crate::catalogue::{helm_undo_differs, is_refusal, with_release_metadata};
 use crate::cluster::{Cluster, ClusterError, Result};
@@ -12,23 +12,14 @@ use crate::helm::{self, ObjectManifests, ReleaseSnapshots};
 use crate::json::items;
 use crate::objects::WORKLOADS;
 use ledger::{ObjectRef, Phase, Step};
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Keeps these signatures apart from other signatures of the same key.
 const RELEASE_OBJECT: &str = "object of a release";
 
-/// Signatures of the chart's fields in one object.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ObjectSignatures {
-    /// Before `helm` ran. `None` for a new object.
-    before: Option<String>,
-    after: String,
-}
-
 impl Attempt<'_> {
-    /// Returns the approved manifests of the plan's objects, without hooks and cluster-wide objects.
+    /// Returns the approved manifests of the release, without hooks and cluster-wide objects.
     /// Fails with `Conflict` if the history of the release no longer has them.
     pub async fn read_manifests(&self) -> Result<BTreeMap<ObjectRef, ObjectManifests>> {
         let mut all = BTreeMap::<ObjectRef, ObjectManifests>::new();
@@ -165,7 +156,7 @@ impl Attempt<'_> {
                 Ok(applied) if manifests.fields_of(&applied) == manifests.fields_of(live) => {
                     return Ok(Some(true));
                 }
-                // A webhook can answer differently now, for example with a newer digest of an image.
+                // A webhook can answer differently now, for example with a newer image digest.
                 Ok(applied) if helm_fields(live).is_some_and(|own| helm_fields(&applied) == Some(own)) => {
                     return Ok(Some(true));
                 }
@@ -180,8 +171,8 @@ impl Attempt<'_> {
     }
 }
 
-/// Returns the fields of a pod template that Helm has applied. A field leaves this set when somebody
-/// else changes or removes it.
+/// Returns the fields of a pod template that Helm has applied. A field leaves this set when
+/// somebody else changes or removes it.
 fn helm_fields(workload: &Value) -> Option<&Value> {
     let mut entries = items(&workload["metadata"]["managedFields"]);
     entries

@@ -307,3 +307,15 @@ async fn an_upgrade_does_not_continue_after_a_rollback_by_somebody_else_during_i
     let note = helm.env.ends(id, RequestState::Unknown).await;
     assert_eq!(helm.env.image("web"), "shop/app:1", "{note}");
 }
+
+#[tokio::test]
+async fn a_release_that_somebody_uninstalls_during_a_hook_stays_uninstalled() {
+    let Some(helm) = Helm::new("release_keep_history").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let id = upgrade_until_hook(&helm, "pre-upgrade").await;
+    helm.mark(2, "uninstalled");
+    assert!(helm.env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "web"));
+    end_hook(&helm, "Complete").await;
+    let note = helm.env.ends(id, RequestState::Unknown).await;
+    assert!(helm.env.get("Deployment", "web").is_none(), "{note}");
+}

@@ -60,6 +60,10 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     };
     all.extend(starts.map(|at| CardField::key("Starts", time(at)).with_role(FieldRole::PlannedTime)));
     all.extend(ask.why.as_deref().map(|why| CardField::key("Why", without_markup(why))));
+    // The requester writes the title of an external change, so it may not name the target.
+    if plan.action == ledger::action_name::EXTERNAL {
+        all.push(CardField::key("Namespace", plan.target.name.clone()));
+    }
     all.push(CardField::key("Requested by", requester(request)));
     all.extend(image_change(plan).map(|_| CardField::new("Change", upper(&plan.summary))));
     if !blast.budgets.is_empty() {
