@@ -137,3 +137,20 @@ async fn a_shared_path_cannot_lead_through_a_writable_folder_by_a_link() {
         assert!(matches!(sandbox.run(&["true".into()]).await, Err(sandbox::Error::Nested(_))));
     }
 }
+
+#[tokio::test]
+async fn a_script_cannot_leave_a_setuid_or_setgid_program() {
+    for (disabled, expected) in [(&[][..], 0), (&[Layer::Seccomp], 3)] {
+        let folder = open_folder();
+        let code = format!(
+            "use Fcntl; chdir '{}'; sysopen A, 'a', O_CREAT, 04755; open B, '>b'; chmod 02755, 'b';
+             open C, '>c'; chmod 04755, *C; open D, '>d'; print chmod 0755, 'd'",
+            folder.path().display()
+        );
+        let ran = perl(&Sandbox { write: vec![folder.path().into()], ..without(disabled) }, &code).await;
+        assert_eq!(ran.stdout.text(), "1", "{ran:?}");
+        let files = fs::read_dir(folder.path()).expect("a folder");
+        let modes = files.map(|file| file.unwrap().metadata().unwrap().permissions().mode());
+        assert_eq!(modes.filter(|mode| mode & 0o6000 != 0).count(), expected);
+    }
+}

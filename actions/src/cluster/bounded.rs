@@ -28,12 +28,15 @@ impl<B> BoundedBody<B> {
     }
 
     /// Limits the body of a response, and also its nesting if it is JSON.
-    pub fn wrap(response: Response<B>, is_watch: bool) -> Response<BoundedBody<B>> {
+    /// `query` is that of the request.
+    pub fn wrap(response: Response<B>, query: &str) -> Response<BoundedBody<B>> {
+        let is_watch = query.contains("watch=true");
+        let is_list = is_watch || query.split('&').any(|pair| pair.starts_with("limit="));
         let is_json = response
             .headers()
             .get(CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
-        let nesting = is_json.then(NestingFilter::default);
+        let nesting = is_json.then(if is_list { NestingFilter::for_lists } else { NestingFilter::default });
         response.map(|body| BoundedBody { nesting, ..BoundedBody::new(body, is_watch) })
     }
 }
@@ -97,11 +100,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn deep_managed_fields_are_readable_in_json_and_unchanged_in_logs() {
-        let text = format!("{{\"fieldsV1\":{}{}}}", "[".repeat(200), "]".repeat(200));
-        for (kind, is_cut) in [("application/json;stream=watch", true), ("text/plain", false)] {
-            let response = Response::builder().header(CONTENT_TYPE, kind).body(text.clone()).unwrap();
-            let body = BoundedBody::wrap(response, false).into_body().collect().await.unwrap().to_bytes();
+    async fn deep_nesting_is_cut_only_in_managed_fields_and_lists() {
+        for (field, query, kind, is_cut) in [
+            ("fieldsV1", "", "application/json", true),
+            ("fieldsV1", "", "text/plain", false),
+            ("spec", "", "application/json", false),
+            ("spec", "&limit=500", "application/json", true),
+            ("spec", "watch=true", "application/json;stream=watch", true),
+        ] {
+            let text = format!("{{\"{field}\":{}{}}}", "[".repeat(200), "]".repeat(200));
+            let response = Response::builder().header(CONTENT_TYPE, kind).body(text).unwrap();
+            let body = BoundedBody::wrap(response, query).into_body().collect().await.unwrap().to_bytes();
             assert_eq!(serde_json::from_slice::<serde_json::Value>(&body).is_ok(), is_cut);
         }
     }

@@ -81,9 +81,9 @@ fn renewing(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle)
         renewal: Arc::default(),
     });
     let service = tower::service_fn(move |request: Request<Body>| {
-        let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
+        let uri = request.uri().clone();
         let answer = connection.clone().send(request);
-        async move { Ok::<_, kube::Error>(BoundedBody::wrap(answer.await?, is_watch)) }
+        async move { Ok::<_, kube::Error>(BoundedBody::wrap(answer.await?, uri.query().unwrap_or_default())) }
     });
     Ok(Client::new(service, "default"))
 }

@@ -38,6 +38,7 @@ pub use exec::{ExecLimits, ExecOutput};
 pub use health::Health;
 pub use kind::{BuiltInKind, KINDS, by_kind, by_word, nearest, normalize_target, short_kind};
 pub use list::PartialList;
+pub use nesting::NestingFilter;
 pub(crate) use object::FIELD_MANAGER;
 pub use object::WriteMode;
 pub use path::{is_dns_label, is_dns_subdomain};

@@ -1,10 +1,12 @@
-//! Cuts deeply nested `fieldsV1` out of JSON responses. Anybody who may write an object can nest
-//! its `managedFields` deeper than Petrel's parser allows, which would fail every list with it.
-//! Other fields stay complete, because diffs and undos need them.
+//! Cuts deeply nested values out of JSON. Anybody who may write an object can nest its
+//! `managedFields` or a free-form field deeper than Petrel's parser allows, which would fail every
+//! list with that object. A single object loses only parts of `fieldsV1`. Undos need the rest.
 
 const FIELD: &[u8] = b"fieldsV1";
-/// Levels to keep. The parser allows 128, and real objects need about 20.
+/// Levels to keep in [`FIELD`]. The parser allows 128, and real objects need about 20.
 const MAX_DEPTH: usize = 64;
+/// Levels to keep in a list or in an event of a watch.
+const MAX_LIST_DEPTH: usize = 110;
 
 /// The position in a stream of JSON.
 #[derive(Default)]
@@ -15,13 +17,24 @@ pub struct NestingFilter {
     matched: Option<usize>,
     /// The number of open brackets in the value of [`FIELD`].
     depth: usize,
+    /// The number of all open brackets. `None` if only [`FIELD`] is cut.
+    list_depth: Option<usize>,
 }
 
 impl NestingFilter {
+    /// Returns a filter that cuts all fields, not only `fieldsV1`.
+    pub fn for_lists() -> NestingFilter {
+        NestingFilter { list_depth: Some(0), ..NestingFilter::default() }
+    }
+
+    fn is_too_deep(&self) -> bool {
+        self.depth >= MAX_DEPTH || self.list_depth.is_some_and(|depth| depth >= MAX_LIST_DEPTH)
+    }
+
     /// Overwrites the deepest levels in the next part of the stream with spaces.
     pub fn apply(&mut self, part: &mut [u8]) {
         for byte in part {
-            let was_too_deep = self.depth >= MAX_DEPTH;
+            let was_too_deep = self.is_too_deep();
             match *byte {
                 _ if self.is_escaped => self.is_escaped = false,
                 b'\\' => (self.is_escaped, self.matched) = (true, None),
@@ -32,12 +45,18 @@ impl NestingFilter {
                         self.matched = (FIELD.get(length) == Some(&letter)).then_some(length + 1);
                     }
                 }
-                b'{' | b'[' if self.depth > 0 || self.matched == Some(FIELD.len()) => self.depth += 1,
-                b'}' | b']' => (self.depth, self.matched) = (self.depth.saturating_sub(1), None),
+                b'{' | b'[' => {
+                    self.depth += usize::from(self.depth > 0 || self.matched == Some(FIELD.len()));
+                    self.list_depth = self.list_depth.map(|depth| depth + 1);
+                }
+                b'}' | b']' => {
+                    (self.depth, self.matched) = (self.depth.saturating_sub(1), None);
+                    self.list_depth = self.list_depth.map(|depth| depth.saturating_sub(1));
+                }
                 b',' => self.matched = None,
                 _ => {}
             }
-            if was_too_deep && self.depth >= MAX_DEPTH {
+            if was_too_deep && self.is_too_deep() {
                 *byte = b' ';
             }
         }

@@ -2,24 +2,27 @@
 //! The proxy's address contains a secret, so that no other program on this machine can use it.
 
 use super::release::{Release, are_known};
-use super::snapshots::{ObjectSnapshot, ReleaseSnapshots};
+use super::snapshots::{LastContent, ReleaseSnapshots};
 use crate::cluster::{Cluster, ClusterError, is_denied_by_webhook};
 use futures::{StreamExt, stream::FuturesUnordered};
 use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER};
-use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Collected, Limited};
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
+use hyper::{body::Bytes, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use kube::client::Body;
 use serde_json::{Value, json};
-use std::{convert::Infallible, io, sync::OnceLock, time::Duration};
-use tokio::net::TcpListener;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::{collections::HashMap, convert::Infallible, io, sync::OnceLock, time::Duration};
+use tokio::{net::TcpListener, sync::Mutex};
 use uuid::Uuid;
 
 /// Maximum size of a request body in bytes. API servers have the same limit.
 const MAX_BODY_BYTES: usize = 3 << 20;
 /// Maximum size of the history of a release in bytes. A Secret can have 1 MiB, and Helm keeps ten.
 const LARGEST_HISTORY: usize = 64 << 20;
+/// Maximum size of all cached discovery responses in bytes.
+const MAX_DISCOVERY_BYTES: usize = 16 << 20;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// A callback that decides whether `helm` may make a call, given its method, path and body. The
@@ -50,7 +53,13 @@ pub struct ApiProxy {
     secret: String,
     /// The API server's message for the first deletion that it has refused.
     refused_deletion: OnceLock<String>,
+    /// `helm` repeats the discovery of kinds for each object, because it has no cache on disk.
+    discovery: Mutex<HashMap<PathAndMediaType, Response<Bytes>>>,
+    /// A write can define new kinds, so the proxy then stops using `discovery`.
+    has_written: AtomicBool,
 }
+
+type PathAndMediaType = (String, Option<HeaderValue>);
 
 impl ApiProxy {
     pub async fn open() -> io::Result<ApiProxy> {
@@ -58,6 +67,8 @@ impl ApiProxy {
             listener: TcpListener::bind("127.0.0.1:0").await?,
             secret: format!("/{}", Uuid::new_v4().simple()),
             refused_deletion: OnceLock::new(),
+            discovery: Mutex::default(),
+            has_written: false.into(),
         })
     }
 
@@ -104,18 +115,16 @@ impl ApiProxy {
             return Ok(refusal(StatusCode::PAYLOAD_TOO_LARGE, "the object is too large"));
         };
         let body = body.to_bytes();
-        let sent: Value = crate::json::read(&body).unwrap_or_default();
-        let snapshot =
-            snapshots.filter(|_| parts.method != Method::GET).and_then(|all| all.written_by(path, &sent));
-        if let Some((all, snapshot)) = snapshots.zip(snapshot) {
-            match all.why_not_writable(cluster, snapshot).await {
-                Ok(None) => {}
+        let mut content = None;
+        if let Some(snapshots) = snapshots.filter(|_| parts.method != Method::GET) {
+            self.has_written.store(true, Relaxed);
+            let target =
+                snapshots.target_of(&parts.method, path, &crate::json::read(&body).unwrap_or_default());
+            match snapshots.why_not_writable(cluster, &parts.method, target).await {
+                Ok(None) => content = target.content(),
                 Ok(Some(why)) => return Ok(refusal(StatusCode::FORBIDDEN, &why)),
                 Err(error) => return Ok(try_again(&error)),
             }
-        }
-        if snapshots.is_some_and(|all| all.forbids(&parts.method)) {
-            return Ok(refusal(StatusCode::FORBIDDEN, "Petrel keeps it because of somebody else's change"));
         }
         // Ask last, because this also checks the lease.
         if let Err(status) = may(&parts.method, path, &body) {
@@ -123,13 +132,15 @@ impl ApiProxy {
         }
         let is_history = parts.method == Method::GET
             && (path.contains("owner%3Dhelm") || path.contains("/secrets/sh.helm.release."));
-        if is_history {
+        if is_history || content.is_some() {
             parts.headers.insert(ACCEPT, JSON);
         }
+        let is_cached = is_about_kinds(path) && !self.has_written.load(Relaxed);
         let deletes = parts.method == Method::DELETE;
         let call = cluster.forward(parts.method, path, &parts.headers, body.to_vec());
-        let answer = match snapshot.filter(|_| !deletes) {
-            Some(snapshot) => record_write(snapshot, call).await,
+        let answer = match content.filter(|_| !deletes) {
+            Some(content) => record_write(content, call).await,
+            None if is_cached => self.discover(path, &parts.headers, call).await,
             None => call.await,
         };
         Ok(match answer {
@@ -140,11 +151,33 @@ impl ApiProxy {
         })
     }
 
+    /// Makes a discovery call, unless the same call has succeeded before.
+    async fn discover(
+        &self,
+        path: &str,
+        headers: &HeaderMap,
+        call: impl Future<Output = Result<Response<Body>, ClusterError>>,
+    ) -> Result<Response<Body>, ClusterError> {
+        let key = (path.to_string(), headers.get(ACCEPT).cloned());
+        if let Some(known) = self.discovery.lock().await.get(&key) {
+            return Ok(known.clone().map(Body::from));
+        }
+        let (parts, body) = call.await?.into_parts();
+        let Ok(body) = body.collect_bytes().await else { return Ok(unreadable()) };
+        let answer = Response::from_parts(parts, body);
+        let mut all = self.discovery.lock().await;
+        let bytes: usize = all.values().chain([&answer]).map(|one| one.body().len()).sum();
+        if answer.status().is_success() && bytes <= MAX_DISCOVERY_BYTES {
+            all.insert(key, answer.clone());
+        }
+        Ok(answer.map(Body::from))
+    }
+
     /// Keeps the reason of a refused deletion, and returns the response for `helm`.
     async fn remember_refusal(&self, answer: Response<Body>) -> Response<Body> {
         let (parts, body) = answer.into_parts();
         let Ok(body) = Limited::new(body, MAX_BODY_BYTES).collect().await else {
-            return refusal(StatusCode::BAD_GATEWAY, "the answer of the API server is unreadable");
+            return unreadable();
         };
         let body = body.to_bytes();
         let status: Value = crate::json::read(&body).unwrap_or_default();
@@ -161,24 +194,33 @@ impl ApiProxy {
     }
 }
 
-/// Makes a call that writes an object, and updates its snapshot from the response.
+/// Returns true if an API path describes the kinds of objects in the cluster, not an object.
+pub fn is_about_kinds(path: &str) -> bool {
+    let path: Vec<&str> = path.split('?').next().unwrap_or_default().trim_matches('/').split('/').collect();
+    matches!(
+        path[..],
+        ["version"] | ["api"] | ["api", _] | ["apis"] | ["apis", _] | ["apis", _, _] | ["openapi", ..]
+    )
+}
+
+/// Makes a call that writes an object, and updates `content` from the response.
 async fn record_write(
-    snapshot: &ObjectSnapshot,
+    content: &LastContent,
     call: impl Future<Output = Result<Response<Body>, ClusterError>>,
 ) -> Result<Response<Body>, ClusterError> {
     // The content stays unknown unless the response is clear.
-    let before = snapshot.replace(None);
+    let before = content.replace(None);
     let (parts, body) = call.await?.into_parts();
     let Ok(body) = Limited::new(body, 2 * MAX_BODY_BYTES).collect().await.map(Collected::to_bytes) else {
-        return Ok(refusal(StatusCode::BAD_GATEWAY, "the answer of the API server is unreadable"));
+        return Ok(unreadable());
     };
     let stored: Option<Value> = crate::json::read(&body).ok();
     // A webhook that is down causes the status 500, although nothing was written.
     let message = stored.as_ref().and_then(|status| status["message"].as_str()).unwrap_or_default();
     if parts.status.is_success() {
-        snapshot.replace(stored);
+        content.replace(stored);
     } else if parts.status.is_client_error() || message.contains("webhook") {
-        snapshot.replace(before);
+        content.replace(before);
     }
     Ok(Response::from_parts(parts, Body::from(body)))
 }
@@ -202,6 +244,10 @@ fn try_again(error: &ClusterError) -> Response<Body> {
     let mut response = refusal(StatusCode::SERVICE_UNAVAILABLE, &error.to_string());
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(1));
     response
+}
+
+fn unreadable() -> Response<Body> {
+    refusal(StatusCode::BAD_GATEWAY, "the answer of the API server is unreadable")
 }
 
 /// Returns an error in the format of an API server.
@@ -231,5 +277,16 @@ mod tests {
         let denied = r#"admission webhook "gate.example.com" denied the request: not now"#;
         assert_eq!(status(denied).await, StatusCode::FORBIDDEN);
         assert_eq!(proxy.refused_deletion(), Some(denied));
+    }
+
+    #[tokio::test]
+    async fn only_a_successful_discovery_is_reused() {
+        let (proxy, headers) = (ApiProxy::open().await.unwrap(), HeaderMap::new());
+        for (path, answer, seen) in
+            [("/api", 503, 503), ("/api", 200, 200), ("/api", 404, 200), ("/apis", 404, 404)]
+        {
+            let call = async { Ok(refusal(StatusCode::from_u16(answer).unwrap(), "")) };
+            assert_eq!(proxy.discover(path, &headers, call).await.unwrap().status().as_u16(), seen);
+        }
     }
 }

@@ -103,18 +103,7 @@ pub async fn revisions(
         .list_metadata("v1", "Secret", namespace, &format!("owner=helm{release}"), MAX_REVISIONS)
         .await
         .map_err(|error| explain_missing_right(error, namespace, cluster.user().is_some()))?;
-    let read = |secret: &Value| {
-        let label = |name: &str| secret["metadata"]["labels"][name].as_str();
-        let at = label("modifiedAt").or(label("createdAt")).and_then(|seconds| seconds.parse().ok());
-        Some(Revision {
-            namespace: text(secret, "/metadata/namespace"),
-            release: label("name")?.into(),
-            number: label("version")?.parse().ok()?,
-            status: label("status")?.into(),
-            at: at.and_then(|seconds| Timestamp::from_second(seconds).ok()),
-        })
-    };
-    let mut all: Vec<Revision> = secrets.iter().filter_map(read).collect();
+    let mut all: Vec<Revision> = secrets.iter().filter_map(Revision::of).collect();
     all.sort_by(|a, b| (&a.namespace, &a.release, b.number).cmp(&(&b.namespace, &b.release, a.number)));
     Ok(all)
 }
@@ -166,6 +155,19 @@ pub async fn newest(cluster: &Cluster, release: &ObjectRef) -> Result<Option<Rev
 }
 
 impl Revision {
+    /// Returns `None` if the Secret lacks the labels of a revision.
+    pub(super) fn of(secret: &Value) -> Option<Revision> {
+        let label = |name: &str| secret["metadata"]["labels"][name].as_str();
+        let at = label("modifiedAt").or(label("createdAt")).and_then(|seconds| seconds.parse().ok());
+        Some(Revision {
+            namespace: text(secret, "/metadata/namespace"),
+            release: label("name")?.into(),
+            number: label("version")?.parse().ok()?,
+            status: label("status")?.into(),
+            at: at.and_then(|seconds| Timestamp::from_second(seconds).ok()),
+        })
+    }
+
     pub async fn read(&self, cluster: &Cluster) -> Result<Release> {
         decode(&self.secret(cluster).await?).ok_or_else(|| self.unreadable())
     }

@@ -5,7 +5,7 @@ use super::chart::{
     only_values, reader, schema, too_large, unambiguous_json,
 };
 use super::fetch::HelmChart;
-use super::proxy::{ApiProxy, ProxyRules, RevisionFilter};
+use super::proxy::{ApiProxy, ProxyRules, RevisionFilter, is_about_kinds};
 use super::release::{REPLACES, Release};
 use super::source;
 use crate::cluster::{Cluster, without_objects};
@@ -224,15 +224,6 @@ fn arguments(release: &ObjectRef, command: &[String], chart: Option<&str>) -> Ve
     // `helm` does not need to check fields, because the API server does.
     all.extend(chart.map(|_| "--disable-openapi-validation".to_string()));
     all
-}
-
-/// Returns true if an API path describes the kinds of objects in the cluster, not an object.
-fn is_about_kinds(path: &str) -> bool {
-    let path: Vec<&str> = path.split('?').next().unwrap_or_default().trim_matches('/').split('/').collect();
-    matches!(
-        path[..],
-        ["version"] | ["api"] | ["api", _] | ["apis"] | ["apis", _] | ["apis", _, _] | ["openapi", ..]
-    )
 }
 
 /// Returns true if a call lists the revisions of this release.

@@ -1,7 +1,6 @@
 //! Remembers the objects of a release as `helm` found or wrote them. Any other content is somebody
 //! else's change, which `helm` would overwrite without asking (G7).
 
-use super::names::UNINSTALLING;
 use super::release::{Revision, newest};
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
@@ -9,9 +8,10 @@ use crate::objects::{WORKLOADS, are_unique, merge_key};
 use http::Method;
 use ledger::ObjectRef;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
+use tokio::sync::OnceCell;
 
 /// The kinds that people repair by hand, apart from [`WORKLOADS`]. Controllers routinely rewrite
 /// other kinds, such as webhook configurations, and that must not prevent a rollback.
@@ -51,16 +51,20 @@ impl ObjectManifests {
     }
 }
 
-/// The protected objects of one call of `helm`.
+/// The revision and the protected objects of one run of the program `helm`.
 pub struct ReleaseSnapshots {
     release: ObjectRef,
-    /// The revision that `helm` applies or uninstalls.
+    /// The number of the revision that `helm` applies or uninstalls.
     revision: u32,
+    revision_secret: LastContent,
     by_path: BTreeMap<String, ObjectSnapshot>,
-    /// True after Petrel has noticed that somebody else changed the release.
+    hook_paths: BTreeSet<String>,
+    checked_before_updates: OnceCell<()>,
+    checked_before_deletions: OnceCell<()>,
+    /// True after somebody else has changed the release.
     is_taken_over: AtomicBool,
-    /// True after Petrel has refused to overwrite a pod template.
-    keeps_workload: AtomicBool,
+    /// The first workload in which Petrel has found somebody else's pod template.
+    kept_workload: OnceLock<ObjectRef>,
 }
 
 pub struct ObjectSnapshot {
@@ -68,8 +72,21 @@ pub struct ObjectSnapshot {
     pub manifests: ObjectManifests,
     /// The content when `helm` started.
     pub first: Option<Value>,
-    /// `None` if the object does not exist, or its content is unknown.
-    content: Mutex<Option<Value>>,
+    pub last: LastContent,
+}
+
+/// An object as `helm` last found or wrote it. `None` if it is missing, or its content is unknown.
+#[derive(Default)]
+pub struct LastContent(Mutex<Option<Value>>);
+
+/// What an API call of `helm` writes or deletes.
+#[derive(Clone, Copy)]
+pub(super) enum WriteTarget<'a> {
+    OwnRevision(&'a LastContent),
+    OlderRevision,
+    Hook,
+    Protected(&'a ObjectSnapshot),
+    OtherObject,
 }
 
 impl ReleaseSnapshots {
@@ -79,26 +96,30 @@ impl ReleaseSnapshots {
         release: &ObjectRef,
         revision: u32,
         manifests: &BTreeMap<ObjectRef, ObjectManifests>,
+        hooks: &[&ObjectRef],
     ) -> Result<ReleaseSnapshots, ClusterError> {
-        let mut all = BTreeMap::new();
+        let mut by_path = BTreeMap::new();
         for (object, manifests) in manifests.iter().filter(|(object, _)| is_protected(object)) {
             let read = async { Ok((cluster.path_of(object).await?, cluster.find(object).await?)) };
-            match read.await {
-                Ok((path, first)) => {
-                    let manifests = manifests.clone();
-                    let content = Mutex::new(first.clone());
-                    all.insert(path, ObjectSnapshot { object: object.clone(), manifests, first, content });
-                }
-                Err(ClusterError::NotFound { .. } | ClusterError::Forbidden { .. }) => {}
-                Err(error) => return Err(error),
+            if let Some((path, first)) = if_available(read.await)? {
+                let (manifests, last) = (manifests.clone(), LastContent(Mutex::new(first.clone())));
+                by_path.insert(path, ObjectSnapshot { object: object.clone(), manifests, first, last });
             }
+        }
+        let mut hook_paths = BTreeSet::new();
+        for hook in hooks {
+            hook_paths.extend(if_available(cluster.path_of(hook).await)?);
         }
         Ok(ReleaseSnapshots {
             release: release.clone(),
             revision,
-            by_path: all,
+            revision_secret: LastContent::default(),
+            by_path,
+            hook_paths,
+            checked_before_updates: OnceCell::new(),
+            checked_before_deletions: OnceCell::new(),
             is_taken_over: false.into(),
-            keeps_workload: false.into(),
+            kept_workload: OnceLock::new(),
         })
     }
 
@@ -106,58 +127,127 @@ impl ReleaseSnapshots {
         self.by_path.values()
     }
 
-    /// Returns why `helm` must not write an object: somebody has changed its release or its pod
+    /// Returns why Petrel has stopped forwarding the writes of `helm`, if it has.
+    pub fn why_stopped(&self) -> Option<String> {
+        let changed = match self.is_taken_over.load(Relaxed) {
+            true => "the release".to_string(),
+            false => self.kept_workload.get().map(|kept| format!("{} {}", kept.kind, kept.name))?,
+        };
+        Some(format!("Petrel stopped helm, because somebody else had just changed {changed}"))
+    }
+
+    /// `body` is null if the call has no JSON body.
+    pub(super) fn target_of(&self, method: &Method, path: &str, body: &Value) -> WriteTarget<'_> {
+        let path = path.split('?').next().unwrap_or_default();
+        let namespace = self.release.namespace.as_deref().unwrap_or_default();
+        let history =
+            format!("/api/v1/namespaces/{namespace}/secrets/sh.helm.release.v1.{}.v", self.release.name);
+        let own = format!("{history}{}", self.revision);
+        let path = match body["metadata"]["name"].as_str() {
+            _ if method != Method::POST => path.to_string(),
+            Some(name) => format!("{path}/{name}"),
+            // Helm sends only revisions as Protobuf, and creates only one.
+            None => own.clone(),
+        };
+        match self.by_path.get(&path) {
+            Some(snapshot) => WriteTarget::Protected(snapshot),
+            None if path == own => WriteTarget::OwnRevision(&self.revision_secret),
+            None if path.starts_with(&history) => WriteTarget::OlderRevision,
+            None if self.hook_paths.contains(&path) => WriteTarget::Hook,
+            None => WriteTarget::OtherObject,
+        }
+    }
+
+    /// Returns why `helm` must not make a write: somebody has changed its release or a pod
     /// template. Hooks change other objects on purpose, for example to show a maintenance page.
+    /// A refusal also applies to all later writes, because `helm` continues after errors.
     pub(super) async fn why_not_writable(
         &self,
         cluster: &Cluster,
-        snapshot: &ObjectSnapshot,
+        method: &Method,
+        target: WriteTarget<'_>,
     ) -> Result<Option<String>, ClusterError> {
-        let ObjectRef { kind, name, .. } = &snapshot.object;
-        let why =
-            |what: &str| format!("Petrel keeps {kind} {name}, because somebody else has just changed {what}");
-        let is_in_progress = |newest: Revision| {
-            newest.number == self.revision && (newest.is_pending() || newest.status == UNINSTALLING)
-        };
-        if !newest(cluster, &self.release).await?.is_some_and(is_in_progress) {
-            self.is_taken_over.store(true, Relaxed);
-            return Ok(Some(why("the release")));
+        self.check_history(cluster).await?;
+        let deletes = method == Method::DELETE;
+        match target {
+            // `helm` must be able to record its failure.
+            WriteTarget::OwnRevision(_) | WriteTarget::OlderRevision
+                if !deletes && !self.is_taken_over.load(Relaxed) =>
+            {
+                return Ok(None);
+            }
+            WriteTarget::OwnRevision(_) | WriteTarget::OlderRevision | WriteTarget::Hook => {}
+            // `helm` changes and deletes settings and volume claims before their workloads.
+            WriteTarget::Protected(_) | WriteTarget::OtherObject => {
+                let once =
+                    if deletes { &self.checked_before_deletions } else { &self.checked_before_updates };
+                once.get_or_try_init(|| self.check_all_workloads(cluster)).await?;
+            }
         }
-        let Some(known) = snapshot.last().filter(|_| WORKLOADS.contains(&kind.as_str())) else {
-            return Ok(None);
+        if let WriteTarget::Protected(snapshot) = target {
+            self.check_workload(cluster, snapshot).await?;
+        }
+        Ok(self.why_stopped())
+    }
+
+    /// Sets `is_taken_over` unless the newest revision is the one that `helm` has written.
+    async fn check_history(&self, cluster: &Cluster) -> Result<(), ClusterError> {
+        let newest = newest(cluster, &self.release).await?;
+        let is_changed = match self.revision_secret.get() {
+            Some(written) => newest != Revision::of(&written),
+            None => newest.is_some_and(|newest| newest.number > self.revision),
         };
-        let fields = |content: &Value| snapshot.manifests.fields_of(content);
-        let is_changed =
-            cluster.find(&snapshot.object).await?.is_some_and(|now| fields(&now) != fields(&known));
-        self.keeps_workload.fetch_or(is_changed, Relaxed);
-        Ok(is_changed.then(|| why("it")))
+        self.is_taken_over.fetch_or(is_changed, Relaxed);
+        Ok(())
     }
 
-    /// Returns true if an earlier refusal forbids this call. `helm` continues after errors, and
-    /// would overwrite somebody's revision, or delete what a kept workload needs.
-    pub(super) fn forbids(&self, method: &Method) -> bool {
-        self.is_taken_over.load(Relaxed) && method != Method::GET
-            || self.keeps_workload.load(Relaxed) && method == Method::DELETE
+    async fn check_all_workloads(&self, cluster: &Cluster) -> Result<(), ClusterError> {
+        for snapshot in self.by_path.values() {
+            self.check_workload(cluster, snapshot).await?;
+        }
+        Ok(())
     }
 
-    /// Returns the snapshot of the object that a call writes. A creation has the name in its body.
-    pub(super) fn written_by(&self, path: &str, body: &Value) -> Option<&ObjectSnapshot> {
-        let path = path.split('?').next()?;
-        self.by_path
-            .get(path)
-            .or_else(|| self.by_path.get(&format!("{path}/{}", body["metadata"]["name"].as_str()?)))
+    /// Sets `kept_workload` if the object is a workload with somebody else's pod template.
+    async fn check_workload(&self, cluster: &Cluster, snapshot: &ObjectSnapshot) -> Result<(), ClusterError> {
+        let ObjectSnapshot { object, manifests, last, .. } = snapshot;
+        if WORKLOADS.contains(&object.kind.as_str())
+            && let Some(known) = last.get()
+            && let Some(live) = cluster.find(object).await?
+            && manifests.fields_of(&live) != manifests.fields_of(&known)
+        {
+            self.kept_workload.get_or_init(|| object.clone());
+        }
+        Ok(())
     }
 }
 
-impl ObjectSnapshot {
-    /// Returns the content as `helm` last found or wrote it.
-    pub fn last(&self) -> Option<Value> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner).clone()
+fn if_available<T>(read: Result<T, ClusterError>) -> Result<Option<T>, ClusterError> {
+    match read {
+        Err(ClusterError::NotFound { .. } | ClusterError::Forbidden { .. }) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+impl<'a> WriteTarget<'a> {
+    /// Returns where the proxy must record the result of the write, if anywhere.
+    pub fn content(self) -> Option<&'a LastContent> {
+        match self {
+            WriteTarget::OwnRevision(content) => Some(content),
+            WriteTarget::Protected(snapshot) => Some(&snapshot.last),
+            WriteTarget::OlderRevision | WriteTarget::Hook | WriteTarget::OtherObject => None,
+        }
+    }
+}
+
+impl LastContent {
+    pub fn get(&self) -> Option<Value> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the previous content.
     pub fn replace(&self, content: Option<Value>) -> Option<Value> {
-        std::mem::replace(&mut self.content.lock().unwrap_or_else(PoisonError::into_inner), content)
+        std::mem::replace(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner), content)
     }
 }
 

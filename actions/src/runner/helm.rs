@@ -1,13 +1,16 @@
 //! Executes steps that change a Helm release.
-//! The history of the release in the cluster shows what has happened, even after a crash.
 
 use super::effect::{StepOutcome, step_key};
 use super::helm_guard::CallGuard;
+use super::helm_history::{
+    HelmFacts, NewestRevision, StepInHistory, find_in_history, is_approved_revision, is_uninstall,
+    read_newest, result_from_history,
+};
 use super::messages;
 use super::step::CAN_ARRIVE_FOR;
 use crate::cluster::{Cluster, ClusterError};
-use crate::helm::names::{DEPLOYED, UNINSTALLING};
-use crate::helm::{self, ProxyRules, Release, ReleaseSnapshots, Revision};
+use crate::helm::names::UNINSTALLING;
+use crate::helm::{self, ProxyRules, Release, ReleaseSnapshots};
 use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
 use crate::runner::lease::Result;
@@ -18,8 +21,6 @@ use ledger::{ObjectRef, Phase, Step};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
-
-const DEFINITIONS_NOTE: &str = ". The CustomResourceDefinitions of the chart may remain";
 
 /// The fields of a [`Step::Helm`], with the step's place in the run.
 pub(super) struct HelmStep<'a> {
@@ -43,44 +44,17 @@ pub(super) enum ReadOutcome<T> {
     Unreadable(ClusterError),
 }
 
-#[derive(Debug)]
-struct NewestRevision {
-    revision: Revision,
-    content: Release,
+/// Whether `helm` may start.
+enum HelmStart {
+    Ready(Box<ReleaseSnapshots>),
+    /// An undo could discard somebody's fix. The text says which one.
+    Refused(String),
 }
 
 /// What the program `helm` reported when it ended.
 enum HelmExit {
     Succeeded,
     Failed(String),
-}
-
-/// What the history of a release shows about a step.
-#[derive(Debug, PartialEq, Eq)]
-enum StepInHistory {
-    NotApplied,
-    Done,
-    /// The step has changed only a part of the release, or has failed.
-    Failed(String),
-    ChangedByOthers,
-}
-
-/// What the runner knows about a step, apart from [`StepInHistory`].
-#[derive(Default)]
-#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
-struct HelmFacts {
-    /// Why the last call of `helm` did not complete the step. `None` before the first call.
-    last_error: Option<String>,
-    /// True if the step is an uninstall in the plan, and `helm` has reported an error.
-    has_uninstall_failed: bool,
-    /// True if an uninstall has begun, and has not ended.
-    is_partly_uninstalled: bool,
-    /// Why the step must not begin any more.
-    too_late: Option<String>,
-    /// True if this worker or an earlier one may have started `helm`.
-    has_started: bool,
-    /// True if `helm` may already have installed the chart's CustomResourceDefinitions.
-    has_definitions: bool,
 }
 
 impl Attempt<'_> {
@@ -137,8 +111,8 @@ impl Attempt<'_> {
             };
             let Some(snapshots) = snapshots else {
                 match self.read_with_retries(retry_until, || self.prepare_helm(&as_requester, step)).await? {
-                    ReadOutcome::Read(Ok(read)) => *snapshots = Some(read),
-                    ReadOutcome::Read(Err(why)) => return Ok(StepResult::Conflict(why)),
+                    ReadOutcome::Read(HelmStart::Ready(read)) => *snapshots = Some(*read),
+                    ReadOutcome::Read(HelmStart::Refused(why)) => return Ok(StepResult::Conflict(why)),
                     ReadOutcome::Unreadable(error) => {
                         return Ok(self.unreadable_result(step, false, "objects", &error));
                     }
@@ -157,16 +131,18 @@ impl Attempt<'_> {
         &self,
         as_requester: &Cluster,
         step: &HelmStep<'_>,
-    ) -> Result<Result<ReleaseSnapshots, String>, ClusterError> {
+    ) -> Result<HelmStart, ClusterError> {
         let manifests = self.read_manifests().await?;
         let revision = step.revision + u32::from(!is_uninstall(step.arguments));
-        let snapshots = ReleaseSnapshots::read(as_requester, step.release, revision, &manifests).await?;
+        let snapshots =
+            ReleaseSnapshots::read(as_requester, step.release, revision, &manifests, &self.hook_objects())
+                .await?;
         if step.phase == Phase::Undo
             && let Some(why) = self.why_helm_must_not_undo(as_requester, &manifests).await?
         {
-            return Ok(Err(why));
+            return Ok(HelmStart::Refused(why));
         }
-        Ok(Ok(snapshots))
+        Ok(HelmStart::Ready(Box::new(snapshots)))
     }
 
     /// Returns the result of a step after Petrel has failed to read `part` of its release.
@@ -233,7 +209,7 @@ impl Attempt<'_> {
         let rules = ProxyRules { may: &authorize, knows: &accepts, snapshots: Some(snapshots) };
         match helm::change(as_requester, rules, release, arguments, chart, &step.key).await {
             Ok(()) => HelmExit::Succeeded,
-            Err(why) => HelmExit::Failed(why),
+            Err(why) => HelmExit::Failed(snapshots.why_stopped().unwrap_or(why)),
         }
     }
 
@@ -272,6 +248,7 @@ impl Attempt<'_> {
             is_partly_uninstalled,
             too_late,
             has_started,
+            is_undo: !is_act,
             has_definitions: has_started && !definitions.trim().is_empty(),
         })
     }
@@ -308,217 +285,5 @@ impl Attempt<'_> {
             Some(Step::Helm { command, .. }) => content.is_result_of(command, &key),
             _ => false,
         }
-    }
-}
-
-/// Returns the result of a step, or `None` if `helm` must run now.
-fn result_from_history(release: &str, history: StepInHistory, facts: HelmFacts) -> Option<StepResult> {
-    match history {
-        StepInHistory::NotApplied => result_if_not_applied(facts),
-        StepInHistory::Done => Some(match facts.last_error {
-            // A deleted history does not prove a successful uninstall. Helm deletes it even if a
-            // `post-delete` hook fails.
-            Some(why) if facts.has_uninstall_failed => partly_uninstalled(&format!(
-                "helm deleted the history of the release, but then failed: {why}"
-            )),
-            _ => StepResult::Done,
-        }),
-        StepInHistory::Failed(why) => {
-            let note = if facts.has_definitions { DEFINITIONS_NOTE } else { "" };
-            Some(StepResult::Unknown(facts.last_error.unwrap_or(why) + note))
-        }
-        StepInHistory::ChangedByOthers => {
-            let changed = format!("somebody else has changed release {release}");
-            let why = facts.last_error.map_or(changed.clone(), |why| format!("{changed}. {why}"));
-            Some(if facts.has_started { StepResult::Unknown(why) } else { StepResult::Failed(why) })
-        }
-    }
-}
-
-/// Like [`result_from_history`], for a step that the history does not show.
-fn result_if_not_applied(facts: HelmFacts) -> Option<StepResult> {
-    let Some(why) = facts.last_error else {
-        // Do not start `helm` after a cancellation, in a freeze, or after the expiry (G2).
-        let why = facts.too_late?;
-        if facts.is_partly_uninstalled {
-            return Some(partly_uninstalled("helm was interrupted, and the approval has expired since"));
-        }
-        return Some(match facts.has_definitions {
-            true => StepResult::Unknown(why + DEFINITIONS_NOTE),
-            false => StepResult::NotSent(why),
-        });
-    };
-    if facts.is_partly_uninstalled {
-        return Some(partly_uninstalled(&why));
-    }
-    if facts.has_definitions {
-        return Some(StepResult::Unknown(why + DEFINITIONS_NOTE));
-    }
-    Some(StepResult::Failed(why))
-}
-
-fn partly_uninstalled(why: &str) -> StepResult {
-    StepResult::Unknown(format!("partly uninstalled: {why}"))
-}
-
-/// Returns true if a Helm revision matches the approved plan: it is in the approved history, or has
-/// the content of the approved chart.
-fn is_approved_revision(steps: &[Step], undo: &[Step], content: &Release) -> bool {
-    let Some(Step::Helm { history, chart, .. }) = steps.first() else { return false };
-    let digest = content.digest();
-    let is_restored = |number: u32| {
-        let rollback = ["rollback".to_string(), number.to_string()];
-        let mut all = steps.iter().chain(undo);
-        all.any(|step| matches!(step, Step::Helm { command, .. } if command.starts_with(&rollback)))
-    };
-    match history.iter().find(|(number, _)| *number == content.version) {
-        Some((_, approved)) => *approved == digest,
-        // Also accept the new revision that a rollback of the plan creates.
-        None => {
-            helm::contains(chart, content)
-                || history.iter().any(|(number, approved)| *approved == digest && is_restored(*number))
-        }
-    }
-}
-
-/// Returns the newest revision of a release with its content. Helm may change the history during
-/// this call.
-async fn read_newest(cluster: &Cluster, release: &ObjectRef) -> Result<Option<NewestRevision>, ClusterError> {
-    let Some(revision) = helm::newest(cluster, release).await? else { return Ok(None) };
-    match revision.read(cluster).await {
-        Ok(content) => Ok(Some(NewestRevision { revision, content })),
-        // `helm uninstall` has deleted the revision since it was listed.
-        Err(ClusterError::NotFound { .. }) => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-pub(super) fn is_uninstall(arguments: &[String]) -> bool {
-    arguments.first().is_some_and(|command| command == "uninstall")
-}
-
-/// Finds out whether a step has happened. `revision` was the newest revision before the step.
-fn find_in_history(
-    arguments: &[String],
-    key: &str,
-    revision: u32,
-    newest: Option<&NewestRevision>,
-) -> StepInHistory {
-    let Some(NewestRevision { revision: newest, content }) = newest else {
-        return match revision {
-            _ if is_uninstall(arguments) => StepInHistory::Done,
-            0 => StepInHistory::NotApplied,
-            _ => StepInHistory::ChangedByOthers,
-        };
-    };
-    if newest.number == revision {
-        return StepInHistory::NotApplied;
-    }
-    if newest.number != revision + 1 || !content.is_result_of(arguments, key) {
-        return StepInHistory::ChangedByOthers;
-    }
-    match newest.status.as_str() {
-        DEPLOYED => StepInHistory::Done,
-        status if newest.is_pending() => {
-            StepInHistory::Failed(format!("helm was interrupted; the release is {status}"))
-        }
-        _ => StepInHistory::Failed(content.description()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    fn revision(number: u32, status: &str, key: &str, description: &str) -> NewestRevision {
-        let (namespace, release) = ("shop".into(), "checkout".into());
-        let content = json!({
-            "chart": {"metadata": {"annotations": {"petrel.dev/step": key}}},
-            "info": {"description": description},
-        });
-        let revision = Revision { namespace, release, number, status: status.into(), at: None };
-        NewestRevision { revision, content: serde_json::from_value(content).unwrap() }
-    }
-
-    #[test]
-    fn helm_runs_only_once_and_only_before_the_approval_expires() {
-        let result = |facts| result_from_history("web", StepInHistory::NotApplied, facts);
-        let failed = || HelmFacts { last_error: Some("no".into()), ..HelmFacts::default() };
-        assert_eq!(result(HelmFacts::default()), None);
-        assert_eq!(result(failed()), Some(StepResult::Failed("no".into())));
-        let expired = result(HelmFacts { too_late: Some("late".into()), ..HelmFacts::default() });
-        assert_eq!(expired, Some(StepResult::NotSent("late".into())));
-        let late = HelmFacts { too_late: Some("late".into()), has_definitions: true, ..HelmFacts::default() };
-        assert!(matches!(result(late), Some(StepResult::Unknown(_))));
-        let with_definitions = result(HelmFacts { has_definitions: true, ..failed() });
-        assert!(matches!(with_definitions, Some(StepResult::Unknown(_))));
-    }
-
-    #[test]
-    fn helm_uses_only_revisions_that_people_have_approved_or_the_run_has_made() {
-        let content = |number: u32, manifest: &str| -> Release {
-            serde_json::from_value(json!({"version": number, "manifest": manifest})).unwrap()
-        };
-        let history = vec![(3, content(3, "new").digest()), (2, content(2, "old").digest())];
-        let step = |chart: Value| Step::Helm {
-            release: ObjectRef::new("helm.sh/v4", "HelmRelease", Some("shop"), "checkout"),
-            revision: 3,
-            command: vec!["rollback".into(), "2".into()],
-            chart,
-            objects: Vec::new(),
-            deletes: Vec::new(),
-            history: history.clone(),
-        };
-        let made = "---\n# Source: web/templates/all.yaml\n{\n  \"kind\": \"Job\"\n}\n";
-        let chart = json!({"manifests": "---\n{\n  \"kind\": \"Job\"\n}\n---\n{}\n"});
-        for (chart, content, expected) in [
-            (Value::Null, content(2, "old"), true),
-            (Value::Null, content(2, "new"), false),
-            (Value::Null, content(3, "another"), false),
-            (Value::Null, content(4, "old"), true),
-            (Value::Null, content(4, "new"), false),
-            (Value::Null, content(4, made), false),
-            (chart.clone(), content(4, made), true),
-            (chart.clone(), content(4, &made.replace("Job", "Pod")), false),
-            (chart, content(3, made), false),
-        ] {
-            assert_eq!(is_approved_revision(&[step(chart)], &[], &content), expected, "{content:?}");
-        }
-    }
-
-    #[test]
-    fn the_history_tells_whether_a_step_has_happened() {
-        let words = |line: &str| line.split(' ').map(String::from).collect::<Vec<_>>();
-        let interrupted = "helm was interrupted; the release is pending-upgrade";
-        for (line, newest, found) in [
-            ("upgrade", Some(revision(3, "deployed", "other", "")), StepInHistory::NotApplied),
-            ("upgrade", Some(revision(4, "deployed", "mine", "")), StepInHistory::Done),
-            ("upgrade", Some(revision(4, "deployed", "other", "")), StepInHistory::ChangedByOthers),
-            ("upgrade", Some(revision(5, "deployed", "mine", "")), StepInHistory::ChangedByOthers),
-            ("upgrade", Some(revision(4, "failed", "mine", "no")), StepInHistory::Failed("no".into())),
-            (
-                "upgrade",
-                Some(revision(4, "pending-upgrade", "mine", "")),
-                StepInHistory::Failed(interrupted.into()),
-            ),
-            ("upgrade", None, StepInHistory::ChangedByOthers),
-            ("rollback 2", Some(revision(4, "deployed", "other", "Rollback to 2")), StepInHistory::Done),
-            (
-                "rollback 2",
-                Some(revision(4, "deployed", "other", "Rollback to 1")),
-                StepInHistory::ChangedByOthers,
-            ),
-            (
-                "rollback 2",
-                Some(revision(4, "deployed", "other", "Upgrade complete")),
-                StepInHistory::ChangedByOthers,
-            ),
-            ("uninstall", Some(revision(3, "uninstalling", "other", "")), StepInHistory::NotApplied),
-            ("uninstall", None, StepInHistory::Done),
-        ] {
-            assert_eq!(find_in_history(&words(line), "mine", 3, newest.as_ref()), found, "{line} {newest:?}");
-        }
-        assert_eq!(find_in_history(&words("install"), "mine", 0, None), StepInHistory::NotApplied);
     }
 }

@@ -69,13 +69,23 @@ impl Attempt<'_> {
         })
     }
 
+    /// Returns the objects of hooks. Only these may be deleted by both a change and its undo.
+    pub fn hook_objects(&self) -> Vec<&ObjectRef> {
+        match (self.plan().steps.first(), self.plan().undo.first()) {
+            (Some(Step::Helm { deletes, .. }), Some(Step::Helm { deletes: undo_deletes, .. })) => {
+                deletes.iter().filter(|object| undo_deletes.contains(object)).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the value of [`StepOutcome::release_signatures`].
     pub fn sign_release(&self, snapshots: &ReleaseSnapshots) -> BTreeMap<String, ObjectSignatures> {
         let signatures = snapshots.all().filter_map(|snapshot| {
             let sign = |content: &Value| {
                 self.runner.ledger.keys().sign(RELEASE_OBJECT, &self.signed(&snapshot.manifests, content))
             };
-            let (before, after) = (snapshot.first.as_ref().map(sign), sign(&snapshot.last()?));
+            let (before, after) = (snapshot.first.as_ref().map(sign), sign(&snapshot.last.get()?));
             Some((signature_name(&snapshot.object), ObjectSignatures { before, after }))
         });
         signatures.collect()
@@ -132,7 +142,7 @@ impl Attempt<'_> {
     }
 
     /// Returns whether an object is as `helm` left it. An undo also accepts its previous content.
-    /// Returns `None` if there is no signature, and the API server refuses a dry run.
+    /// Returns `None` if that needs a dry run, and the API server refuses it.
     pub async fn is_free_of_fixes(
         &self,
         object: &ObjectRef,
@@ -143,13 +153,32 @@ impl Attempt<'_> {
             let signed = self.signed(manifests, live);
             let matches =
                 |signature: &String| self.runner.ledger.keys().verify(RELEASE_OBJECT, &signed, signature);
-            let restores_previous = self.is_undoing && !helm_undo_differs(self.plan());
-            return Ok(Some(matches(after) || restores_previous && before.as_ref().is_some_and(matches)));
+            if matches(after) || !self.is_undoing || !before.as_ref().is_some_and(matches) {
+                return Ok(Some(matches(after)));
+            }
+            if !helm_undo_differs(self.plan()) {
+                return Ok(Some(true));
+            }
+            // The previous content can include an older fix that the stored revision lacks.
+            return self.matches_any(object, manifests, live, &[&manifests.old]).await;
         }
-        let candidates = [self.is_undoing.then_some(&manifests.old), Some(&manifests.new)];
+        match self.is_undoing {
+            true => self.matches_any(object, manifests, live, &[&manifests.old, &manifests.new]).await,
+            false => self.matches_any(object, manifests, live, &[&manifests.new]).await,
+        }
+    }
+
+    /// Returns whether one of the `candidates` gives the live object, or `None` if that is unclear.
+    async fn matches_any(
+        &self,
+        object: &ObjectRef,
+        manifests: &ObjectManifests,
+        live: &Value,
+        candidates: &[&Value],
+    ) -> Result<Option<bool>> {
         let Ok(cluster) = self.cluster_as_requester() else { return Ok(None) };
         let mut verdict = Some(false);
-        for manifest in candidates.into_iter().flatten().filter(|manifest| !manifest.is_null()) {
+        for manifest in candidates.iter().filter(|manifest| !manifest.is_null()) {
             // A dry run applies defaults and webhooks, so they do not look like somebody's change.
             match cluster.try_helm_apply(object, &with_release_metadata(manifest, &self.plan().target)).await
             {

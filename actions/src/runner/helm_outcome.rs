@@ -24,10 +24,8 @@ impl Attempt<'_> {
     /// terminating, such as a volume claim that a pod mounts.
     pub async fn check_helm_undo(&self) -> Result<Option<String>> {
         let plan = self.plan();
-        let (
-            Some(Step::Helm { deletes, .. }),
-            Some(Step::Helm { release, command, deletes: undo_deletes, .. }),
-        ) = (plan.steps.first(), plan.undo.first())
+        let (Some(Step::Helm { deletes, .. }), Some(Step::Helm { release, command, .. })) =
+            (plan.steps.first(), plan.undo.first())
         else {
             return Ok(None);
         };
@@ -36,8 +34,8 @@ impl Attempt<'_> {
         let Some(revision) = command.get(1) else { return Ok(None) };
         let retry_until = Instant::now() + self.cluster_timeout();
         let mut problems = Vec::new();
-        // Both steps may delete the objects of hooks.
-        for object in deletes.iter().filter(|object| !undo_deletes.contains(object)) {
+        let hooks = self.hook_objects();
+        for object in deletes.iter().filter(|object| !hooks.contains(object)) {
             let found = self.read_with_retries(retry_until, || self.cluster.find(object)).await?;
             if let Some(problem) = why_not_restored(object, found) {
                 problems.push(format!("{} {} {problem}", object.kind, object.name));

@@ -22,6 +22,7 @@ mod health;
 mod helm;
 mod helm_fixes;
 mod helm_guard;
+mod helm_history;
 mod helm_outcome;
 mod json_patch;
 mod keys;

@@ -6,6 +6,7 @@ use super::check::Interference::{self, Overwritten, Reverted};
 use super::comparison::object_name;
 use super::condition::object_of;
 use super::effect::is_terminating;
+use super::helm_history::is_uninstall;
 use super::written::{changes_nothing, has_previous_values};
 use crate::cluster::{ClusterError, Result};
 use crate::helm;
@@ -17,7 +18,7 @@ impl Attempt<'_> {
     /// Returns why a file or a Helm change is no longer in effect, although its conditions hold.
     pub async fn why_reverted(&self) -> Result<Option<Interference>> {
         match self.plan().steps.first() {
-            Some(Step::Helm { release, revision, command, .. }) if !super::helm::is_uninstall(command) => {
+            Some(Step::Helm { release, revision, command, .. }) if !is_uninstall(command) => {
                 let newest = helm::newest(&self.cluster, release).await?;
                 if newest.is_none_or(|newest| newest.number != revision + 1) {
                     return Ok(Some(Reverted(format!("somebody else has changed release {}", release.name))));

@@ -143,10 +143,15 @@ async fn a_failed_upgrade_keeps_the_fix_of_a_workload_that_it_has_not_changed() 
 
 /// Starts an upgrade to a broken image, and waits until the endless hook for `event` runs.
 async fn upgrade_until_hook(helm: &Helm, event: &str) -> RequestId {
+    change_until_hook(helm, event, WORKLOAD, WORKLOAD).await
+}
+
+/// Like [`upgrade_until_hook`], from the template `old` to `new`.
+async fn change_until_hook(helm: &Helm, event: &str, old: &str, new: &str) -> RequestId {
     let hook =
         HOOK.replace("pre-upgrade", event).replace("{name: app,", "{name: app, command: [sleep, infinity],");
-    let chart = helm.upload("1.0.0", &format!("{WORKLOAD}{hook}")).await;
-    helm.succeeds(&format!("helm-install web {chart}")).await;
+    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", &format!("{old}{hook}")).await)).await;
+    let chart = helm.upload("2.0.0", &format!("{new}{hook}")).await;
     let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
     eventually("the Job of the hook", async || helm.env.get("Job", "migrate").is_some()).await;
     id
@@ -195,7 +200,7 @@ async fn a_fix_during_a_hook_of_the_undo_remains() {
     fix_image(&helm).await;
     end_hook(&helm, "Complete").await;
     let note = helm.env.ends(id, RequestState::Unknown).await;
-    assert!(note.contains("Petrel keeps Deployment web"), "{note}");
+    assert!(note.contains("had just changed Deployment web"), "{note}");
     assert_eq!(helm.env.image("web"), "shop/app:fix");
 }
 
@@ -304,18 +309,66 @@ async fn an_upgrade_does_not_continue_after_a_rollback_by_somebody_else_during_i
     let id = upgrade_until_hook(&helm, "pre-upgrade").await;
     add_rollback_to_history(&helm);
     end_hook(&helm, "Complete").await;
-    let note = helm.env.ends(id, RequestState::Unknown).await;
+    let note = helm.env.ends(id, RequestState::Failed).await;
     assert_eq!(helm.env.image("web"), "shop/app:1", "{note}");
+    assert!(note.contains("`release web") && !note.contains("helm-rollback"), "{note}");
+    assert_eq!(helm.env.ledger.gauges().await.unwrap().unverified_changes, [id], "{note}");
 }
 
 #[tokio::test]
 async fn a_release_that_somebody_uninstalls_during_a_hook_stays_uninstalled() {
-    let Some(helm) = Helm::new("release_keep_history").await else { return };
-    let _runner = helm.env.runner("w1").await;
-    let id = upgrade_until_hook(&helm, "pre-upgrade").await;
-    helm.mark(2, "uninstalled");
-    assert!(helm.env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "web"));
-    end_hook(&helm, "Complete").await;
-    let note = helm.env.ends(id, RequestState::Unknown).await;
-    assert!(helm.env.get("Deployment", "web").is_none(), "{note}");
+    for when in ["pre", "post"] {
+        let Some(helm) = Helm::new(&format!("release_keep_history_{when}")).await else { return };
+        let _runner = helm.env.runner("w1").await;
+        let id = upgrade_until_hook(&helm, &format!("{when}-upgrade")).await;
+        helm.mark(2, "uninstalled");
+        assert!(helm.env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "web"));
+        end_hook(&helm, "Complete").await;
+        let note = helm.env.ends(id, RequestState::Failed).await;
+        assert!(helm.env.get("Deployment", "web").is_none(), "{note}");
+        assert_eq!(helm.history().await[0].status, "uninstalled");
+    }
+}
+
+#[tokio::test]
+async fn a_fixed_workload_keeps_the_objects_that_the_upgrade_would_change_or_delete() {
+    let old = format!("{WORKLOAD}---{LEVEL}");
+    for (name, new) in [("changed", old.replace("info", "debug")), ("deleted", String::new())] {
+        let Some(helm) = Helm::new(&format!("release_needs_{name}")).await else { return };
+        let _runner = helm.env.runner("w1").await;
+        let id = change_until_hook(&helm, "pre-upgrade", &old, &new).await;
+        fix_image(&helm).await;
+        end_hook(&helm, "Complete").await;
+        assert_fix_remains(&helm, id).await;
+        let map = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it is kept");
+        assert_eq!(map["data"]["LEVEL"], "info");
+    }
+}
+
+#[tokio::test]
+async fn a_return_to_the_previous_template_prevents_the_undo_only_if_that_template_had_a_fix() {
+    // The undo ends as `unknown`, because it also restores the chart's number of replicas.
+    for (had_fix, end) in [(false, RequestState::Unknown), (true, RequestState::Failed)] {
+        let Some(helm) = Helm::new(&format!("release_return_{had_fix}")).await else { return };
+        let _runner = helm.env.runner("w1").await;
+        let chart = helm.upload("1.0.0", WORKLOAD).await;
+        helm.succeeds(&format!("helm-install web {chart}")).await;
+        if had_fix {
+            fix_image(&helm).await;
+        }
+        let mut before = helm.env.get("Deployment", "web").expect("it");
+        before["spec"]["replicas"] = 2.into();
+        helm.env.practice.apply(before.clone());
+        helm.env.practice.settled().await;
+        cordon_all(&helm.env, true).await;
+        let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash,replicas=2")).await;
+        let progress = async || helm.env.view(id).await.run?.progress.filter(|line| line.contains("pod"));
+        eventually("the verification", progress).await;
+        let deployments: Api<Deployment> = Api::namespaced(helm.env.client().await, NAMESPACE);
+        let previous = Patch::Strategic(json!({"spec": {"template": before["spec"]["template"]}}));
+        deployments.patch("web", &PatchParams::default(), &previous).await.expect("patched");
+        cordon_all(&helm.env, false).await;
+        let note = helm.env.ends(id, end).await;
+        assert_eq!(helm.history().await.len(), if had_fix { 2 } else { 3 }, "{note}");
+    }
 }

@@ -15,11 +15,11 @@ use std::collections::BTreeMap;
 #[rustfmt::skip]
 const ALLOWED: &[c_long] = &[
     SYS_read, SYS_write, SYS_readv, SYS_writev, SYS_pread64, SYS_pwrite64, SYS_preadv, SYS_pwritev, SYS_preadv2, SYS_pwritev2,
-    SYS_openat, SYS_openat2, SYS_close, SYS_close_range, SYS_lseek, SYS_fstat, SYS_newfstatat, SYS_statx, SYS_statfs, SYS_fstatfs,
+    SYS_close, SYS_close_range, SYS_lseek, SYS_fstat, SYS_newfstatat, SYS_statx, SYS_statfs, SYS_fstatfs,
     SYS_getdents64, SYS_getcwd, SYS_chdir, SYS_fchdir, SYS_readlinkat, SYS_faccessat, SYS_faccessat2, SYS_mkdirat, SYS_unlinkat,
-    SYS_renameat2, SYS_linkat, SYS_symlinkat, SYS_fchmod, SYS_fchmodat, SYS_fchmodat2, SYS_fchown, SYS_fchownat, SYS_utimensat,
+    SYS_renameat2, SYS_linkat, SYS_symlinkat, SYS_fchown, SYS_fchownat, SYS_utimensat,
     SYS_truncate, SYS_ftruncate, SYS_fallocate, SYS_fadvise64, SYS_readahead, SYS_sync, SYS_fsync, SYS_fdatasync, SYS_syncfs,
-    SYS_sync_file_range, SYS_copy_file_range, SYS_sendfile, SYS_splice, SYS_tee, SYS_flock, SYS_umask, SYS_mknodat, SYS_dup, SYS_dup3,
+    SYS_sync_file_range, SYS_copy_file_range, SYS_sendfile, SYS_splice, SYS_tee, SYS_flock, SYS_umask, SYS_dup, SYS_dup3,
     SYS_fcntl, SYS_pipe2, SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr, SYS_listxattr, SYS_llistxattr, SYS_flistxattr,
     SYS_inotify_init1, SYS_inotify_add_watch, SYS_inotify_rm_watch,
     // System calls for waiting, timers and memory.
@@ -50,13 +50,34 @@ const ALLOWED: &[c_long] = &[
 #[cfg(target_arch = "x86_64")]
 #[rustfmt::skip]
 const OLDER: &[c_long] = &[
-    SYS_open, SYS_creat, SYS_stat, SYS_lstat, SYS_access, SYS_readlink, SYS_getdents, SYS_mkdir, SYS_rmdir, SYS_unlink, SYS_rename,
-    SYS_renameat, SYS_link, SYS_symlink, SYS_chmod, SYS_chown, SYS_lchown, SYS_utime, SYS_utimes, SYS_futimesat, SYS_mknod, SYS_dup2,
+    SYS_stat, SYS_lstat, SYS_access, SYS_readlink, SYS_getdents, SYS_mkdir, SYS_rmdir, SYS_unlink, SYS_rename,
+    SYS_renameat, SYS_link, SYS_symlink, SYS_chown, SYS_lchown, SYS_utime, SYS_utimes, SYS_futimesat, SYS_dup2,
     SYS_pipe, SYS_poll, SYS_select, SYS_epoll_create, SYS_epoll_wait, SYS_eventfd, SYS_signalfd, SYS_inotify_init, SYS_alarm,
     SYS_pause, SYS_time, SYS_fork, SYS_vfork, SYS_getpgrp, SYS_arch_prctl,
 ];
 #[cfg(not(target_arch = "x86_64"))]
 const OLDER: &[c_long] = &[SYS_renameat];
+
+/// System calls that set the mode of a file, with the index of that argument.
+const WITH_MODE: &[(c_long, u8)] = &[
+    (SYS_fchmod, 1),
+    (SYS_fchmodat, 2),
+    (SYS_fchmodat2, 2),
+    (SYS_mknodat, 2),
+    #[cfg(target_arch = "x86_64")]
+    (SYS_chmod, 1),
+    #[cfg(target_arch = "x86_64")]
+    (SYS_creat, 1),
+    #[cfg(target_arch = "x86_64")]
+    (SYS_mknod, 1),
+];
+/// Like [`WITH_MODE`], but the flags in the previous argument decide whether the mode is used.
+/// `openat2` stays forbidden, because its mode is in memory.
+const WITH_OPTIONAL_MODE: &[(c_long, u8)] = &[
+    (SYS_openat, 3),
+    #[cfg(target_arch = "x86_64")]
+    (SYS_open, 2),
+];
 
 /// Installs the seccomp filter for this process and its children. It cannot be removed.
 pub fn restrict(program: &Result<BpfProgram, seccompiler::BackendError>) -> Result<(), String> {
@@ -69,6 +90,16 @@ pub fn compile() -> Result<BpfProgram, seccompiler::BackendError> {
     let mut rules: BTreeMap<i64, Vec<SeccompRule>> =
         ALLOWED.iter().chain(OLDER).map(|call| (*call, Vec::new())).collect();
     let when = |argument, operator, value: u64| SeccompCondition::new(argument, Dword, operator, value);
+    let lacks =
+        |argument, bits: u64| SeccompRule::new(vec![when(argument, SeccompCmpOp::MaskedEq(bits), 0)?]);
+    // A setuid file in a shared folder would give the script's user to everybody who runs it.
+    let (set_id, creates) = (u64::from(S_ISUID | S_ISGID), (O_CREAT | (O_TMPFILE & !O_DIRECTORY)) as u64);
+    for &(call, mode) in WITH_MODE {
+        rules.insert(call, vec![lacks(mode, set_id)?]);
+    }
+    for &(call, mode) in WITH_OPTIONAL_MODE {
+        rules.insert(call, vec![lacks(mode, set_id)?, lacks(mode - 1, creates)?]);
+    }
     // Allow `clone` for threads and processes, but not for new namespaces.
     // `clone3` stays forbidden: its flags are in memory, which a seccomp filter cannot inspect.
     let spaces = CLONE_NEWUSER
@@ -78,8 +109,7 @@ pub fn compile() -> Result<BpfProgram, seccompiler::BackendError> {
         | CLONE_NEWIPC
         | CLONE_NEWUTS
         | CLONE_NEWCGROUP;
-    rules
-        .insert(SYS_clone, vec![SeccompRule::new(vec![when(0, SeccompCmpOp::MaskedEq(spaces as u64), 0)?])?]);
+    rules.insert(SYS_clone, vec![lacks(0, spaces as u64)?]);
     // Allow only stream and `SOCK_SEQPACKET` pairs. Datagram sockets could send to any path. Rust's
     // standard library needs `SOCK_SEQPACKET` to start a process. The mask ignores the flags in the
     // socket type.
@@ -109,6 +139,7 @@ mod tests {
         compile().expect("a program");
         let mut calls: Vec<_> =
             ALLOWED.iter().chain(OLDER).chain(&[SYS_clone, SYS_socketpair, SYS_ioctl]).collect();
+        calls.extend(WITH_MODE.iter().chain(WITH_OPTIONAL_MODE).map(|(call, _)| call));
         calls.sort_unstable();
         assert!(calls.windows(2).all(|pair| pair[0] != pair[1]));
     }

@@ -103,6 +103,10 @@ fn line(object: &Value, cluster: &str) -> Result<String, String> {
         return Err(format!("an Operation cannot run {name}; request it in chat, the console or the API"));
     }
     let namespace = object["metadata"]["namespace"].as_str().map(str::to_string);
+    let named = actions::catalogue::action(name).and_then(|action| action.read(&target, &parameters).ok());
+    if named.is_some_and(|(named, _)| named.kind == "Namespace" && Some(&named.name) != namespace.as_ref()) {
+        return Err("an Operation cannot target another namespace; create it in that namespace".into());
+    }
     let action = ActionBody { name: name.clone(), target, cluster: cluster.into(), namespace, parameters };
     let line = action.line().map_err(|problem| problem.detail)?;
     Ok(["why", "ticket"].into_iter().fold(line, |line, name| match spec[name].as_str() {
@@ -201,6 +205,11 @@ mod tests {
         assert!(refused("/spec/why", json!("x".repeat(5_000))).contains("too long"));
         let elsewhere = json!({"helm-upgrade": {"target": "web", "chart": "shop/web", "then": "prod-us"}});
         assert!(refused("/spec/action", elsewhere).contains("only its own cluster"));
+        let approval = |target: &str| json!({"external": {"target": target, "title": "Deploy"}});
+        assert!(refused("/spec/action", approval("ns/payroll")).contains("another namespace"));
+        let mut own = object();
+        own["spec"]["action"] = approval("ns/shop");
+        line(&own, "prod-eu").unwrap();
     }
 
     #[test]

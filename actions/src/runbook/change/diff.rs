@@ -1,0 +1,102 @@
+//! Shows the change of a field to approvers, without secrets.
+
+use super::{FieldChange, slot};
+use crate::json::escape;
+use crate::objects::{masked, to_approve};
+use ledger::{Formula, ObjectRef, Read, has_placeholder, readable};
+use serde_json::{Value, json};
+
+impl FieldChange {
+    /// Whether only the rest of `object` reveals a secret in this field, such as the word after
+    /// `--password`. The diff and the patch contain the field alone, so they would show the secret.
+    pub fn would_show_secret(&self, object: &Value) -> bool {
+        let at = |object: &Value| self.path.iter().try_fold(object, |at, part| part.of(at)).cloned();
+        let Some(plain) = at(object).filter(|value| !value.is_number() && !value.is_boolean()) else {
+            return false;
+        };
+        let (shown, mut object) = (self.masked_alone(&plain), object.clone());
+        *slot(&mut object, &self.path) = shown.clone();
+        at(&masked(&object)).is_some_and(|in_context| in_context != shown)
+    }
+
+    /// Hides the secrets in a value of this field.
+    pub fn masked_alone(&self, value: &Value) -> Value {
+        self.mask_value(value, masked)
+    }
+
+    /// Masks a value as a part of a patch operation, because masking needs the name of its field.
+    /// For a name such as `example.com/key`, both the whole name and its last part count.
+    fn mask_value(&self, value: &Value, mask: fn(&Value) -> Value) -> Value {
+        let names = self.names();
+        let whole: Vec<String> = names.iter().map(|name| escape(name)).collect();
+        [names, whole].iter().fold(value.clone(), |value, path| {
+            mask(&json!({"op": "replace", "path": format!("/{}", path.join("/")), "value": value}))["value"].take()
+        })
+    }
+
+    /// Returns the removed and the added line of the diff, without secrets.
+    pub fn diff(&self, object: &ObjectRef) -> Vec<String> {
+        let (field, old) = self.prior();
+        let line = |sign: char, value: &Value, comment: &str| {
+            let shown = self.mask_value(&readable(value), to_approve);
+            format!("{sign}{}: {shown}{comment}\n", field.escape_debug())
+        };
+        let removed = (!old.is_null()).then(|| line('-', &old, ""));
+        let added = match self.preview(object) {
+            Some(value) => Some(line('+', &value, "  # computed again when the step runs")),
+            None => (!self.new.is_null()).then(|| line('+', &self.new, "")),
+        };
+        removed.into_iter().chain(added).collect()
+    }
+
+    /// Returns the current result of a formula that reads only its own field. Approvers must see
+    /// any other formula, because the diff does not show its inputs.
+    fn preview(&self, object: &ObjectRef) -> Option<Value> {
+        let old = self.old.clone().unwrap_or_default();
+        let is_plain =
+            self.list_index().is_none() && !has_placeholder(&old) && self.masked_alone(&old) == old;
+        let formula: Formula =
+            serde_json::from_value(self.new.get("$").filter(|_| is_plain)?.clone()).ok()?;
+        let read = Read::Object(ObjectRef { uid: None, ..object.clone() });
+        let own_field = self.names().into_iter().fold(Formula::Read(read.clone()), |parent, name| {
+            Formula::Field(Box::new(parent), Box::new(Formula::Value(name.into())))
+        });
+        let mut content = Value::Null;
+        *slot(&mut content, &self.path) = old;
+        formula.value(&[(read, content)].into()).ok().filter(|_| has_only_input(&formula, &own_field))
+    }
+}
+
+/// Returns true if a formula reads nothing but `input`, and contains no secret.
+fn has_only_input(formula: &Formula, input: &Formula) -> bool {
+    let check = |inner: &Formula| has_only_input(inner, input);
+    match formula {
+        _ if formula == input => true,
+        Formula::Value(_) => true,
+        Formula::Secret(_) | Formula::Name(_) | Formula::Read(_) => false,
+        Formula::Not(inner) => check(inner),
+        Formula::Field(left, right) | Formula::Operation(left, _, right) => check(left) && check(right),
+        Formula::List(items) | Formula::Call(_, items) => items.iter().all(check),
+        Formula::Object(fields) => fields.iter().all(|(_, item)| check(item)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_diff_shows_the_result_of_a_formula_only_if_it_reads_its_own_field() {
+        let object = ObjectRef::new("v1", "ConfigMap", Some("shop"), "web");
+        let before = json!({"level": "info", "password": "hunter2"});
+        let added = |source: &str| {
+            let read = Box::new(Formula::Read(Read::Object(object.clone())));
+            let new = ledger::placeholder(&Formula::Field(read, Box::new(Formula::Value(source.into()))));
+            let change = FieldChange::apply(&mut before.clone(), &["level".into()], new).unwrap();
+            change.diff(&object).pop().unwrap()
+        };
+        assert_eq!(added("level"), "+level: \"info\"  # computed again when the step runs\n");
+        assert_eq!(added("missing"), "+level: \"now(ConfigMap web).missing\"\n");
+        assert_eq!(added("password"), "+level: \"now(ConfigMap web).password\"\n");
+    }
+}
