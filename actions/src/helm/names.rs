@@ -16,3 +16,5 @@ pub const DEPLOYED: &str = "deployed";
 pub const SUPERSEDED: &str = "superseded";
 /// The status of the newest revision from the start of `helm uninstall` until its end.
 pub const UNINSTALLING: &str = "uninstalling";
+/// The status of the newest revision after `helm uninstall --keep-history`.
+pub const UNINSTALLED: &str = "uninstalled";

@@ -1,6 +1,7 @@
 //! Remembers the objects of a release as `helm` found or wrote them. Any other content is somebody
 //! else's change, which `helm` would overwrite without asking (G7).
 
+use super::names::{UNINSTALLED, UNINSTALLING};
 use super::release::{Revision, newest};
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
@@ -57,6 +58,8 @@ pub struct ReleaseSnapshots {
     /// The number of the revision that `helm` applies or uninstalls.
     revision: u32,
     revision_secret: LastContent,
+    /// The first status that `helm` has written into that revision.
+    first_status: OnceLock<String>,
     by_path: BTreeMap<String, ObjectSnapshot>,
     hook_paths: BTreeSet<String>,
     checked_before_updates: OnceCell<()>,
@@ -84,7 +87,8 @@ pub struct LastContent(Mutex<Option<Value>>);
 pub(super) enum WriteTarget<'a> {
     OwnRevision(&'a LastContent),
     OlderRevision,
-    Hook,
+    /// Has a snapshot if the other revision contains the same object, but not as a hook.
+    Hook(Option<&'a ObjectSnapshot>),
     Protected(&'a ObjectSnapshot),
     OtherObject,
 }
@@ -114,6 +118,7 @@ impl ReleaseSnapshots {
             release: release.clone(),
             revision,
             revision_secret: LastContent::default(),
+            first_status: OnceLock::new(),
             by_path,
             hook_paths,
             checked_before_updates: OnceCell::new(),
@@ -136,7 +141,7 @@ impl ReleaseSnapshots {
         Some(format!("Petrel stopped helm, because somebody else had just changed {changed}"))
     }
 
-    /// `body` is null if the call has no JSON body.
+    /// Returns what a call writes or deletes. `body` is null if the call has no JSON body.
     pub(super) fn target_of(&self, method: &Method, path: &str, body: &Value) -> WriteTarget<'_> {
         let path = path.split('?').next().unwrap_or_default();
         let namespace = self.release.namespace.as_deref().unwrap_or_default();
@@ -150,17 +155,17 @@ impl ReleaseSnapshots {
             None => own.clone(),
         };
         match self.by_path.get(&path) {
+            snapshot if self.hook_paths.contains(&path) => WriteTarget::Hook(snapshot),
             Some(snapshot) => WriteTarget::Protected(snapshot),
             None if path == own => WriteTarget::OwnRevision(&self.revision_secret),
             None if path.starts_with(&history) => WriteTarget::OlderRevision,
-            None if self.hook_paths.contains(&path) => WriteTarget::Hook,
             None => WriteTarget::OtherObject,
         }
     }
 
     /// Returns why `helm` must not make a write: somebody has changed its release or a pod
     /// template. Hooks change other objects on purpose, for example to show a maintenance page.
-    /// A refusal also applies to all later writes, because `helm` continues after errors.
+    /// A refusal also applies to later writes of objects, because `helm` continues after errors.
     pub(super) async fn why_not_writable(
         &self,
         cluster: &Cluster,
@@ -176,7 +181,7 @@ impl ReleaseSnapshots {
             {
                 return Ok(None);
             }
-            WriteTarget::OwnRevision(_) | WriteTarget::OlderRevision | WriteTarget::Hook => {}
+            WriteTarget::OwnRevision(_) | WriteTarget::OlderRevision | WriteTarget::Hook(_) => {}
             // `helm` changes and deletes settings and volume claims before their workloads.
             WriteTarget::Protected(_) | WriteTarget::OtherObject => {
                 let once =
@@ -184,7 +189,7 @@ impl ReleaseSnapshots {
                 once.get_or_try_init(|| self.check_all_workloads(cluster)).await?;
             }
         }
-        if let WriteTarget::Protected(snapshot) = target {
+        if let WriteTarget::Protected(snapshot) | WriteTarget::Hook(Some(snapshot)) = target {
             self.check_workload(cluster, snapshot).await?;
         }
         Ok(self.why_stopped())
@@ -193,9 +198,18 @@ impl ReleaseSnapshots {
     /// Sets `is_taken_over` unless the newest revision is the one that `helm` has written.
     async fn check_history(&self, cluster: &Cluster) -> Result<(), ClusterError> {
         let newest = newest(cluster, &self.release).await?;
-        let is_changed = match self.revision_secret.get() {
-            Some(written) => newest != Revision::of(&written),
-            None => newest.is_some_and(|newest| newest.number > self.revision),
+        let written = self.revision_secret.get().as_ref().and_then(Revision::of);
+        let is_changed = match (written, self.first_status.get()) {
+            (Some(written), _) => {
+                self.first_status.get_or_init(|| written.status.clone());
+                newest != Some(written)
+            }
+            // The last write of the revision had no clear response.
+            (None, Some(first)) => newest.is_none_or(|Revision { number, status, .. }| {
+                number != self.revision
+                    || status != *first && [UNINSTALLING, UNINSTALLED].contains(&status.as_str())
+            }),
+            (None, None) => newest.is_some_and(|newest| newest.number > self.revision),
         };
         self.is_taken_over.fetch_or(is_changed, Relaxed);
         Ok(())
@@ -234,8 +248,8 @@ impl<'a> WriteTarget<'a> {
     pub fn content(self) -> Option<&'a LastContent> {
         match self {
             WriteTarget::OwnRevision(content) => Some(content),
-            WriteTarget::Protected(snapshot) => Some(&snapshot.last),
-            WriteTarget::OlderRevision | WriteTarget::Hook | WriteTarget::OtherObject => None,
+            WriteTarget::Protected(snapshot) | WriteTarget::Hook(Some(snapshot)) => Some(&snapshot.last),
+            WriteTarget::OlderRevision | WriteTarget::Hook(None) | WriteTarget::OtherObject => None,
         }
     }
 }

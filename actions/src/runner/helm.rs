@@ -9,7 +9,7 @@ use super::helm_history::{
 use super::messages;
 use super::step::CAN_ARRIVE_FOR;
 use crate::cluster::{Cluster, ClusterError};
-use crate::helm::names::UNINSTALLING;
+use crate::helm::names::{UNINSTALLED, UNINSTALLING};
 use crate::helm::{self, ProxyRules, Release, ReleaseSnapshots};
 use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
@@ -55,6 +55,8 @@ enum HelmStart {
 enum HelmExit {
     Succeeded,
     Failed(String),
+    /// Petrel has refused its writes, because of somebody else's change.
+    Stopped(String),
 }
 
 impl Attempt<'_> {
@@ -207,9 +209,11 @@ impl Attempt<'_> {
         let accepts =
             |content: &Release| is_approved_revision(&self.plan().steps, &self.plan().undo, content);
         let rules = ProxyRules { may: &authorize, knows: &accepts, snapshots: Some(snapshots) };
-        match helm::change(as_requester, rules, release, arguments, chart, &step.key).await {
-            Ok(()) => HelmExit::Succeeded,
-            Err(why) => HelmExit::Failed(snapshots.why_stopped().unwrap_or(why)),
+        let ended = helm::change(as_requester, rules, release, arguments, chart, &step.key).await;
+        match (snapshots.why_stopped(), ended) {
+            (Some(why), _) => HelmExit::Stopped(why),
+            (None, Ok(())) => HelmExit::Succeeded,
+            (None, Err(why)) => HelmExit::Failed(why),
         }
     }
 
@@ -223,7 +227,7 @@ impl Attempt<'_> {
         let last_error = exit.map(|exit| {
             let why = match exit {
                 HelmExit::Succeeded => "helm reported success, but the history does not show it",
-                HelmExit::Failed(why) => why.as_str(),
+                HelmExit::Failed(why) | HelmExit::Stopped(why) => why.as_str(),
             };
             // An error can contain values of the release.
             let values = [newest.map(|newest| &newest.content.config), Some(&step.chart["values"])];
@@ -249,6 +253,7 @@ impl Attempt<'_> {
             too_late,
             has_started,
             is_undo: !is_act,
+            is_stopped: matches!(exit, Some(HelmExit::Stopped(_))),
             has_definitions: has_started && !definitions.trim().is_empty(),
         })
     }
@@ -268,12 +273,26 @@ impl Attempt<'_> {
                 StepInHistory::ChangedByOthers
             }
             // A rollback after `helm uninstall --keep-history` would install the release again.
-            Some(newest) if newest.revision.status == "uninstalled" => StepInHistory::ChangedByOthers,
+            Some(newest) if newest.revision.status == UNINSTALLED => StepInHistory::ChangedByOthers,
+            Some(newest) if newest.revision.status == UNINSTALLING && !is_uninstall(step.arguments) => {
+                StepInHistory::ChangedByOthers
+            }
             // Somebody's rollback proves nothing if this run's `helm` may have continued after it.
             Some(newest) if newest.revision.number > step.revision && !has_started && !self.has_acted() => {
                 StepInHistory::ChangedByOthers
             }
-            Some(newest) if newest.revision.number < step.revision => StepInHistory::Done,
+            // Either the change never began, or somebody has deleted its revision.
+            Some(newest) if newest.revision.number < step.revision => {
+                let is_as_planned = newest.revision.number + 1 == step.revision
+                    && is_approved_revision(&self.plan().steps, &self.plan().undo, &newest.content);
+                match is_as_planned && !self.has_helm_written() {
+                    true => StepInHistory::Done,
+                    false => StepInHistory::ChangedByOthers,
+                }
+            }
+            None if step.phase == Phase::Undo && !has_started && self.has_helm_written() => {
+                StepInHistory::ChangedByOthers
+            }
             _ => find_in_history(step.arguments, &step.key, step.revision, newest),
         }
     }

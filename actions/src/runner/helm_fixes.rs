@@ -91,6 +91,13 @@ impl Attempt<'_> {
         signatures.collect()
     }
 
+    /// Returns true if the run's change has succeeded, or is known to have changed an object.
+    pub fn has_helm_written(&self) -> bool {
+        let outcome = self.record(Phase::Act, 0).and_then(StepOutcome::of).unwrap_or_default();
+        self.has_acted()
+            || outcome.release_signatures.values().any(|one| one.before.as_ref() != Some(&one.after))
+    }
+
     fn signatures_of(&self, object: &ObjectRef) -> Option<ObjectSignatures> {
         StepOutcome::of(self.record(Phase::Act, 0)?)?.release_signatures.remove(&signature_name(object))
     }
@@ -153,8 +160,11 @@ impl Attempt<'_> {
             let signed = self.signed(manifests, live);
             let matches =
                 |signature: &String| self.runner.ledger.keys().verify(RELEASE_OBJECT, &signed, signature);
-            if matches(after) || !self.is_undoing || !before.as_ref().is_some_and(matches) {
-                return Ok(Some(matches(after)));
+            if matches(after) {
+                return Ok(Some(true));
+            }
+            if !self.is_undoing || !before.as_ref().is_some_and(matches) {
+                return Ok(Some(false));
             }
             if !helm_undo_differs(self.plan()) {
                 return Ok(Some(true));
@@ -168,7 +178,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns whether one of the `candidates` gives the live object, or `None` if that is unclear.
+    /// Returns whether applying one of the `candidates` would leave the live object unchanged.
+    /// Returns `None` if that is unclear.
     async fn matches_any(
         &self,
         object: &ObjectRef,

@@ -38,6 +38,8 @@ pub(super) struct HelmFacts {
     /// True if this worker or an earlier one may have started `helm`.
     pub has_started: bool,
     pub is_undo: bool,
+    /// True if Petrel has refused writes of `helm`, because of somebody else's change.
+    pub is_stopped: bool,
     /// True if `helm` may already have installed the chart's CustomResourceDefinitions.
     pub has_definitions: bool,
 }
@@ -56,6 +58,8 @@ pub(super) fn result_from_history(
             Some(why) if facts.has_uninstall_failed => partly_uninstalled(&format!(
                 "helm deleted the history of the release, but then failed: {why}"
             )),
+            // `helm` can ignore a refused deletion.
+            Some(why) if facts.is_stopped => StepResult::Unknown(why),
             _ => StepResult::Done,
         }),
         StepInHistory::Failed(why) => {
@@ -93,7 +97,7 @@ fn result_if_not_applied(facts: HelmFacts) -> Option<StepResult> {
     if facts.has_definitions {
         return Some(StepResult::Unknown(why + DEFINITIONS_NOTE));
     }
-    Some(StepResult::Failed(why))
+    Some(if facts.is_stopped { StepResult::Unknown(why) } else { StepResult::Failed(why) })
 }
 
 fn partly_uninstalled(why: &str) -> StepResult {
@@ -171,7 +175,7 @@ pub(super) fn find_in_history(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     fn revision(number: u32, status: &str, key: &str, description: &str) -> NewestRevision {
         let (namespace, release) = ("shop".into(), "checkout".into());
@@ -262,5 +266,13 @@ mod tests {
             assert_eq!(find_in_history(&words(line), "mine", 3, newest.as_ref()), found, "{line} {newest:?}");
         }
         assert_eq!(find_in_history(&words("install"), "mine", 0, None), StepInHistory::NotApplied);
+    }
+
+    #[test]
+    fn a_stopped_helm_is_neither_done_nor_without_effect() {
+        for history in [StepInHistory::Done, StepInHistory::NotApplied] {
+            let facts = HelmFacts { last_error: Some("no".into()), is_stopped: true, ..HelmFacts::default() };
+            assert_eq!(result_from_history("web", history, facts), Some(StepResult::Unknown("no".into())));
+        }
     }
 }

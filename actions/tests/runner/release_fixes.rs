@@ -317,16 +317,16 @@ async fn an_upgrade_does_not_continue_after_a_rollback_by_somebody_else_during_i
 
 #[tokio::test]
 async fn a_release_that_somebody_uninstalls_during_a_hook_stays_uninstalled() {
-    for when in ["pre", "post"] {
-        let Some(helm) = Helm::new(&format!("release_keep_history_{when}")).await else { return };
+    for (when, status) in [("pre", "uninstalled"), ("post", "uninstalled"), ("post", "uninstalling")] {
+        let Some(helm) = Helm::new(&format!("release_{when}_{status}")).await else { return };
         let _runner = helm.env.runner("w1").await;
         let id = upgrade_until_hook(&helm, &format!("{when}-upgrade")).await;
-        helm.mark(2, "uninstalled");
+        helm.mark(2, status);
         assert!(helm.env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "web"));
         end_hook(&helm, "Complete").await;
         let note = helm.env.ends(id, RequestState::Failed).await;
         assert!(helm.env.get("Deployment", "web").is_none(), "{note}");
-        assert_eq!(helm.history().await[0].status, "uninstalled");
+        assert_eq!(helm.history().await[0].status, status);
     }
 }
 
@@ -371,4 +371,15 @@ async fn a_return_to_the_previous_template_prevents_the_undo_only_if_that_templa
         let note = helm.env.ends(id, end).await;
         assert_eq!(helm.history().await.len(), if had_fix { 2 } else { 3 }, "{note}");
     }
+}
+
+#[tokio::test]
+async fn an_upgrade_does_not_count_as_undone_if_somebody_deletes_its_revision() {
+    let Some(helm) = Helm::new("release_revision_gone").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let id = upgrade_until_hook(&helm, "post-upgrade").await;
+    assert!(helm.env.practice.delete("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v2"));
+    end_hook(&helm, "Complete").await;
+    let note = helm.env.ends(id, RequestState::Failed).await;
+    assert_eq!(helm.env.ledger.gauges().await.unwrap().unverified_changes, [id], "{note}");
 }
