@@ -156,55 +156,56 @@ impl Attempt<'_> {
         manifests: &ObjectManifests,
         live: &Value,
     ) -> Result<Option<bool>> {
-        if let Some(ObjectSignatures { before, after }) = &self.signatures_of(object) {
-            let signed = self.signed(manifests, live);
-            let matches =
-                |signature: &String| self.runner.ledger.keys().verify(RELEASE_OBJECT, &signed, signature);
-            if matches(after) {
-                return Ok(Some(true));
-            }
-            if !self.is_undoing || !before.as_ref().is_some_and(matches) {
-                return Ok(Some(false));
-            }
-            if !helm_undo_differs(self.plan()) {
-                return Ok(Some(true));
-            }
-            // The previous content can include an older fix that the stored revision lacks.
-            return self.matches_any(object, manifests, live, &[&manifests.old]).await;
+        let Some(ObjectSignatures { before, after }) = &self.signatures_of(object) else {
+            return self.matches_a_revision(object, manifests, live).await;
+        };
+        let signed = self.signed(manifests, live);
+        let matches =
+            |signature: &String| self.runner.ledger.keys().verify(RELEASE_OBJECT, &signed, signature);
+        if matches(after) {
+            return Ok(Some(true));
         }
-        match self.is_undoing {
-            true => self.matches_any(object, manifests, live, &[&manifests.old, &manifests.new]).await,
-            false => self.matches_any(object, manifests, live, &[&manifests.new]).await,
+        let has_returned = self.is_undoing && before.as_ref().is_some_and(matches);
+        if !has_returned || !helm_undo_differs(self.plan()) {
+            return Ok(Some(has_returned));
+        }
+        // The previous content can include an older fix that the stored revision lacks.
+        let undone = self.dry_run_of(object, &manifests.old).await?;
+        Ok(undone.map(|undone| manifests.fields_of(&undone) == manifests.fields_of(live)))
+    }
+
+    /// Returns an object as `helm` would write it, with defaults and the changes of webhooks.
+    /// Returns `None` if the manifest is null, or the API server refuses it.
+    async fn dry_run_of(&self, object: &ObjectRef, manifest: &Value) -> Result<Option<Value>> {
+        let (Ok(cluster), false) = (self.cluster_as_requester(), manifest.is_null()) else { return Ok(None) };
+        match cluster.try_helm_apply(object, &with_release_metadata(manifest, &self.plan().target)).await {
+            Err(error) if is_transient(&error) && !is_refusal(&error) => Err(error),
+            applied => Ok(applied.ok()),
         }
     }
 
-    /// Returns whether applying one of the `candidates` would leave the live object unchanged.
-    /// Returns `None` if that is unclear.
-    async fn matches_any(
+    /// Like [`Attempt::is_free_of_fixes`], for an object without a signature.
+    async fn matches_a_revision(
         &self,
         object: &ObjectRef,
         manifests: &ObjectManifests,
         live: &Value,
-        candidates: &[&Value],
     ) -> Result<Option<bool>> {
-        let Ok(cluster) = self.cluster_as_requester() else { return Ok(None) };
+        let candidates = [self.is_undoing.then_some(&manifests.old), Some(&manifests.new)];
         let mut verdict = Some(false);
-        for manifest in candidates.iter().filter(|manifest| !manifest.is_null()) {
-            // A dry run applies defaults and webhooks, so they do not look like somebody's change.
-            match cluster.try_helm_apply(object, &with_release_metadata(manifest, &self.plan().target)).await
-            {
-                Ok(applied) if manifests.fields_of(&applied) == manifests.fields_of(live) => {
+        for manifest in candidates.into_iter().flatten().filter(|manifest| !manifest.is_null()) {
+            match self.dry_run_of(object, manifest).await? {
+                Some(applied) if manifests.fields_of(&applied) == manifests.fields_of(live) => {
                     return Ok(Some(true));
                 }
                 // A webhook can answer differently now, for example with a newer image digest.
-                Ok(applied) if helm_fields(live).is_some_and(|own| helm_fields(&applied) == Some(own)) => {
+                Some(applied) if helm_fields(live).is_some_and(|own| helm_fields(&applied) == Some(own)) => {
                     return Ok(Some(true));
                 }
-                Ok(_) => {}
-                Err(error) if is_transient(&error) && !is_refusal(&error) => return Err(error),
+                Some(_) => {}
                 // Helm 3 installs some manifests that a server-side apply refuses.
-                Err(_) if WrittenValues::of_manifest(manifest, live).are_all_same() => return Ok(Some(true)),
-                Err(_) => verdict = None,
+                None if WrittenValues::of_manifest(manifest, live).are_all_same() => return Ok(Some(true)),
+                None => verdict = None,
             }
         }
         Ok(verdict)
