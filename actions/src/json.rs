@@ -148,4 +148,14 @@ mod tests {
         let refused = read::<Value>(text(MAX_VALUES).as_bytes()).unwrap_err();
         assert_eq!(refused.to_string(), "the JSON text has more than 500000 values");
     }
+
+    /// See `vendor/README.md`.
+    #[test]
+    fn the_private_key_of_serde_json_is_an_ordinary_key() {
+        let object = serde_json::json!({"$serde_json::private::RawValue": "[1]"});
+        let text = object.to_string();
+        assert_eq!(read::<Value>(text.as_bytes()).unwrap(), object);
+        assert_eq!(serde_saphyr::from_str::<Value>(&text).unwrap(), object);
+        assert_eq!(serde_json::from_value::<Value>(object.clone()).unwrap(), object);
+    }
 }

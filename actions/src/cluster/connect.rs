@@ -1,6 +1,10 @@
 //! Creates a client from the configuration of a cluster.
 
-use super::{answer::error_chain, bounded::BoundedBody, config::ClusterConfig};
+use super::{
+    answer::error_chain,
+    bounded::{BoundedBody, send_bounded},
+    config::ClusterConfig,
+};
 use crate::endpoint::hide_secret;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{Request, Response, StatusCode};
@@ -81,9 +85,8 @@ fn renewing(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle)
         renewal: Arc::default(),
     });
     let service = tower::service_fn(move |request: Request<Body>| {
-        let uri = request.uri().clone();
-        let answer = connection.clone().send(request);
-        async move { Ok::<_, kube::Error>(BoundedBody::wrap(answer.await?, uri.query().unwrap_or_default())) }
+        let connection = connection.clone();
+        send_bounded(request, move |request| connection.clone().send(request))
     });
     Ok(Client::new(service, "default"))
 }

@@ -161,9 +161,16 @@ fn with_tip(mut error: clap::Error) -> clap::Error {
     error
 }
 
+/// The deepest YAML that the parser allows can overflow the default stack of 2 MiB.
+const STACK_BYTES: usize = 8 << 20;
+
 fn run_in_runtime(command: Command) -> Result<ExitCode> {
     // Two threads are enough, because Petrel mostly waits for Postgres and the clusters.
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .thread_stack_size(STACK_BYTES)
+        .enable_all()
+        .build()?;
     let outcome = runtime.block_on(run(command));
     // Do not wait for blocking calls. Nobody needs their results any more.
     runtime.shutdown_timeout(std::time::Duration::from_millis(200));

@@ -12,7 +12,7 @@ use crate::{
         tls::{ReloadingAcceptor, TlsFault},
     },
 };
-use actions::{cluster::NestingFilter, json::items};
+use actions::{cluster::JsonFilter, json::items};
 use axum::{
     Json, Router,
     body::Bytes,
@@ -72,10 +72,9 @@ impl WebhookServer {
             return Err(StatusCode::NOT_FOUND);
         }
         server::KnownSender::confirm(call.extensions(), &format!("cluster {cluster}"));
-        let mut body = Vec::from(Bytes::from_request(call, self).await.map_err(|error| error.status())?);
-        // This loses nothing, because the API server keeps its own copy of `managedFields`.
-        NestingFilter::default().apply(&mut body);
-        actions::json::read(&body).map_err(|_| StatusCode::BAD_REQUEST)
+        let body = Bytes::from_request(call, self).await.map_err(|error| error.status())?;
+        // A valid object loses nothing, because the API server keeps its own `managedFields`.
+        actions::json::read(&JsonFilter::for_lists().apply(&body)).map_err(|_| StatusCode::BAD_REQUEST)
     }
 }
 
