@@ -389,7 +389,14 @@ async fn render(
         let check = || helm::check_copies(before, &rendered.release, &kept);
         run_cpu_bound(before.size_in_bytes() + rendered.release.size_in_bytes(), check).map(|()| rendered)
     };
-    rendered.await.map_err(|why| PlanError::Invalid(helm::sanitize_error(&why, &secrets)))
+    rendered.await.map_err(|why| {
+        PlanError::Invalid(match why.starts_with(helm::TIMED_OUT) {
+            true => {
+                format!("{why}. Try again; if that fails too, the chart is too large or has an endless loop")
+            }
+            false => helm::sanitize_error(&why, &secrets),
+        })
+    })
 }
 
 #[cfg(test)]

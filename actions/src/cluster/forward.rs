@@ -3,7 +3,7 @@
 use super::connect;
 use super::error::{ClusterError, Result};
 use super::registry::Cluster;
-use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
+use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use kube::client::Body;
 
@@ -35,9 +35,10 @@ impl Cluster {
             body = Body::from(text);
         }
         let answer = Response::builder().status(parts.status);
-        let kind = parts.headers.get(CONTENT_TYPE);
-        kind.into_iter()
-            .fold(answer, |answer, kind| answer.header(CONTENT_TYPE, kind))
+        [CONTENT_TYPE, RETRY_AFTER]
+            .into_iter()
+            .filter_map(|name| Some((parts.headers.get(&name)?, name)))
+            .fold(answer, |answer, (value, name)| answer.header(name, value))
             .body(body)
             .map_err(other)
     }

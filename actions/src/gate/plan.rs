@@ -80,7 +80,8 @@ impl Submission<'_> {
             tracing::warn!(cluster, action = action.name(), limit, "planning took too long");
             return Err(Unplanned::Rejected(Rejection::Unavailable(format!(
                 "planning took more than {limit} s. Check cluster {cluster} with `clusters`. If the cluster answers, \
-                 an admission webhook may be hanging: repair the webhook, or raise the cluster's timeout_s (up to 45)"
+                 an admission webhook may be hanging, or the change has many objects. Repair the webhook, or raise \
+                 the cluster's timeout_s (up to 45)"
             ))));
         };
         let mut plan = planned?;

@@ -2,7 +2,7 @@
 //! The proxy's address contains a secret, so that no other program on this machine can use it.
 
 use super::release::{Release, are_known};
-use super::snapshots::{LastContent, ReleaseSnapshots};
+use super::snapshots::{LastContent, ReleaseSnapshots, WriteTarget};
 use crate::cluster::{Cluster, ClusterError, is_denied_by_webhook};
 use futures::{StreamExt, stream::FuturesUnordered};
 use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER};
@@ -55,8 +55,8 @@ pub struct ApiProxy {
     refused_deletion: OnceLock<String>,
     /// `helm` repeats the discovery of kinds for each object, because it has no cache on disk.
     discovery: Mutex<HashMap<PathAndMediaType, Response<Bytes>>>,
-    /// A write can define new kinds, so the proxy then stops using `discovery`.
-    has_written: AtomicBool,
+    /// True after a write that could define kinds. The proxy then stops using `discovery`.
+    may_have_new_kinds: AtomicBool,
 }
 
 type PathAndMediaType = (String, Option<HeaderValue>);
@@ -68,7 +68,7 @@ impl ApiProxy {
             secret: format!("/{}", Uuid::new_v4().simple()),
             refused_deletion: OnceLock::new(),
             discovery: Mutex::default(),
-            has_written: false.into(),
+            may_have_new_kinds: false.into(),
         })
     }
 
@@ -117,9 +117,11 @@ impl ApiProxy {
         let body = body.to_bytes();
         let mut content = None;
         if let Some(snapshots) = snapshots.filter(|_| parts.method != Method::GET) {
-            self.has_written.store(true, Relaxed);
             let target =
                 snapshots.target_of(&parts.method, path, &crate::json::read(&body).unwrap_or_default());
+            if matches!(target, WriteTarget::Hook(_) | WriteTarget::OtherObject) {
+                self.may_have_new_kinds.store(true, Relaxed);
+            }
             match snapshots.why_not_writable(cluster, &parts.method, target).await {
                 Ok(None) => content = target.content(),
                 Ok(Some(why)) => return Ok(refusal(StatusCode::FORBIDDEN, &why)),
@@ -135,7 +137,8 @@ impl ApiProxy {
         if is_history || content.is_some() {
             parts.headers.insert(ACCEPT, JSON);
         }
-        let is_cached = is_about_kinds(path) && !self.has_written.load(Relaxed);
+        let is_cached = is_about_kinds(path) && !self.may_have_new_kinds.load(Relaxed);
+        let reads = parts.method == Method::GET;
         let deletes = parts.method == Method::DELETE;
         let call = cluster.forward(parts.method, path, &parts.headers, body.to_vec());
         let answer = match content.filter(|_| !deletes) {
@@ -147,6 +150,8 @@ impl ApiProxy {
             Ok(answer) if is_history && answer.status().is_success() => checked(answer, knows).await,
             Ok(answer) if deletes && !answer.status().is_success() => self.remember_refusal(answer).await,
             Ok(answer) => answer,
+            // After a failed read, `helm` would silently skip the deletion of that object.
+            Err(error) if reads && snapshots.is_some() => try_again(&error),
             Err(error) => refusal(StatusCode::BAD_GATEWAY, &error.to_string()),
         })
     }

@@ -57,8 +57,9 @@ pub struct ReleaseSnapshots {
     release: ObjectRef,
     /// The number of the revision that `helm` applies or uninstalls.
     revision: u32,
+    newest_at_start: Option<Revision>,
     revision_secret: LastContent,
-    /// The first status that `helm` has written into that revision.
+    /// The first status that `helm` has written into its revision.
     first_status: OnceLock<String>,
     by_path: BTreeMap<String, ObjectSnapshot>,
     hook_paths: BTreeSet<String>,
@@ -117,6 +118,7 @@ impl ReleaseSnapshots {
         Ok(ReleaseSnapshots {
             release: release.clone(),
             revision,
+            newest_at_start: newest(cluster, release).await?,
             revision_secret: LastContent::default(),
             first_status: OnceLock::new(),
             by_path,
@@ -209,7 +211,12 @@ impl ReleaseSnapshots {
                 number != self.revision
                     || status != *first && [UNINSTALLING, UNINSTALLED].contains(&status.as_str())
             }),
-            (None, None) => newest.is_some_and(|newest| newest.number > self.revision),
+            (None, None) => {
+                // `helm uninstall` continues even if its first write had no clear response.
+                let is_own =
+                    |newest: Revision| newest.number == self.revision && newest.status == UNINSTALLING;
+                newest != self.newest_at_start && !newest.is_some_and(is_own)
+            }
         };
         self.is_taken_over.fetch_or(is_changed, Relaxed);
         Ok(())

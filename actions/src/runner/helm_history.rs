@@ -68,7 +68,10 @@ pub(super) fn result_from_history(
         }
         StepInHistory::ChangedByOthers => {
             let changed = format!("somebody else has changed release {release}");
-            let why = facts.last_error.map_or(changed.clone(), |why| format!("{changed}. {why}"));
+            let why = facts
+                .last_error
+                .filter(|_| !facts.is_stopped)
+                .map_or(changed.clone(), |why| format!("{changed}. {why}"));
             Some(match (facts.has_started, facts.is_undo) {
                 (true, _) => StepResult::Unknown(why),
                 (false, true) => StepResult::Conflict(why),

@@ -118,6 +118,9 @@ pub(super) fn prior_state(plan: &Plan, records: &[StepRecord]) -> Option<String>
     if has_passed_no_undo(plan, records) || !is_built_in(&plan.action) && changes.count() > 1 {
         return None;
     }
+    if let Some(Step::Helm { revision: revision @ 1.., .. }) = plan.steps.first() {
+        return Some(format!("revision {revision}"));
+    }
     // The message goes to chats and to the audit log, so it must not contain secrets.
     let mut prior = masked(&plan.prior);
     if let Some(objects) = prior.as_object_mut().filter(|_| plan.action == ledger::action_name::APPLY) {

@@ -383,3 +383,18 @@ async fn an_upgrade_does_not_count_as_undone_if_somebody_deletes_its_revision() 
     let note = helm.env.ends(id, RequestState::Failed).await;
     assert_eq!(helm.env.ledger.gauges().await.unwrap().unverified_changes, [id], "{note}");
 }
+
+#[tokio::test]
+async fn an_upgrade_fails_if_an_object_that_it_removes_still_exists() {
+    let Some(helm) = Helm::new("release_left_behind").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let id = change_until_hook(&helm, "post-upgrade", LEVEL, "").await;
+    let annotations = json!({"meta.helm.sh/release-name": "web"});
+    let metadata = json!({"name": "level", "namespace": NAMESPACE, "annotations": annotations});
+    let mut map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
+    map["data"]["LEVEL"] = "info".into();
+    helm.env.practice.apply(map);
+    end_hook(&helm, "Complete").await;
+    let note = helm.env.ends(id, RequestState::RolledBack).await;
+    assert!(note.contains("helm has not deleted ConfigMap level"), "{note}");
+}

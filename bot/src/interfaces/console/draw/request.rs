@@ -244,8 +244,10 @@ pub fn plan(plan: &MaskedPlan, with_diff: bool) -> Markup {
                 } }
             }
             @if with_diff && !plan.diff.is_empty() { (code(CodeLanguage::Diff, &plan.diff)) }
-            h3 { "Steps" }
-            (steps(Phase::Act, &plan.steps, &plan.target))
+            @if !plan.steps.is_empty() {
+                h3 { "Steps" }
+                (steps(Phase::Act, &plan.steps, &plan.target))
+            }
             @if !plan.verify.conditions.is_empty() {
                 h3 { "Checks, for up to " (span(plan.verify.within_s.into())) }
                 p { (visible::line(&words::conditions(&plan.verify.conditions, &plan.target))) }
