@@ -392,7 +392,9 @@ async fn render(
     rendered.await.map_err(|why| {
         PlanError::Invalid(match why.starts_with(helm::TIMED_OUT) {
             true => {
-                format!("{why}. Try again; if that fails too, the chart is too large or has an endless loop")
+                format!(
+                    "{why}. Petrel may be overloaded, so try again. If that fails too, simplify the chart"
+                )
             }
             false => helm::sanitize_error(&why, &secrets),
         })

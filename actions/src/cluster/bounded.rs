@@ -12,9 +12,9 @@ use tower::BoxError;
 
 /// Maximum size of a response in bytes. For a watch, which has no end, it applies to each line.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
-/// Limits for a page with several objects. Such a page needs about 100 MB when parsed.
+/// Limits for a page with several objects: its text, and its memory when parsed.
 const MAX_PAGE_BYTES: usize = 16 << 20;
-const MAX_PAGE_MAPS: usize = 150_000;
+const MAX_PAGE_MEMORY: usize = 96 << 20;
 
 /// Sends a request, and limits its response. If a page of a list is too large, asks for fewer
 /// objects. Callers then follow the continue token as usual.
@@ -53,7 +53,8 @@ async fn read_page(mut body: BoundedBody<KubeBody>) -> Result<Option<Vec<u8>>, B
     let mut page = Vec::new();
     while let Some(frame) = body.frame().await {
         page.extend_from_slice(&frame?.into_data().unwrap_or_default());
-        if page.len() > MAX_PAGE_BYTES || body.filter.as_ref().map_or(0, JsonFilter::maps) > MAX_PAGE_MAPS {
+        if page.len() > MAX_PAGE_BYTES || body.filter.as_ref().map_or(0, JsonFilter::memory) > MAX_PAGE_MEMORY
+        {
             return Ok(None);
         }
     }
@@ -164,8 +165,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_page_with_too_many_bytes_or_maps_is_read_again_with_fewer_objects() {
-        for object in ["1".repeat(MAX_PAGE_BYTES / 7), r#"{"a":1}"#.repeat(MAX_PAGE_MAPS / 7)] {
+    async fn a_page_with_too_many_bytes_or_values_is_read_again_with_fewer_objects() {
+        for object in ["1".repeat(MAX_PAGE_BYTES / 7), r#"{"a":1}"#.repeat(25_000), "[[0]]".repeat(50_000)] {
             let send = |request: Request<KubeBody>| {
                 let query = request.uri().query().unwrap();
                 assert!(query.ends_with("&continue=a"));

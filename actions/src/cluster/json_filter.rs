@@ -8,10 +8,14 @@
 const MAX_LIST_DEPTH: usize = 110;
 /// Levels to keep in `managedFields`. Real objects need about 20.
 const MAX_MANAGED_DEPTH: usize = 64;
-/// Maps to keep in the `managedFields` of each object of a list. A typical pod has 50.
-const MAX_MANAGED_MAPS_IN_LIST: usize = 2_000;
+/// Memory for the parsed `managedFields` of each object of a list, in bytes.
+const MAX_MANAGED_MEMORY_IN_LIST: usize = 1 << 20;
 /// The same for a single object, whose `managedFields` Petrel can write back.
-const MAX_MANAGED_MAPS: usize = 50_000;
+const MAX_MANAGED_MEMORY: usize = 32 << 20;
+/// Approximate bytes of memory for a parsed non-empty map, an array, and each further entry.
+const MAP_MEMORY: usize = 600;
+const ARRAY_MEMORY: usize = 130;
+const ENTRY_MEMORY: usize = 60;
 /// Longer than each key that the filter looks for.
 const MAX_KEY_BYTES: usize = 16;
 
@@ -28,10 +32,12 @@ pub struct JsonFilter {
     depth: usize,
     /// True below the top-level fields that contain the metadata of objects.
     in_metadata: bool,
+    /// The depth of the outermost open `spec`.
+    spec_depth: Option<usize>,
     managed: Option<ManagedFieldsStart>,
     /// The depth of the value that the filter is emptying.
     cut_depth: Option<usize>,
-    maps: usize,
+    memory: usize,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -47,7 +53,7 @@ enum JsonToken {
 #[derive(Clone, Copy)]
 struct ManagedFieldsStart {
     depth: usize,
-    maps: usize,
+    memory: usize,
 }
 
 impl JsonFilter {
@@ -56,9 +62,9 @@ impl JsonFilter {
         JsonFilter { is_list: true, ..JsonFilter::default() }
     }
 
-    /// Returns how many non-empty maps the output has so far. Each needs 600 bytes when parsed.
-    pub fn maps(&self) -> usize {
-        self.maps
+    /// Returns about how many bytes the output so far needs when parsed, without its strings.
+    pub fn memory(&self) -> usize {
+        self.memory
     }
 
     /// Returns the next part of the stream. The whole stream keeps its length.
@@ -66,19 +72,26 @@ impl JsonFilter {
         let mut part = self.valid_utf8(part);
         for byte in &mut part {
             let was_cut = self.cut_depth.is_some();
+            self.memory += match (self.token, *byte) {
+                _ if was_cut => 0,
+                (JsonToken::MapStart, b'"') => MAP_MEMORY,
+                (JsonToken::Other, b'[') => ARRAY_MEMORY,
+                (JsonToken::Other, b',') => ENTRY_MEMORY,
+                _ => 0,
+            };
             match (self.token, *byte) {
                 (JsonToken::Text, b'"') => self.token = JsonToken::Other,
                 (JsonToken::Text, b'\\') => self.token = JsonToken::Escape,
                 (JsonToken::Text, letter) if self.key.len() < MAX_KEY_BYTES => self.key.push(letter),
                 (JsonToken::Text | JsonToken::Escape, _) => self.token = JsonToken::Text,
-                (previous, b'"') => {
-                    self.maps += usize::from(!was_cut && matches!(previous, JsonToken::MapStart));
+                (_, b'"') => {
                     self.token = JsonToken::Text;
                     self.key.clear();
                 }
                 (_, b'{') => self.open(JsonToken::MapStart),
                 (_, b'[') => self.open(JsonToken::Other),
                 (_, b'}' | b']') => self.close(),
+                (_, b',') => self.key.clear(),
                 _ => {}
             }
             if was_cut && self.cut_depth.is_some() {
@@ -109,8 +122,11 @@ impl JsonFilter {
         if self.depth == 2 {
             self.in_metadata = self.is_list || matches!(&self.key[..], b"metadata" | b"items" | b"rows");
         }
+        if self.key == b"spec" {
+            self.spec_depth.get_or_insert(self.depth);
+        }
         if self.in_metadata && self.key == b"managedFields" {
-            self.managed.get_or_insert(ManagedFieldsStart { depth: self.depth, maps: self.maps });
+            self.managed.get_or_insert(ManagedFieldsStart { depth: self.depth, memory: self.memory });
         }
         if self.exceeds_limits() {
             self.cut_depth.get_or_insert(self.depth);
@@ -118,18 +134,21 @@ impl JsonFilter {
     }
 
     fn exceeds_limits(&self) -> bool {
-        let max_maps = if self.is_list { MAX_MANAGED_MAPS_IN_LIST } else { MAX_MANAGED_MAPS };
+        let max_memory = if self.is_list { MAX_MANAGED_MEMORY_IN_LIST } else { MAX_MANAGED_MEMORY };
         let in_managed_fields = self.managed.is_some_and(|start| {
             let depth = self.depth - start.depth;
             // Keep the entries at depth 1, which name the managers.
-            depth >= MAX_MANAGED_DEPTH || depth > 1 && self.maps - start.maps >= max_maps
+            depth >= MAX_MANAGED_DEPTH || depth > 1 && self.memory - start.memory >= max_memory
         });
-        in_managed_fields || self.is_list && self.depth >= MAX_LIST_DEPTH
+        // The `managedFields` of a template have no effect, and can even contain invalid escapes.
+        let in_template = self.managed.is_some() && self.spec_depth.is_some();
+        in_managed_fields || in_template || self.is_list && self.depth >= MAX_LIST_DEPTH
     }
 
     fn close(&mut self) {
         self.token = JsonToken::Other;
         self.cut_depth.take_if(|depth| *depth == self.depth);
+        self.spec_depth.take_if(|depth| *depth == self.depth);
         self.managed.take_if(|start| start.depth == self.depth);
         self.depth = self.depth.saturating_sub(1);
     }
@@ -177,5 +196,13 @@ mod tests {
     #[test]
     fn only_invalid_characters_are_replaced() {
         assert_eq!(filtered(JsonFilter::default, b"[\"\xff\xe2\x82\xac\xe2\x82\"]"), json!(["?€??"]));
+    }
+
+    #[test]
+    fn a_list_loses_the_managed_fields_of_templates() {
+        let text = r#"{"spec": {"managedFields": ["\ud800", 1e999], "env": [{"name": "managedFields"}, {"name": "a"}]},
+            "metadata": {"managedFields": [1]}}"#;
+        let expected: Value = serde_json::from_str(&text.replace(r#""\ud800", 1e999"#, "")).unwrap();
+        assert_eq!(filtered(JsonFilter::for_lists, text), expected);
     }
 }

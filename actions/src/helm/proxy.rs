@@ -138,7 +138,8 @@ impl ApiProxy {
             parts.headers.insert(ACCEPT, JSON);
         }
         let is_cached = is_about_kinds(path) && !self.may_have_new_kinds.load(Relaxed);
-        let reads = parts.method == Method::GET;
+        // After a failed read, `helm` would silently skip the deletion of that object.
+        let must_repeat = parts.method == Method::GET && snapshots.is_some() && !is_about_kinds(path);
         let deletes = parts.method == Method::DELETE;
         let call = cluster.forward(parts.method, path, &parts.headers, body.to_vec());
         let answer = match content.filter(|_| !deletes) {
@@ -149,9 +150,9 @@ impl ApiProxy {
         Ok(match answer {
             Ok(answer) if is_history && answer.status().is_success() => checked(answer, knows).await,
             Ok(answer) if deletes && !answer.status().is_success() => self.remember_refusal(answer).await,
+            Ok(answer) if must_repeat && answer.status().is_server_error() => with_retry(answer),
             Ok(answer) => answer,
-            // After a failed read, `helm` would silently skip the deletion of that object.
-            Err(error) if reads && snapshots.is_some() => try_again(&error),
+            Err(error) if must_repeat => try_again(&error),
             Err(error) => refusal(StatusCode::BAD_GATEWAY, &error.to_string()),
         })
     }
@@ -244,9 +245,12 @@ async fn checked(answer: Response<Body>, knows: RevisionFilter<'_>) -> Response<
     Response::from_parts(parts, Body::from(body.to_vec()))
 }
 
-/// Returns an error after which `helm` repeats its call, up to ten times.
 fn try_again(error: &ClusterError) -> Response<Body> {
-    let mut response = refusal(StatusCode::SERVICE_UNAVAILABLE, &error.to_string());
+    with_retry(refusal(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()))
+}
+
+/// Makes `helm` repeat a call after a server error, up to ten times.
+fn with_retry(mut response: Response<Body>) -> Response<Body> {
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(1));
     response
 }

@@ -1,6 +1,6 @@
 //! Executes steps that change a Helm release.
 
-use super::effect::{StepOutcome, is_terminating, step_key};
+use super::effect::{StepOutcome, step_key};
 use super::helm_guard::CallGuard;
 use super::helm_history::{
     HelmFacts, NewestRevision, StepInHistory, find_in_history, is_approved_revision, is_uninstall,
@@ -9,11 +9,9 @@ use super::helm_history::{
 use super::messages;
 use super::step::CAN_ARRIVE_FOR;
 use crate::cluster::{Cluster, ClusterError};
-use crate::helm::names::{
-    HOOK_ANNOTATION, RELEASE_NAME_ANNOTATION, RESOURCE_POLICY_ANNOTATION, UNINSTALLED, UNINSTALLING,
-};
+use crate::helm::names::{UNINSTALLED, UNINSTALLING};
 use crate::helm::{self, ProxyRules, Release, ReleaseSnapshots};
-use crate::objects::{Secrets, listed};
+use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
 use crate::runner::lease::Result;
 use crate::runner::reported_error::ReportedError;
@@ -104,10 +102,8 @@ impl Attempt<'_> {
                 self.lease.pause(Duration::from_secs(1)).await?;
                 continue;
             }
-            match result_from_history(&step.release.name, history, facts) {
-                Some(StepResult::Done) => return self.check_deletions(step).await,
-                Some(result) => return Ok(result),
-                None => {}
+            if let Some(result) = result_from_history(&step.release.name, history, facts) {
+                return Ok(result);
             }
             // Run `helm` with the requester's permissions, even for an undo. An undo applies hooks
             // and stored manifests, which the requester may have written.
@@ -130,30 +126,6 @@ impl Attempt<'_> {
             // The change can take longer than Petrel waits for the cluster.
             retry_until = Instant::now() + self.cluster_timeout();
         }
-    }
-
-    /// Returns the result of a step that Helm counts as done. Helm skips the deletion of an object
-    /// that it cannot read.
-    async fn check_deletions(&self, step: &HelmStep<'_>) -> Result<StepResult> {
-        let retry_until = Instant::now() + self.cluster_timeout();
-        let as_requester = self.cluster_as_requester();
-        let cluster = as_requester.as_ref().unwrap_or(&self.cluster);
-        let mut left = Vec::new();
-        for object in step.deletes {
-            match self.read_with_retries(retry_until, || cluster.find(object)).await? {
-                ReadOutcome::Read(Some(live)) if is_left_behind(&live, step.release) => {
-                    left.push(format!("{} {}", object.kind, object.name));
-                }
-                ReadOutcome::Read(_) | ReadOutcome::Unreadable(ClusterError::NotFound { .. }) => {}
-                ReadOutcome::Unreadable(error) => {
-                    return Ok(self.unreadable_result(step, true, "objects", &error));
-                }
-            }
-        }
-        Ok(match left.is_empty() {
-            true => StepResult::Done,
-            false => StepResult::Unknown(format!("helm has not deleted {}", listed(&left, " and "))),
-        })
     }
 
     /// Returns the snapshots for a call of `helm`, or why an undo must not run.
@@ -333,13 +305,4 @@ impl Attempt<'_> {
             _ => false,
         }
     }
-}
-
-/// Returns true if an object still belongs to a release, and Helm had no reason to keep it.
-fn is_left_behind(live: &Value, release: &ObjectRef) -> bool {
-    let annotations = &live["metadata"]["annotations"];
-    !is_terminating(live)
-        && annotations[RELEASE_NAME_ANNOTATION] == release.name
-        && annotations[HOOK_ANNOTATION].is_null()
-        && annotations[RESOURCE_POLICY_ANNOTATION].is_null()
 }

@@ -1,16 +1,16 @@
-//! Checks what a failed Helm change or its undo has left behind: deleted objects, and hooks that
-//! still run.
+//! Checks what a Helm change or its undo has left behind: missing or surplus objects, and hooks
+//! that still run.
 
-use super::attempt::Attempt;
+use super::attempt::{Attempt, is_transient};
 use super::effect::is_terminating;
 use super::helm::ReadOutcome;
 use super::lease::Result;
 use super::messages;
 use super::report::plain;
 use crate::catalogue::helm_undo_differs;
-use crate::helm::names::HOOK_ANNOTATION;
+use crate::helm::names::{HOOK_ANNOTATION, RELEASE_NAME_ANNOTATION, RESOURCE_POLICY_ANNOTATION};
 use crate::json::has_condition;
-use crate::objects::is_live;
+use crate::objects::{is_live, listed};
 use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState};
 use serde_json::Value;
 use tokio::time::Instant;
@@ -19,10 +19,40 @@ const STATE_DIFFERS: &str = "Petrel rolled the release back, but the stored revi
                              state of the cluster. The diff shows how, under \"after a failure\". Check these objects.";
 
 impl Attempt<'_> {
+    /// Returns the problems of a completed Helm undo with advice, if there are any.
+    pub async fn check_helm_undo(&self) -> Result<Option<String>> {
+        let problems = [self.check_restored().await?, self.check_deleted(Phase::Undo).await?];
+        Ok(problems.into_iter().flatten().reduce(|first, second| format!("{first} {second}")))
+    }
+
+    /// Returns a message if objects remain that the Helm step of a phase should have deleted.
+    /// `helm` reports success even if it has skipped an object that it could not read.
+    async fn check_deleted(&self, phase: Phase) -> Result<Option<String>> {
+        let Some(Step::Helm { release, deletes, .. }) = self.plan().step(phase, 0) else { return Ok(None) };
+        let retry_until = Instant::now() + self.cluster_timeout();
+        let (hooks, mut left) = (self.hook_objects(), Vec::new());
+        for object in deletes.iter().filter(|object| !hooks.contains(object)) {
+            let name = format!("{} {}", object.kind, object.name);
+            match self.read_with_retries(retry_until, || self.cluster.find(object)).await? {
+                ReadOutcome::Read(Some(live)) if is_left_behind(&live, release, phase) => left.push(name),
+                ReadOutcome::Unreadable(error) if is_transient(&error) => {
+                    return Ok(Some(plain(&format!(
+                        "Petrel cannot check whether {name} is deleted: {error}."
+                    ))));
+                }
+                // The change can have deleted Petrel's right to read the object.
+                _ => {}
+            }
+        }
+        let names = plain(&listed(&left, " and "));
+        Ok((!left.is_empty())
+            .then(|| format!("Helm has finished, but has not deleted {names}. Do that with kubectl.")))
+    }
+
     /// Checks the objects that a Helm change has deleted and its undo should have restored. Returns
     /// the problem and advice, if any. `helm` also reports success for an object that is still
     /// terminating, such as a volume claim that a pod mounts.
-    pub async fn check_helm_undo(&self) -> Result<Option<String>> {
+    async fn check_restored(&self) -> Result<Option<String>> {
         let plan = self.plan();
         let (Some(Step::Helm { deletes, .. }), Some(Step::Helm { release, command, .. })) =
             (plan.steps.first(), plan.undo.first())
@@ -53,11 +83,17 @@ impl Attempt<'_> {
         Ok(Some(message))
     }
 
-    /// Adds unfinished hooks to the outcome of a Helm change that did not succeed. Their Jobs and
-    /// pods outlive `helm` and its undo, so such a run has not restored the previous state.
-    pub async fn with_unfinished_hooks(&self, mut outcome: RunOutcome) -> Result<RunOutcome> {
+    /// Adds leftovers to the outcome of a Helm change: skipped deletions after a success, and
+    /// unfinished hooks otherwise. The Jobs and pods of hooks outlive `helm` and its undo.
+    pub async fn with_helm_leftovers(&self, mut outcome: RunOutcome) -> Result<RunOutcome> {
         match &mut outcome {
-            RunOutcome::Succeeded | RunOutcome::SucceededExcept(_) => {}
+            // Do not undo a healthy change because of a leftover.
+            RunOutcome::Succeeded => {
+                if let Some(note) = Box::pin(self.check_deleted(Phase::Act)).await? {
+                    return Ok(RunOutcome::FailedWith(RunFailure::Incomplete, note));
+                }
+            }
+            RunOutcome::SucceededExcept(_) => {}
             RunOutcome::RolledBack(note)
             | RunOutcome::FailedWith(
                 RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy | RunFailure::UndoneUnhealthy,
@@ -108,6 +144,17 @@ impl Attempt<'_> {
         }
         Ok(hooks)
     }
+}
+
+/// Returns true if an object still belongs to a release, although a step should have deleted it.
+fn is_left_behind(live: &Value, release: &ObjectRef, phase: Phase) -> bool {
+    let annotations = &live["metadata"]["annotations"];
+    // Only the undo's list of deletions includes the objects that Helm keeps on purpose.
+    let is_kept = phase == Phase::Undo && annotations[RESOURCE_POLICY_ANNOTATION].is_string();
+    !is_kept
+        && !is_terminating(live)
+        && annotations[RELEASE_NAME_ANNOTATION] == release.name
+        && annotations[HOOK_ANNOTATION].is_null()
 }
 
 /// Returns the problem of an object that an undo should have restored, such as `is gone`.

@@ -90,7 +90,7 @@ impl Attempt<'_> {
         };
         let ended = Box::pin(self.settle(ended)).await?;
         let ended = self.with_unknown_change(ended);
-        let ended = Box::pin(self.with_unfinished_hooks(ended)).await?;
+        let ended = Box::pin(self.with_helm_leftovers(ended)).await?;
         // Store the versions of changed objects before `disown` removes Petrel's field manager. The
         // field manager shows which request made the change.
         Box::pin(self.store_unwatched_versions()).await;

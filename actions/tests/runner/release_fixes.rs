@@ -395,6 +395,8 @@ async fn an_upgrade_fails_if_an_object_that_it_removes_still_exists() {
     map["data"]["LEVEL"] = "info".into();
     helm.env.practice.apply(map);
     end_hook(&helm, "Complete").await;
-    let note = helm.env.ends(id, RequestState::RolledBack).await;
-    assert!(note.contains("helm has not deleted ConfigMap level"), "{note}");
+    let note = helm.env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("has not deleted ConfigMap level"), "{note}");
+    assert_eq!(helm.history().await.len(), 2, "{note}");
+    assert_eq!(helm.env.ledger.gauges().await.unwrap().unverified_changes, [id], "{note}");
 }
