@@ -400,3 +400,13 @@ async fn an_upgrade_fails_if_an_object_that_it_removes_still_exists() {
     assert_eq!(helm.history().await.len(), 2, "{note}");
     assert_eq!(helm.env.ledger.gauges().await.unwrap().unverified_changes, [id], "{note}");
 }
+
+#[tokio::test]
+async fn a_hook_that_becomes_an_ordinary_object_is_not_a_leftover() {
+    let Some(helm) = Helm::new("release_former_hook").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let hook = LEVEL.replace("level}", "level, annotations: {helm.sh/hook: pre-rollback}}");
+    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", &hook).await)).await;
+    helm.succeeds(&format!("helm-upgrade web {}", helm.upload("2.0.0", LEVEL).await)).await;
+    assert!(helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").is_some());
+}
