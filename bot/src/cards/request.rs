@@ -30,15 +30,18 @@ pub async fn with_picture(app: &App, view: &RequestView, now: Timestamp) -> Card
     }
 }
 
-/// Draws the card of a request like [`request`]. While the request waits for approval, also names
-/// an earlier waiting request for the same target, to readers who may see it (G13). The card of a
+/// Draws the card of a request like [`request`]. While the request waits for approval or in the
+/// queue, also names the request before it, to readers who may see that one (G13). The card of a
 /// rule's fix also gets the warning of [`warn_of_takeover`].
 pub async fn request_with_warnings(app: &App, view: &RequestView, now: Timestamp) -> Card {
     let mut card = request(app, view, now);
-    if view.request.state == RequestState::Awaiting
-        && !card.finished
-        && let Err(error) = add_duplicate_warning(app, &view.request, &mut card, now).await
-    {
+    let added = match view.request.state {
+        _ if card.finished => Ok(()),
+        RequestState::Awaiting => add_duplicate_warning(app, &view.request, &mut card, now).await,
+        RequestState::Approved => add_blocker(app, &view.request, &mut card).await,
+        _ => Ok(()),
+    };
+    if let Err(error) = added {
         tracing::warn!(%error, "cannot read the earlier requests for a card");
     }
     if let Some(id) = incident_of(&view.request).filter(|_| offers_approval(&card)) {
@@ -75,17 +78,29 @@ async fn add_duplicate_warning(
     now: Timestamp,
 ) -> Result<(), LedgerError> {
     let filter = RequestFilter { before: Some(own.created_at), ..awaiting(&own.plan.target) };
-    // The API's answer to the requester hides no earlier request, so name only what the
-    // requester may read.
-    let is_readable =
-        |other: &Request| Guard::request(other).needs.iter().all(|access| card.guard.needs.contains(access));
     let mut others = app.ledger.requests(&filter).await?;
-    others.retain(|other| is_in_time(other, now) && is_readable(other));
+    others.retain(|other| is_in_time(other, now) && is_readable_with(card, other));
     if others.is_empty() {
         return Ok(());
     }
     let Some(who) = app.gate.who(&own.ask.actor).await? else { return Ok(()) };
     add_earlier(app, &others, &who, card).await
+}
+
+/// Names the running request for which a queued request waits.
+async fn add_blocker(app: &App, own: &Request, card: &mut Card) -> Result<(), LedgerError> {
+    let Some(id) = app.ledger.blocker_of(own.id).await? else { return Ok(()) };
+    if let Some(other) = app.ledger.view(id).await?.filter(|other| is_readable_with(card, &other.request)) {
+        let text = describe(&other.request, "was still running");
+        link_earlier(card, &other.request, text);
+    }
+    Ok(())
+}
+
+/// Returns true if the rights to read a card also cover another request. Cards name only such
+/// requests, because the API's answer to the requester hides no earlier request.
+fn is_readable_with(card: &Card, other: &Request) -> bool {
+    Guard::request(other).needs.iter().all(|access| card.guard.needs.contains(access))
 }
 
 /// Selects the requests for a target that wait for approval. Check them with [`is_in_time`].
@@ -120,15 +135,21 @@ pub async fn add_earlier(
         }
     }
     let Some(other) = approvable.or(others.first()) else { return Ok(()) };
-    let by = if other.ask.actor.is_alert() { "Petrel" } else { other.ask.person.0.as_str() };
-    let mut text = format!(
-        "Request {} by {by} was already waiting for approval: {}.",
-        other.id.short(),
-        without_markup(&draw::title(other))
-    );
+    let mut text = describe(other, "was already waiting for approval");
     if approvable.is_some() {
         text = format!("{text} {} can approve that request instead.", who.person);
     }
+    link_earlier(card, other, text);
+    Ok(())
+}
+
+/// Returns a sentence such as `Request 1f3c by ann was still running: Restart web.`
+fn describe(other: &Request, state: &str) -> String {
+    let by = if other.ask.actor.is_alert() { "Petrel" } else { other.ask.person.0.as_str() };
+    format!("Request {} by {by} {state}: {}.", other.id.short(), without_markup(&draw::title(other)))
+}
+
+fn link_earlier(card: &mut Card, other: &Request, text: String) {
     card.insert_guarded(0, GuardedField::EarlierRequest, text, Guard::request(other).needs);
     let (link, part) = (Some(format!("/requests/{}", other.id)), Some(GuardedPart::Past));
     card.buttons.push(Button {
@@ -136,7 +157,6 @@ pub async fn add_earlier(
         part,
         ..Button::new("earlier", "Show earlier request", ButtonStyle::Plain)
     });
-    Ok(())
 }
 
 pub fn request(app: &App, view: &RequestView, now: Timestamp) -> Card {

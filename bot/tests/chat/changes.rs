@@ -4,7 +4,7 @@ use super::{private_answer, records_an_hour_later};
 use crate::environment::{self, Environment, POLICY, ROOM, WITHIN, actor};
 use bot::{
     access::GuardedPart,
-    cards::{Card, CardField, StepLineState, draw},
+    cards::{Card, CardField, StepLineState, draw, request::request_with_warnings},
     workers::drill::{self, DrillReport},
 };
 use jiff::Timestamp;
@@ -101,6 +101,26 @@ async fn the_answer_to_a_change_names_a_request_that_already_waits_for_its_targe
 
     let third = private_answer(&env, "bob", "scale deploy/checkout 8").await;
     assert!(names_first(&third), "bob cannot approve his own, newer request: {third}");
+}
+
+#[tokio::test]
+async fn a_queued_card_names_the_running_request_for_its_target() {
+    let app = environment::app(environment::ledger("chat_blocker").await, "", "");
+    let (ledger, now) = (&app.ledger, testing::at(0));
+    let submit = async |target: &str| {
+        let (id, ask, plan) = (RequestId::new(), testing::ask(target), testing::plan(target));
+        let request = Request::new(id, ask, testing::masked_plan(&plan), testing::allow(), "p".into(), now);
+        ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
+        id
+    };
+    let card_of = async |id| request_with_warnings(&app, &ledger.view(id).await.unwrap().unwrap(), now).await;
+    let first = submit("web").await;
+    ledger.claim_runs("w", WITHIN, 1, now).await.unwrap();
+    let (queued, unrelated) = (card_of(submit("web").await).await, card_of(submit("cart").await).await);
+    let sentence = format!("Request {} by ann was still running", first.short());
+    let names_first = |card: &Card| draw::text(card, str::to_string).contains(&sentence);
+    assert!(names_first(&queued), "{queued:#?}");
+    assert!(!names_first(&unrelated) && !names_first(&queued.without(GuardedPart::Past)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -128,6 +128,19 @@ impl Ledger {
         Ok(row.and_then(|row| self.read_view(row)))
     }
 
+    /// Returns a running request that holds a target or an object for which request `id` waits.
+    pub async fn blocker_of(&self, id: RequestId) -> Result<Option<RequestId>> {
+        let query = sqlx::query_scalar!(
+            r#"select other.request as "request!" from run u, run other
+               where u.request = $1 and u.started_at is null and u.ended_at is null
+                 and other.started_at is not null and other.ended_at is null and not other.aside
+                 and (shares_target(other, u) or not u.urgent and shares_object(other, u))
+               order by other.started_at limit 1"#,
+            id.0
+        );
+        Ok(query.fetch_optional(&self.pool).await.map_err(sql("find a blocking request"))?.map(RequestId))
+    }
+
     /// Returns the newest 200 requests that wait for votes or have a question for people.
     pub async fn undecided(&self) -> Result<Vec<RequestView>> {
         let (mut found, mut before) = (Vec::new(), None::<DateTime<Utc>>);
