@@ -1,6 +1,7 @@
 //! Faults that a practice cluster can simulate while it runs.
 
 use serde::{Deserialize, Serialize};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -15,6 +16,8 @@ pub struct Faults {
     fail_code: AtomicU16,
     fail_share_ppm: AtomicU32,
     spare_reads: AtomicBool,
+    /// If not empty, only calls whose path ends with this text can fail.
+    failing_path: Mutex<String>,
     /// The HTTP status with which an admission webhook denies all mutating calls, or 0.
     deny_writes: AtomicU16,
     drop_answers: AtomicU32,
@@ -72,6 +75,7 @@ impl Default for Faults {
             fail_code: AtomicU16::new(500),
             fail_share_ppm: AtomicU32::new(0),
             spare_reads: AtomicBool::new(false),
+            failing_path: Mutex::default(),
             deny_writes: AtomicU16::new(0),
             drop_answers: AtomicU32::new(0),
             drop_watches: watch::Sender::new(0),
@@ -106,6 +110,10 @@ impl Faults {
     /// Limits the failures of `fail_next` and `fail_share` to mutating calls.
     pub fn spare_reads(&self, on: bool) {
         self.spare_reads.store(on, SeqCst);
+    }
+    /// Limits the failures of `fail_next` and `fail_share` to paths that end with this text.
+    pub fn fail_only(&self, path: &str) {
+        *self.failing_path.lock().unwrap() = path.into();
     }
     /// Denies all mutating calls with this status, like an admission webhook. 0 ends the fault.
     pub fn deny_writes(&self, code: u16) {
@@ -145,6 +153,7 @@ impl Faults {
         self.fail_next(0, 500);
         self.fail_share(0.0, 500);
         self.spare_reads(false);
+        self.fail_only("");
         self.deny_writes(0);
         self.drop_answers(0);
         self.watches_gone(false);
@@ -181,14 +190,15 @@ impl Faults {
     }
 
     /// Waits for the simulated latency, then decides whether the call fails.
-    pub(crate) async fn meet(&self, is_read: bool) -> Fate {
+    pub(crate) async fn meet(&self, path: &str, is_read: bool) -> Fate {
         self.calls.fetch_add(1, SeqCst);
         let latency = self.latency_us.load(SeqCst);
         if latency > 0 {
             tokio::time::sleep(Duration::from_micros(latency)).await;
         }
         let unlucky = rand::random::<f64>() * 1e6 < f64::from(self.fail_share_ppm.load(SeqCst));
-        let is_spared = is_read && self.spare_reads.load(SeqCst);
+        let is_spared =
+            is_read && self.spare_reads.load(SeqCst) || !path.ends_with(&*self.failing_path.lock().unwrap());
         if !is_spared && (take_one(&self.fail_next) || unlucky) {
             Fate::Fail(self.fail_code.load(SeqCst))
         } else {

@@ -410,3 +410,16 @@ async fn a_hook_that_becomes_an_ordinary_object_is_not_a_leftover() {
     helm.succeeds(&format!("helm-upgrade web {}", helm.upload("2.0.0", LEVEL).await)).await;
     assert!(helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").is_some());
 }
+
+#[tokio::test]
+async fn helm_deletes_an_object_although_its_first_read_fails() {
+    let Some(helm) = Helm::new("release_failed_read").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let new = "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: other}\n";
+    let id = change_until_hook(&helm, "pre-upgrade", LEVEL, new).await;
+    helm.env.practice.faults().fail_only("/configmaps/level");
+    helm.env.practice.faults().fail_next(2, 500);
+    end_hook(&helm, "Complete").await;
+    helm.env.ends(id, RequestState::Succeeded).await;
+    assert!(helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").is_none());
+}
