@@ -25,6 +25,7 @@ pub mod inspection;
 pub mod json;
 pub mod lines;
 mod live;
+mod memory;
 pub mod metric;
 pub mod objects;
 pub mod outside;

@@ -1,12 +1,10 @@
 //! Finds facts that alerts do not contain: a pod's workload and node, and a workload's replicas.
 
 use crate::cluster::{Cluster, ClusterError, Result, by_word};
-use crate::objects::{controller, pods_of};
+use crate::objects::{controller, pods_of, text};
 use ledger::ObjectRef;
 use serde_json::Value;
 use std::collections::BTreeMap;
-
-const MAX_PODS: u32 = 5_000;
 
 /// The workload and the node of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,10 +18,8 @@ pub struct PodPlacement {
 
 /// Returns the workload and the node of each pod in a namespace, by pod name.
 pub async fn pod_placements(cluster: &Cluster, namespace: &str) -> Result<BTreeMap<String, PodPlacement>> {
-    let pods = cluster.list("v1", "Pod", Some(namespace), None, None, MAX_PODS).await?;
-    let placements =
-        pods.iter().filter_map(|pod| Some((pod["metadata"]["name"].as_str()?.to_string(), placement(pod))));
-    Ok(placements.collect())
+    let part = |pod: Value| (text(&pod, "/metadata/name"), placement(&pod));
+    Ok(cluster.list_parts("v1", "Pod", Some(namespace), None, None, part).await?.into_iter().collect())
 }
 
 pub(crate) fn placement(pod: &Value) -> PodPlacement {

@@ -2,6 +2,7 @@
 //! Without a limit, one broken cluster could use up the memory that Petrel needs for all clusters.
 
 use super::json_filter::JsonFilter;
+use super::page_size::PageSizes;
 use http::{Method, Request, Response, header::CONTENT_TYPE};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Bytes, Frame};
@@ -20,25 +21,41 @@ const MAX_PAGE_MEMORY: usize = 96 << 20;
 /// objects. Callers then follow the continue token as usual.
 pub async fn send_bounded<F>(
     request: Request<KubeBody>,
+    sizes: &PageSizes,
     send: impl Fn(Request<KubeBody>) -> F,
 ) -> kube::Result<Response<BoundedBody<KubeBody>>>
 where
     F: Future<Output = kube::Result<Response<KubeBody>>>,
 {
-    let (mut parts, body) = request.into_parts();
-    let mut query = parts.uri.query().unwrap_or_default().to_string();
-    while let Some(size) = page_size(&query).filter(|size| *size > 1 && parts.method == Method::GET) {
+    let (path, query) =
+        (request.uri().path().to_string(), request.uri().query().unwrap_or_default().to_string());
+    let Some(wanted) = page_size(&query).filter(|size| *size > 1 && request.method() == Method::GET) else {
+        return Ok(BoundedBody::wrap(send(request).await?, &query));
+    };
+    let (mut parts, _) = request.into_parts();
+    let mut size = sizes.get(&path).min(wanted);
+    loop {
+        // Selectors cannot contain this text, because their `=` is escaped.
+        let query = query.replace(&format!("limit={wanted}"), &format!("limit={size}"));
+        let uri = format!("{path}?{query}").parse::<http::Uri>();
+        parts.uri = uri.map_err(|error| kube::Error::HttpError(error.into()))?;
         let answer = send(Request::from_parts(parts.clone(), KubeBody::empty())).await?;
-        let (head, page) = BoundedBody::wrap(answer, &query).into_parts();
-        if let Some(page) = read_page(page).await.map_err(kube::Error::Service)? {
+        let (head, mut body) = BoundedBody::wrap(answer, &query).into_parts();
+        let mut page = Vec::new();
+        while let Some(frame) = body.frame().await {
+            page.extend_from_slice(&frame.map_err(kube::Error::Service)?.into_data().unwrap_or_default());
+            if size > 1 && body.share_of_page_limit() > 1.0 {
+                break;
+            }
+        }
+        if size == 1 || body.share_of_page_limit() <= 1.0 {
+            if body.share_of_page_limit() < 0.25 {
+                sizes.grow(&path, size);
+            }
             return Ok(Response::from_parts(head, BoundedBody::new(page.into(), false)));
         }
-        // Selectors cannot contain this text, because their `=` is escaped.
-        query = query.replace(&format!("limit={size}"), &format!("limit={}", size.div_ceil(4)));
-        let smaller = format!("{}?{query}", parts.uri.path()).parse::<http::Uri>();
-        parts.uri = smaller.map_err(|error| kube::Error::HttpError(error.into()))?;
+        size = sizes.shrink(&path, size);
     }
-    Ok(BoundedBody::wrap(send(Request::from_parts(parts, body)).await?, &query))
 }
 
 /// Returns `None` unless a query asks for a page of a list.
@@ -46,19 +63,6 @@ fn page_size(query: &str) -> Option<u32> {
     let size = query.split('&').find_map(|pair| pair.strip_prefix("limit="))?;
     let is_plain = !size.starts_with(['0', '+']) && !query.contains("watch=true");
     size.parse().ok().filter(|_| is_plain)
-}
-
-/// Returns `None` as soon as the page is too large.
-async fn read_page(mut body: BoundedBody<KubeBody>) -> Result<Option<Vec<u8>>, BoxError> {
-    let mut page = Vec::new();
-    while let Some(frame) = body.frame().await {
-        page.extend_from_slice(&frame?.into_data().unwrap_or_default());
-        if page.len() > MAX_PAGE_BYTES || body.filter.as_ref().map_or(0, JsonFilter::memory) > MAX_PAGE_MEMORY
-        {
-            return Ok(None);
-        }
-    }
-    Ok(Some(page))
 }
 
 /// The body of a response. Reading fails if it is too long.
@@ -75,6 +79,12 @@ pub struct BoundedBody<B> {
 impl<B> BoundedBody<B> {
     pub fn new(body: B, is_watch: bool) -> BoundedBody<B> {
         BoundedBody { body, is_watch, length: 0, longest: MAX_RESPONSE_BYTES, filter: None }
+    }
+
+    /// Returns how much of the limits for a page the response has used so far. 1.0 is the limit.
+    fn share_of_page_limit(&self) -> f64 {
+        let memory = self.filter.as_ref().map_or(0, JsonFilter::memory);
+        f64::max(self.length as f64 / MAX_PAGE_BYTES as f64, memory as f64 / MAX_PAGE_MEMORY as f64)
     }
 
     /// Limits the body of a response, and filters it if it is JSON.
@@ -175,8 +185,23 @@ mod tests {
                 std::future::ready(Ok(answer.body(KubeBody::from(page)).unwrap()))
             };
             let request = Request::get("/api/v1/pods?limit=8&continue=a").body(KubeBody::empty()).unwrap();
-            let page = send_bounded(request, send).await.unwrap().into_body().collect().await.unwrap();
-            assert_eq!(page.to_bytes().len(), 2 * object.len());
+            let page = send_bounded(request, &PageSizes::default(), send).await.unwrap();
+            assert_eq!(page.into_body().collect().await.unwrap().to_bytes().len(), 2 * object.len());
         }
+    }
+
+    #[tokio::test]
+    async fn later_pages_stay_small_until_their_objects_are_small_again() {
+        let (sizes, asked) = (PageSizes::default(), std::cell::RefCell::new(Vec::new()));
+        for object_bytes in [MAX_PAGE_BYTES / 3, MAX_PAGE_BYTES / 3, 1, 1, 1, 1] {
+            let send = |request: Request<KubeBody>| {
+                let size = page_size(request.uri().query().unwrap()).unwrap();
+                asked.borrow_mut().push(size);
+                std::future::ready(Ok(Response::new(KubeBody::from(vec![0; object_bytes * size as usize]))))
+            };
+            let request = Request::get("/api/v1/pods?limit=8").body(KubeBody::empty()).unwrap();
+            send_bounded(request, &sizes, send).await.unwrap();
+        }
+        assert_eq!(asked.take(), [8, 2, 2, 2, 4, 8, 8]);
     }
 }

@@ -62,12 +62,18 @@ impl Cluster {
     /// Sends a call, and parses the response as JSON.
     /// If the response to a write is not valid JSON, the error says that its outcome is unknown.
     pub(super) async fn json(&self, call: ApiCall<'_>) -> Result<Value> {
-        let writes = call.writes;
+        let (writes, returns_object, what) = (call.writes, call.returns_object, call.what);
         let text = self.call(call).await?;
         serde_json::from_slice(&text).map_err(|error| {
-            let why = format!(
-                "the answer is not JSON ({error}). Check whether a gateway answers instead of the API server"
-            );
+            let why = match returns_object && text.starts_with(b"{") && !error.is_eof() {
+                true => format!(
+                    "Petrel cannot read the JSON of {what} ({error}). Look for invalid or deeply nested \
+                     values with `kubectl get -o json --show-managed-fields`"
+                ),
+                false => format!(
+                    "the answer is not JSON ({error}). Check whether a gateway answers instead of the API server"
+                ),
+            };
             if writes { self.unreachable(why) } else { self.general_error(why) }
         })
     }

@@ -4,6 +4,7 @@ use super::{
     answer::error_chain,
     bounded::{BoundedBody, send_bounded},
     config::ClusterConfig,
+    page_size::PageSizes,
 };
 use crate::endpoint::hide_secret;
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -83,10 +84,13 @@ fn renewing(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle)
         config: config.clone(),
         silence,
         renewal: Arc::default(),
+        page_sizes: PageSizes::default(),
     });
     let service = tower::service_fn(move |request: Request<Body>| {
         let connection = connection.clone();
-        send_bounded(request, move |request| connection.clone().send(request))
+        async move {
+            send_bounded(request, &connection.page_sizes, |request| connection.clone().send(request)).await
+        }
     });
     Ok(Client::new(service, "default"))
 }
@@ -99,6 +103,7 @@ struct Connection {
     current: RwLock<(u64, SignedIn)>,
     /// Allows only one renewal of credentials at a time.
     renewal: Arc<tokio::sync::Mutex<()>>,
+    page_sizes: PageSizes,
 }
 
 impl Connection {

@@ -4,6 +4,8 @@
 //! The filter replaces invalid UTF-8, and empties values that are too deep or too many. In a single
 //! object, it empties only parts of `managedFields`, because diffs and undos need the rest.
 
+use serde_json::Value;
+
 /// Levels to keep in a list. The parser allows 128.
 const MAX_LIST_DEPTH: usize = 110;
 /// Levels to keep in `managedFields`. Real objects need about 20.
@@ -154,10 +156,23 @@ impl JsonFilter {
     }
 }
 
+/// Returns about how many bytes of memory a parsed value needs, including its strings.
+pub(super) fn memory_of(value: &Value) -> usize {
+    let entry = |value| ENTRY_MEMORY + memory_of(value);
+    match value {
+        Value::String(text) => text.len(),
+        Value::Array(all) if !all.is_empty() => ARRAY_MEMORY + all.iter().map(entry).sum::<usize>(),
+        Value::Object(all) if !all.is_empty() => {
+            MAP_MEMORY + all.iter().map(|(key, value)| key.len() + entry(value)).sum::<usize>()
+        }
+        _ => 0,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     /// Also asserts that the result does not depend on where the parts of the stream end.
     fn filtered(new: fn() -> JsonFilter, text: impl AsRef<[u8]>) -> Value {

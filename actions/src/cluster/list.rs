@@ -2,6 +2,7 @@
 
 use super::call::JSON;
 use super::error::{ClusterError, Result};
+use super::list_memory::ListMemory;
 use super::object::what;
 use super::path;
 use super::registry::Cluster;
@@ -46,13 +47,25 @@ impl Cluster {
     ) -> Result<Vec<Value>> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         let selectors = [("labelSelector", labels), ("fieldSelector", fields)];
-        // The API server omits kind and version in lists, but code that shows objects needs them.
-        let complete = |mut item: Value| {
-            item["apiVersion"] = api_version.into();
-            item["kind"] = kind.into();
-            item
+        let keep = |item, memory: &mut ListMemory| memory.keep(with_type(item, api_version, kind));
+        Ok(self.pages(OBJECTS, &path, kind, selectors, limit, keep).await?.1)
+    }
+
+    /// Lists all objects of a kind, and keeps what `select` returns. Only that needs memory.
+    pub async fn list_selected(
+        &self,
+        api_version: &str,
+        kind: &str,
+        namespace: Option<&str>,
+        fields: Option<&str>,
+        select: impl Fn(Value) -> Option<Value>,
+    ) -> Result<Vec<Value>> {
+        let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
+        let keep = |item, memory: &mut ListMemory| {
+            select(with_type(item, api_version, kind)).map(|kept| memory.keep(kept)).transpose()
         };
-        Ok(self.pages(OBJECTS, &path, kind, selectors, limit, complete).await?.1)
+        let (_, kept) = self.pages(OBJECTS, &path, kind, [("fieldSelector", fields)], u32::MAX, keep).await?;
+        Ok(kept.into_iter().flatten().collect())
     }
 
     /// Lists objects without their content, for example Secrets by their labels.
@@ -65,22 +78,34 @@ impl Cluster {
         limit: u32,
     ) -> Result<Vec<Value>> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
-        Ok(self.pages(METADATA, &path, kind, [("labelSelector", Some(labels))], limit, |item| item).await?.1)
+        let keep = |item, memory: &mut ListMemory| memory.keep(item);
+        Ok(self.pages(METADATA, &path, kind, [("labelSelector", Some(labels))], limit, keep).await?.1)
     }
 
-    /// Lists all objects of a kind in all namespaces, and keeps only what `part` returns for each.
-    /// Even 100,000 pods therefore need little memory.
+    /// Returns the namespaces and names of up to `limit` objects of a kind.
+    pub async fn list_names(&self, api_version: &str, kind: &str, limit: u32) -> Result<Vec<ObjectRef>> {
+        let path = path::path(&self.locate_kind(api_version, kind).await?, None, None)?;
+        let name = |item: Value, _: &mut ListMemory| {
+            let field = |name: &str| item["metadata"][name].as_str();
+            Ok(ObjectRef::new(api_version, kind, field("namespace"), field("name").unwrap_or_default()))
+        };
+        Ok(self.pages(METADATA, &path, kind, [], limit, name).await?.1)
+    }
+
+    /// Lists all objects of a kind, and keeps only what `part` returns for each.
+    /// Parts must be small, because [`ListMemory`] does not count them.
     pub async fn list_parts<T>(
         &self,
         api_version: &str,
         kind: &str,
+        namespace: Option<&str>,
         labels: Option<&str>,
         fields: Option<&str>,
         part: impl Fn(Value) -> T,
     ) -> Result<Vec<T>> {
-        let path = path::path(&self.locate_kind(api_version, kind).await?, None, None)?;
+        let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         let selectors = [("labelSelector", labels), ("fieldSelector", fields)];
-        Ok(self.pages(OBJECTS, &path, kind, selectors, u32::MAX, part).await?.1)
+        Ok(self.pages(OBJECTS, &path, kind, selectors, u32::MAX, |item, _| Ok(part(item))).await?.1)
     }
 
     /// Returns up to `limit` objects of a kind from all namespaces, and the token for the next page
@@ -125,7 +150,7 @@ impl Cluster {
     }
 
     /// Returns the `Table` that the API server prints for `kubectl get`, up to `limit` rows.
-    /// The table contains the metadata of the objects, but not their content.
+    /// Each row has only the name, the namespace and the owners of its object.
     pub async fn table(
         &self,
         api_version: &str,
@@ -135,8 +160,15 @@ impl Cluster {
         limit: u32,
     ) -> Result<Value> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
+        let keep = |mut row: Value, memory: &mut ListMemory| {
+            if let Some(metadata) = row.pointer_mut("/object/metadata").and_then(Value::as_object_mut) {
+                metadata
+                    .retain(|field, _| matches!(field.as_str(), "name" | "namespace" | "ownerReferences"));
+            }
+            memory.keep(row)
+        };
         let (mut table, rows) =
-            self.pages(ROWS, &path, kind, [("labelSelector", labels)], limit, |row| row).await?;
+            self.pages(ROWS, &path, kind, [("labelSelector", labels)], limit, keep).await?;
         table["rows"] = rows.into();
         Ok(table)
     }
@@ -152,7 +184,7 @@ impl Cluster {
         Ok([entries(&mut core["items"]), entries(&mut others["items"])].concat())
     }
 
-    /// Reads a list page by page, up to `limit` entries, and converts each entry with `part`. Also
+    /// Reads a list page by page, up to `limit` entries, and converts each entry with `keep`. Also
     /// returns the last page without its entries.
     async fn pages<T, const N: usize>(
         &self,
@@ -161,9 +193,9 @@ impl Cluster {
         kind: &str,
         selectors: [(&str, Option<&str>); N],
         limit: u32,
-        part: impl Fn(Value) -> T,
+        keep: impl Fn(Value, &mut ListMemory) -> Result<T, String>,
     ) -> Result<(Value, Vec<T>)> {
-        let mut all: Vec<T> = Vec::new();
+        let (mut all, mut memory) = (Vec::new(), ListMemory::default());
         let mut token: Option<String> = None;
         let mut restarted = false;
         loop {
@@ -174,12 +206,15 @@ impl Cluster {
             let mut page = match self.read_as(accept, page, &format!("{kind} list")).await {
                 // Status 410 means that the continue token has expired. Start again, once.
                 Err(ClusterError::Other { status: Some(410), .. }) if token.is_some() && !restarted => {
-                    (all, token, restarted) = (Vec::new(), None, true);
+                    (all, memory, token, restarted) = (Vec::new(), ListMemory::default(), None, true);
                     continue;
                 }
                 page => page?,
             };
-            all.extend(entries(&mut page[field]).into_iter().map(&part));
+            for entry in entries(&mut page[field]) {
+                let kept = keep(entry, &mut memory);
+                all.push(kept.map_err(|why| self.general_error(format!("{kind} list: {why}")))?);
+            }
             token = continue_token(&page);
             if token.is_none() || all.len() >= limit as usize {
                 all.truncate(limit as usize);
@@ -187,6 +222,15 @@ impl Cluster {
             }
         }
     }
+}
+
+/// Adds the kind and the version, which the API server omits in lists.
+fn with_type(mut item: Value, api_version: &str, kind: &str) -> Value {
+    if item.is_object() {
+        item["apiVersion"] = api_version.into();
+        item["kind"] = kind.into();
+    }
+    item
 }
 
 fn continue_token(page: &Value) -> Option<String> {

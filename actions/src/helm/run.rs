@@ -11,6 +11,7 @@ use super::source;
 use crate::cluster::{Cluster, without_objects};
 use crate::compute::mask_or_omit;
 use crate::json;
+use crate::memory::container_limit;
 use crate::objects::Secrets;
 use crate::shorten::truncate_chars;
 use http::{Method, StatusCode};
@@ -38,9 +39,6 @@ const MEMORY: u64 = 1 << 30;
 const LEAST_MEMORY: u64 = 192 << 20;
 /// The bytes of the container's memory that one `helm` leaves to Petrel.
 const OWN_MEMORY: u64 = 128 << 20;
-/// The files with the container's memory limit, for cgroup v2 and v1.
-const CONTAINER_LIMITS: [&str; 2] =
-    ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 /// Maximum output of `helm` in bytes.
 const LARGEST_ANSWER: u64 = 32 << 20;
 /// Maximum time to wait for a [`render_permit`].
@@ -262,8 +260,7 @@ async fn run(
         }
         _ => format!("cannot run helm: {error}"),
     };
-    let container = CONTAINER_LIMITS.iter().find_map(|file| std::fs::read_to_string(file).ok());
-    let bytes = memory_limit(&container.unwrap_or_default());
+    let bytes = memory_limit(container_limit());
     let proxy = ApiProxy::open().await.map_err(failed)?;
     let mut child = Command::new(&source::settings().program)
         .args(arguments)
@@ -311,10 +308,9 @@ async fn run(
     }
 }
 
-/// Returns how many bytes one `helm` may use. `container` is the text of the cgroup's limit.
+/// Returns how many bytes one `helm` may use. `container` is the container's limit in bytes.
 /// `helm` must fail before the container reaches that limit, or Kubernetes kills Petrel too.
-fn memory_limit(container: &str) -> u64 {
-    let container: u64 = container.trim().parse().unwrap_or(u64::MAX);
+fn memory_limit(container: u64) -> u64 {
     container.saturating_sub(OWN_MEMORY).clamp(LEAST_MEMORY, MEMORY)
 }
 
@@ -361,8 +357,8 @@ mod tests {
 
     #[test]
     fn helm_gets_less_memory_than_its_container_has() {
-        let limits = ["536870912\n", "1000\n", "4294967296\n", "max\n", ""];
-        assert_eq!(limits.map(|container| memory_limit(container) >> 20), [384, 192, 1024, 1024, 1024]);
+        let limits = [512 << 20, 1000, 4 << 30, u64::MAX];
+        assert_eq!(limits.map(|container| memory_limit(container) >> 20), [384, 192, 1024, 1024]);
     }
 
     #[tokio::test]

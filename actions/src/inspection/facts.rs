@@ -113,7 +113,7 @@ pub(super) async fn read(
     }
     let version = KINDS.iter().find(|(known, ..)| *known == kind).map_or("v1", |(_, version, _)| version);
     let fields = (kind == "Secret").then_some("type=kubernetes.io/tls");
-    let listing = cluster.list_parts(version, kind, None, fields, |object| part(kind, object));
+    let listing = cluster.list_selected(version, kind, None, fields, |object| Some(part(kind, object)));
     match tokio::time::timeout(LIST_TIMEOUT, listing).await {
         Ok(Ok(objects)) => Ok(objects),
         Ok(Err(ClusterError::NotFound { .. })) => Ok(Vec::new()),

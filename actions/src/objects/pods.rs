@@ -24,15 +24,14 @@ pub async fn pods_of(cluster: &Cluster, workload: &ObjectRef, object: &Value) ->
 /// Returns the pods of any controller, without completed and failed pods. Needs no right to read
 /// the controller, but lists the whole namespace.
 pub async fn pods_controlled_by(cluster: &Cluster, owner: &ObjectRef) -> Result<Vec<Value>> {
-    let pods = cluster.list("v1", "Pod", owner.namespace.as_deref(), None, Some(NOT_ENDED), u32::MAX).await?;
     let is_owner = |found: &Value| found["uid"].as_str() == owner.uid.as_deref();
-    Ok(pods.into_iter().filter(|pod| controller(pod).is_some_and(is_owner)).collect())
+    let select = |pod: Value| controller(&pod).is_some_and(is_owner).then_some(pod);
+    cluster.list_selected("v1", "Pod", owner.namespace.as_deref(), Some(NOT_ENDED), select).await
 }
 
 /// Returns the pods that mount a PersistentVolumeClaim. Includes completed and failed pods, because
 /// they also block the deletion of the claim.
 pub async fn pods_with(cluster: &Cluster, claim: &ObjectRef) -> Result<Vec<Value>> {
-    let pods = cluster.list("v1", "Pod", claim.namespace.as_deref(), None, None, u32::MAX).await?;
     let mounts = |pod: &Value| {
         items(&pod["spec"]["volumes"]).any(|volume| {
             volume["persistentVolumeClaim"]["claimName"] == *claim.name
@@ -41,7 +40,9 @@ pub async fn pods_with(cluster: &Cluster, claim: &ObjectRef) -> Result<Vec<Value
                     && format!("{}-{}", text(pod, "/metadata/name"), text(volume, "/name")) == claim.name
         })
     };
-    Ok(pods.into_iter().filter(mounts).collect())
+    cluster
+        .list_selected("v1", "Pod", claim.namespace.as_deref(), None, |pod| mounts(&pod).then_some(pod))
+        .await
 }
 
 /// Returns the label selector of a workload's pods, or `None` if it selects no pods.

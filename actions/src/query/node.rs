@@ -132,8 +132,8 @@ pub async fn measure(cluster: &Cluster, nodes: &mut [Node]) -> Result<Vec<(Strin
     };
     let (requests, usage, drivers) = join3(
         requests(cluster, nodes),
-        cluster.list_parts("metrics.k8s.io/v1beta1", "NodeMetrics", None, None, usage),
-        cluster.list_parts("storage.k8s.io/v1", "CSINode", None, None, limits),
+        cluster.list_parts("metrics.k8s.io/v1beta1", "NodeMetrics", None, None, None, usage),
+        cluster.list_parts("storage.k8s.io/v1", "CSINode", None, None, None, limits),
     )
     .await;
     for (node, size) in requests? {
@@ -158,7 +158,8 @@ pub async fn measure(cluster: &Cluster, nodes: &mut [Node]) -> Result<Vec<(Strin
 /// Returns the node name and the requests of each pod.
 async fn requests(cluster: &Cluster, nodes: &[Node]) -> Result<Vec<(String, Size)>> {
     let request = |pod: Value| (text(&pod, "/spec/nodeName"), size(&pod["spec"]));
-    let pods = async |fields: String| cluster.list_parts("v1", "Pod", None, Some(&fields), request).await;
+    let pods =
+        async |fields: String| cluster.list_parts("v1", "Pod", None, None, Some(&fields), request).await;
     if nodes.len() > FEW {
         return pods(NOT_ENDED.into()).await;
     }

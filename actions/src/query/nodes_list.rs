@@ -120,7 +120,7 @@ impl Query for NodesList {
             let labels = selector::given(matches)?;
             let now = Timestamp::now();
             let read = |node| Node::read(&node, now);
-            let mut nodes = cluster.list_parts("v1", "Node", labels.as_deref(), None, read).await?;
+            let mut nodes = cluster.list_parts("v1", "Node", None, labels.as_deref(), None, read).await?;
             let labelled = nodes.len();
             nodes.retain(|node| is_wanted(node, matches));
             let missing = measure(cluster, &mut nodes).await?;

@@ -441,3 +441,22 @@ async fn a_cluster_behind_a_proxy_is_reached_through_it() {
     let behind = environment.also(&environment.practice.kubeconfig().replace(&cluster, &proxied), 5);
     behind.get(&checkout()).await.unwrap();
 }
+
+#[tokio::test]
+async fn an_unreadable_object_is_named_and_no_gateway_is_blamed() {
+    let environment = Environment::shop().await;
+    let deep = (0..130).fold(json!({}), |inner, _| json!({"f:a": inner}));
+    let mut object = environment.object("Deployment", "checkout");
+    object["spec"]["template"]["metadata"]["managedFields"] = json!([{"fieldsV1": deep}]);
+    environment.practice.apply(object);
+    let error = environment.cluster.get(&checkout()).await.unwrap_err().to_string();
+    assert!(error.contains("JSON of Deployment shop/checkout") && !error.contains("gateway"), "{error}");
+}
+
+#[tokio::test]
+async fn a_table_keeps_no_metadata_that_an_owner_can_make_large() {
+    let environment = Environment::shop().await;
+    let table = environment.cluster.table("v1", "Pod", Some("shop"), None, 1).await.unwrap();
+    let metadata = table["rows"][0]["object"]["metadata"].as_object().unwrap();
+    assert_eq!(metadata.keys().collect::<Vec<_>>(), ["name", "namespace", "ownerReferences"]);
+}

@@ -4,7 +4,7 @@ use crate::cache::Cache;
 use actions::catalogue::catalogue;
 use actions::cluster::{Cluster, ClusterError, KubernetesUser, by_word};
 use futures::future::{join, join_all};
-use serde_json::Value;
+use ledger::ObjectRef;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// Names older than this are read again in the background.
@@ -73,7 +73,7 @@ impl NameCache {
 
 async fn read(cluster: &Cluster) -> ClusterNames {
     let built_in = KINDS.map(|(version, kind, short)| async move {
-        let objects = cluster.list(version, kind, None, None, None, MAX_OBJECTS).await;
+        let objects = cluster.list_names(version, kind, MAX_OBJECTS).await;
         named(short, objects)
     });
     // Also read the custom resources that runbooks work with.
@@ -84,7 +84,7 @@ async fn read(cluster: &Cluster) -> ClusterNames {
         .collect();
     let custom = runbooks.into_iter().map(|(short, kind)| async move {
         let objects = match cluster.kind_of(kind).await {
-            Ok(found) => cluster.list(&found.api_version, &found.kind, None, None, None, MAX_OBJECTS).await,
+            Ok(found) => cluster.list_names(&found.api_version, &found.kind, MAX_OBJECTS).await,
             Err(error) => Err(error),
         };
         named(&short.to_ascii_lowercase(), objects)
@@ -95,26 +95,20 @@ async fn read(cluster: &Cluster) -> ClusterNames {
 
 /// Returns the names of objects. Ignores errors: completion then suggests nothing, and the command
 /// itself reports the problem.
-fn named(short: &str, objects: Result<Vec<Value>, ClusterError>) -> Vec<(String, String)> {
-    let field = |object: &Value, name: &str| object["metadata"][name].as_str().map(str::to_string);
-    let name =
-        |object: &Value| Some((field(object, "namespace")?, format!("{short}/{}", field(object, "name")?)));
-    objects.unwrap_or_default().iter().filter_map(name).collect()
+fn named(short: &str, objects: Result<Vec<ObjectRef>, ClusterError>) -> Vec<(String, String)> {
+    let name = |object: ObjectRef| Some((object.namespace?, format!("{short}/{}", object.name)));
+    objects.unwrap_or_default().into_iter().filter_map(name).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn completion_offers_targets_of_one_namespace() {
-        let object =
-            |namespace: &str, name: &str| json!({ "metadata": { "namespace": namespace, "name": name } });
-        let known = ClusterNames(named(
-            "deploy",
-            Ok(vec![object("shop", "cart"), object("infra", "dns"), json!({})]),
-        ));
+        let object = |namespace, name| ObjectRef::new("apps/v1", "Deployment", namespace, name);
+        let objects = vec![object(Some("shop"), "cart"), object(Some("infra"), "dns"), object(None, "")];
+        let known = ClusterNames(named("deploy", Ok(objects)));
         let all = known.namespaces();
         assert_eq!(known.targets(&all, Some("shop")), ["deploy/cart"]);
         assert_eq!(known.targets(&all, None).len(), 2);

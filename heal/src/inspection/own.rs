@@ -62,7 +62,7 @@ async fn all(
 async fn matching_nodes(cluster: &Cluster, pattern: &str) -> Result<Vec<(&'static str, String)>, String> {
     let name = |node: serde_json::Value| node["metadata"]["name"].as_str().unwrap_or_default().to_string();
     let names =
-        cluster.list_parts("v1", "Node", None, None, name).await.map_err(|error| error.to_string())?;
+        cluster.list_parts("v1", "Node", None, None, None, name).await.map_err(|error| error.to_string())?;
     let names: Vec<_> = names.into_iter().filter(|name| glob::matches(pattern, name)).collect();
     if names.is_empty() {
         return Err(format!("no node matches {pattern}"));

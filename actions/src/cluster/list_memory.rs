@@ -1,0 +1,89 @@
+//! Limits the memory of the lists that Petrel is reading. Without a limit, the owner of one
+//! namespace could create large objects until a list of them makes Kubernetes kill Petrel.
+
+use super::json_filter::memory_of;
+use crate::memory::container_limit;
+use serde_json::Value;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// A list of up to this many bytes never fails, so that large lists cannot block small ones.
+const SMALL_LIST: usize = 16 << 20;
+/// The budget in bytes if the container has no memory limit, or a very large one.
+const MAX_BUDGET: u64 = 2 << 30;
+
+static BUDGET: LazyLock<ListBudget> = LazyLock::new(|| ListBudget {
+    limit: (container_limit() / 2).min(MAX_BUDGET) as usize,
+    used: AtomicUsize::new(0),
+});
+
+/// The bytes that all lists of a process share.
+struct ListBudget {
+    limit: usize,
+    used: AtomicUsize,
+}
+
+/// The part of the budget that one list uses. Dropping this value frees that part.
+pub struct ListMemory<'a> {
+    budget: &'a ListBudget,
+    bytes: usize,
+    /// The bytes of the largest object so far, and its namespace and name.
+    largest: (usize, String),
+}
+
+impl Default for ListMemory<'static> {
+    fn default() -> Self {
+        ListMemory::within(&BUDGET)
+    }
+}
+
+impl ListMemory<'_> {
+    fn within(budget: &ListBudget) -> ListMemory<'_> {
+        ListMemory { budget, bytes: 0, largest: Default::default() }
+    }
+
+    /// Counts an object or a table row, and returns it. Fails if the budget is used up.
+    pub fn keep(&mut self, entry: Value) -> Result<Value, String> {
+        let bytes = memory_of(&entry);
+        if bytes > self.largest.0 {
+            let object = if entry["cells"].is_array() { &entry["object"] } else { &entry };
+            let name = ["namespace", "name"].iter().filter_map(|part| object["metadata"][part].as_str());
+            self.largest = (bytes, name.collect::<Vec<_>>().join("/"));
+        }
+        self.bytes += bytes;
+        let used = self.budget.used.fetch_add(bytes, Relaxed) + bytes;
+        if self.bytes <= SMALL_LIST || used <= self.budget.limit {
+            return Ok(entry);
+        }
+        // Name the object only in the log, because it can be in a hidden namespace (G13).
+        tracing::warn!(largest = self.largest.1, bytes = self.largest.0, "a list needs too much memory");
+        Err(format!(
+            "the objects exceed the {} MiB of memory that Petrel has for lists. Select fewer objects, or \
+             delete the largest one, which Petrel's log names",
+            self.budget.limit >> 20
+        ))
+    }
+}
+
+impl Drop for ListMemory<'_> {
+    fn drop(&mut self) {
+        self.budget.used.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn large_lists_share_a_budget_and_do_not_block_small_ones() {
+        let budget = ListBudget { limit: 3 * SMALL_LIST, used: AtomicUsize::new(0) };
+        let object = json!({"data": "x".repeat(SMALL_LIST - 1000)});
+        let fill = |list: &mut ListMemory| (0..10).take_while(|_| list.keep(object.clone()).is_ok()).count();
+        let (mut first, mut second) = (ListMemory::within(&budget), ListMemory::within(&budget));
+        assert_eq!([fill(&mut first), fill(&mut second)], [3, 1]);
+        drop((first, second));
+        assert_eq!(fill(&mut ListMemory::within(&budget)), 3);
+    }
+}
