@@ -131,6 +131,25 @@ async fn a_link_cannot_be_hidden_and_restored_but_its_identity_can_link_again() 
 }
 
 #[tokio::test]
+async fn a_link_code_can_be_neither_hidden_nor_revived() {
+    let (ledger, pool) = fresh_with_sql("hostilerevivedcode").await;
+    let offer = LinkOffer { person: Person("ann".into()), actor: actor("ann"), room: None, key: "k".into() };
+    let (lasts, now) = (SignedDuration::from_mins(10), Timestamp::now());
+    ledger.offer_link(&offer, &[1; 32], lasts, now).await.unwrap();
+    for hide in [
+        "update link_offer set actor = 'console:nobody'",
+        "update link_offer set expires_at = '2000-01-01'",
+        "update link_offer set signature = ''",
+    ] {
+        assert!(refused(&pool, hide).await.contains("new code"), "{hide}");
+    }
+    ledger.redeem_link(&[1; 32], &"slack:T1:U1".parse().unwrap(), now).await.unwrap();
+    write(&pool, "update link_offer set code = sha256('other'), used_by = null, used_at = null").await;
+    let revive = "update link_offer set code = decode(repeat('01', 32), 'hex')";
+    assert!(refused(&pool, revive).await.contains("new code"));
+}
+
+#[tokio::test]
 async fn a_changed_position_of_the_audit_stream_sends_everything_again() {
     let (ledger, pool) = fresh_with_sql("hostileposition").await;
     ledger.store_audit_position("siem", 3).await.unwrap();

@@ -211,7 +211,7 @@ async fn notify(app: &App, offer: &LinkOffer, new: &Actor, key: &str) -> Result<
         Some(room) if actor == by => vec![room.clone()],
         _ => rooms,
     };
-    send_to_person(app, person, &card, &format!("people:{key}"), choose).await
+    send_to_person(app, person, &card, &format!("people:{key}:{new}"), choose).await
 }
 
 /// Stores a passkey and notifies its person. Returns false if the passkey is already stored, or if
