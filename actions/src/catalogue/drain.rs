@@ -4,6 +4,7 @@ use super::pod_impact::short_lived_volumes;
 use super::prelude::*;
 use super::support::chosen::{count_fact, select_objects};
 use super::workload::budgets;
+use crate::cluster::ListMemory;
 use crate::cluster::{NODES, POD_EVICTIONS};
 use crate::json::items;
 use crate::objects::{controller, pods_to_move, text};
@@ -51,7 +52,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         |name: &str, uid: Option<String>| ObjectRef { uid, ..ObjectRef::new("v1", "Node", None, name) };
     let nodes = select_objects(cluster, &object(&target.name, None)).await?;
     let names: Vec<String> = nodes.iter().map(|node| text(node, "/metadata/name")).collect();
-    let pods = try_join_all(names.iter().map(|name| pods_to_move(cluster, name))).await?.concat();
+    let memory = ListMemory::default();
+    let pods = try_join_all(names.iter().map(|name| pods_to_move(cluster, name, &memory))).await?;
+    let pods: Vec<Value> = pods.into_iter().flatten().collect();
     let is_open = |node: &&Value| node["spec"]["unschedulable"] != true;
     if pods.is_empty() && !nodes.iter().any(|node| is_open(&node)) {
         return Err(PlanError::Nothing(format!("there are no pods to move on {}", nodes_in_words(&names))));

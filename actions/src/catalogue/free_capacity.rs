@@ -1,15 +1,15 @@
 //! Counts how many more pods of a workload fit on the nodes, like the scheduler.
 //! The count considers allocatable resources, requests, node selectors, node affinity and taints.
 
-use crate::cluster::{Cluster, ClusterError};
+use crate::cluster::{Cluster, ClusterError, ListMemory};
 use crate::json::{has_condition, items};
-use crate::objects::{Selector, amount, is_live, requests, text};
+use crate::objects::{Selector, amount, is_live, placement_fields, requests, text};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Maximum number of nodes or pods in one list. Larger clusters are not counted.
-const MAX_OBJECTS: u32 = 20_000;
+/// Maximum number of nodes that Petrel reads.
+const MAX_NODES: u32 = 20_000;
 /// Time limit for reading nodes and pods. It must fit into the ten seconds that planning may take.
 const PATIENCE: Duration = Duration::from_secs(4);
 /// Number of nodes whose pods are read at the same time.
@@ -50,10 +50,13 @@ impl FreeCapacity {
 }
 
 async fn read(cluster: &Cluster, pod_spec: &Value, wanted: u32) -> Result<FreeCapacity, ClusterError> {
-    let nodes = cluster.list("v1", "Node", None, None, None, MAX_OBJECTS).await?;
+    let nodes = cluster.list("v1", "Node", None, None, None, MAX_NODES).await?;
+    let memory = &ListMemory::default();
     let pods = |fields: String| async move {
         let fields = format!("{fields},status.phase!=Succeeded,status.phase!=Failed");
-        cluster.list("v1", "Pod", None, None, Some(&fields), MAX_OBJECTS).await
+        cluster
+            .list_selected("v1", "Pod", None, Some(&fields), memory, |pod| Some(placement_fields(pod)))
+            .await
     };
     count_until(pod_spec, wanted, nodes, pods).await
 }
@@ -73,7 +76,7 @@ where
     let mut free: u32 = 0;
     for some in first.chunks(AT_ONCE) {
         let read = some.iter().map(|node| pods(format!("spec.nodeName={}", text(node, "/metadata/name"))));
-        let running = futures::future::try_join_all(read).await?.concat();
+        let running: Vec<Value> = futures::future::try_join_all(read).await?.into_iter().flatten().collect();
         free = free.saturating_add(count(pod_spec, some, &running));
         if free >= wanted {
             return Ok(FreeCapacity::For(free));
@@ -83,9 +86,6 @@ where
         return Ok(FreeCapacity::For(free));
     }
     let running = pods("spec.nodeName!=".into()).await?;
-    if running.len() >= MAX_OBJECTS as usize {
-        return Ok(FreeCapacity::Unknown(format!("there are more than {MAX_OBJECTS} pods")));
-    }
     Ok(FreeCapacity::For(free.saturating_add(count(pod_spec, rest, &running))))
 }
 

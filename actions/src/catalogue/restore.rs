@@ -85,6 +85,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let wanted = signed_version(ledger, &subject, number).await?;
     let now =
         watcher::comparable_configuration(context.cluster.name(), &subject.object, ledger.keys(), &wanted);
+    if [&now, &wanted].iter().any(|version| version.get(watcher::TOO_LARGE_FIELD).is_some()) {
+        let why = format!("version {number} or the present object is too large to compare; use apply");
+        return Err(PlanError::Invalid(why));
+    }
     let mut kept = Vec::new();
     let mut new = restored(&subject.object, &now, &wanted, "", &mut kept).map_err(|field| {
         let why = format!("version {number} had a secret in {field}, and Petrel keeps no secrets");

@@ -15,7 +15,7 @@ use tower::BoxError;
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// Limits for a page with several objects: its text, and its memory when parsed.
 const MAX_PAGE_BYTES: usize = 16 << 20;
-const MAX_PAGE_MEMORY: usize = 96 << 20;
+const MAX_PAGE_MEMORY: usize = 48 << 20;
 
 /// Sends a request, and limits its response. If a page of a list is too large, asks for fewer
 /// objects. Callers then follow the continue token as usual.
@@ -49,7 +49,7 @@ where
             }
         }
         if size == 1 || body.share_of_page_limit() <= 1.0 {
-            if body.share_of_page_limit() < 0.25 {
+            if body.share_of_page_limit() < 0.45 {
                 sizes.grow(&path, size);
             }
             return Ok(Response::from_parts(head, BoundedBody::new(page.into(), false)));
@@ -176,7 +176,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_page_with_too_many_bytes_or_values_is_read_again_with_fewer_objects() {
-        for object in ["1".repeat(MAX_PAGE_BYTES / 7), r#"{"a":1}"#.repeat(25_000), "[[0]]".repeat(50_000)] {
+        for object in ["1".repeat(MAX_PAGE_BYTES / 7), r#"{"a":1}"#.repeat(12_000), "[[0]]".repeat(25_000)] {
             let send = |request: Request<KubeBody>| {
                 let query = request.uri().query().unwrap();
                 assert!(query.ends_with("&continue=a"));

@@ -1,6 +1,7 @@
 //! Sends a single call to an API server, with circuit breaker, concurrency limit and timeout.
 
 use super::error::{ClusterError, Result};
+use super::json_filter::JsonFilter;
 use super::kind::KindLocation;
 use super::registry::Cluster;
 use super::{answer, connect, gateway, path, warning};
@@ -15,6 +16,9 @@ use tracing::Instrument;
 
 /// The usual media type of responses.
 pub(super) const JSON: &str = "application/json, */*";
+
+/// Maximum memory for one parsed object, in bytes. A plan holds several copies of it.
+const MAX_OBJECT_MEMORY: usize = 40 << 20;
 
 pub(super) struct ApiCall<'a> {
     pub method: http::Method,
@@ -63,7 +67,15 @@ impl Cluster {
     /// If the response to a write is not valid JSON, the error says that its outcome is unknown.
     pub(super) async fn json(&self, call: ApiCall<'_>) -> Result<Value> {
         let (writes, returns_object, what) = (call.writes, call.returns_object, call.what);
+        let is_one_object =
+            returns_object && call.method == http::Method::GET && !call.path.contains("limit=");
         let text = self.call(call).await?;
+        if is_one_object && is_too_large(&text) {
+            let limit = MAX_OBJECT_MEMORY >> 20;
+            return Err(
+                self.general_error(format!("{what} needs more than {limit} MiB of memory; use kubectl"))
+            );
+        }
         serde_json::from_slice(&text).map_err(|error| {
             let why = match returns_object && text.starts_with(b"{") && !error.is_eof() {
                 true => format!(
@@ -256,5 +268,14 @@ impl Cluster {
     fn breaker<T>(&self, act: impl FnOnce(&mut super::breaker::Breaker) -> T) -> T {
         // The breaker is plain data, so a panic in another thread cannot leave it inconsistent.
         act(&mut self.0.breaker.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+fn is_too_large(json: &[u8]) -> bool {
+    // No byte of JSON needs more than 200 bytes of memory, so short texts need no scan.
+    json.len() * 200 > MAX_OBJECT_MEMORY && {
+        let mut filter = JsonFilter::default();
+        filter.apply(json);
+        filter.memory() > MAX_OBJECT_MEMORY
     }
 }

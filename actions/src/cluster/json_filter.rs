@@ -14,6 +14,10 @@ const MAX_MANAGED_DEPTH: usize = 64;
 const MAX_MANAGED_MEMORY_IN_LIST: usize = 1 << 20;
 /// The same for a single object, whose `managedFields` Petrel can write back.
 const MAX_MANAGED_MEMORY: usize = 32 << 20;
+/// Memory for one parsed object of a list, in bytes. Beyond it, arrays lose their further items.
+const MAX_OBJECT_MEMORY_IN_LIST: usize = 16 << 20;
+/// The depth of the items of a list. In a watch, this is the depth of `metadata` and `spec`.
+const ITEM_DEPTH: usize = 3;
 /// Approximate bytes of memory for a parsed non-empty map, an array, and each further entry.
 const MAP_MEMORY: usize = 600;
 const ARRAY_MEMORY: usize = 130;
@@ -25,6 +29,7 @@ const MAX_KEY_BYTES: usize = 16;
 #[derive(Default)]
 pub struct JsonFilter {
     is_list: bool,
+    shortens_arrays: bool,
     /// The start of a character whose other bytes are in the next part.
     incomplete: Vec<u8>,
     token: JsonToken,
@@ -32,6 +37,10 @@ pub struct JsonFilter {
     key: Vec<u8>,
     /// The number of open brackets.
     depth: usize,
+    /// Has the bit of each depth whose open bracket is `[`.
+    arrays: u128,
+    /// The value of `memory` where the current item of a list began.
+    item_start: usize,
     /// True below the top-level fields that contain the metadata of objects.
     in_metadata: bool,
     /// The depth of the outermost open `spec`.
@@ -59,8 +68,13 @@ struct ManagedFieldsStart {
 }
 
 impl JsonFilter {
-    /// Returns a filter for a text with several objects.
+    /// Returns a filter for a list or a watch.
     pub fn for_lists() -> JsonFilter {
+        JsonFilter { shortens_arrays: true, ..JsonFilter::for_webhooks() }
+    }
+
+    /// Returns a filter for the call of a webhook, which can contain many objects.
+    pub fn for_webhooks() -> JsonFilter {
         JsonFilter { is_list: true, ..JsonFilter::default() }
     }
 
@@ -83,7 +97,12 @@ impl JsonFilter {
             };
             match (self.token, *byte) {
                 (JsonToken::Text, b'"') => self.token = JsonToken::Other,
-                (JsonToken::Text, b'\\') => self.token = JsonToken::Escape,
+                (JsonToken::Text, b'\\') => {
+                    self.token = JsonToken::Escape;
+                    // No key that the filter looks for has an escape.
+                    self.key.clear();
+                    self.key.push(b'\\');
+                }
                 (JsonToken::Text, letter) if self.key.len() < MAX_KEY_BYTES => self.key.push(letter),
                 (JsonToken::Text | JsonToken::Escape, _) => self.token = JsonToken::Text,
                 (_, b'"') => {
@@ -93,6 +112,9 @@ impl JsonFilter {
                 (_, b'{') => self.open(JsonToken::MapStart),
                 (_, b'[') => self.open(JsonToken::Other),
                 (_, b'}' | b']') => self.close(),
+                (_, b',') if !was_cut && self.must_end_array() => {
+                    (self.cut_depth, *byte) = (Some(self.depth), b' ')
+                }
                 (_, b',') => self.key.clear(),
                 _ => {}
             }
@@ -121,6 +143,13 @@ impl JsonFilter {
     fn open(&mut self, token: JsonToken) {
         self.token = token;
         self.depth += 1;
+        match token {
+            JsonToken::MapStart => self.arrays &= !self.depth_bit(),
+            _ => self.arrays |= self.depth_bit(),
+        }
+        if self.depth <= ITEM_DEPTH {
+            self.item_start = self.memory;
+        }
         if self.depth == 2 {
             self.in_metadata = self.is_list || matches!(&self.key[..], b"metadata" | b"items" | b"rows");
         }
@@ -147,8 +176,20 @@ impl JsonFilter {
         in_managed_fields || in_template || self.is_list && self.depth >= MAX_LIST_DEPTH
     }
 
+    /// Returns true inside an array of a list item that needs too much memory.
+    fn must_end_array(&self) -> bool {
+        let is_in_array = self.depth >= ITEM_DEPTH && self.arrays & self.depth_bit() != 0;
+        self.shortens_arrays && is_in_array && self.memory - self.item_start > MAX_OBJECT_MEMORY_IN_LIST
+    }
+
+    fn depth_bit(&self) -> u128 {
+        1 << self.depth.min(127)
+    }
+
     fn close(&mut self) {
         self.token = JsonToken::Other;
+        // No comma separates the events of a watch, so the last string would become the next key.
+        self.key.clear();
         self.cut_depth.take_if(|depth| *depth == self.depth);
         self.spec_depth.take_if(|depth| *depth == self.depth);
         self.managed.take_if(|start| start.depth == self.depth);
@@ -157,7 +198,7 @@ impl JsonFilter {
 }
 
 /// Returns about how many bytes of memory a parsed value needs, including its strings.
-pub(super) fn memory_of(value: &Value) -> usize {
+pub fn memory_of(value: &Value) -> usize {
     let entry = |value| ENTRY_MEMORY + memory_of(value);
     match value {
         Value::String(text) => text.len(),
@@ -206,6 +247,36 @@ mod tests {
         let list = filtered(JsonFilter::for_lists, json!({"items": [object, object]}).to_string());
         let managers = &list["items"][1]["metadata"]["managedFields"];
         assert_eq!([&managers[0], &managers[99]], [&entry, &json!({"manager": "a", "fieldsV1": {}})]);
+    }
+
+    #[test]
+    fn a_huge_object_of_a_list_loses_the_ends_of_its_arrays_and_the_next_one_nothing() {
+        let object =
+            |peers| json!({"spec": {"from": vec![json!({"a": [1, 2]}); peers], "types": ["a"], "z": 1}});
+        let text = json!({"items": [object(30_000), object(3)]}).to_string();
+        let list: Value = serde_json::from_slice(&JsonFilter::for_lists().apply(text.as_bytes())).unwrap();
+        let (huge, next) = (&list["items"][0], &list["items"][1]);
+        assert!((MAX_OBJECT_MEMORY_IN_LIST..MAX_OBJECT_MEMORY_IN_LIST * 5 / 4).contains(&memory_of(huge)));
+        assert_eq!(
+            (&huge["spec"]["types"], &huge["spec"]["z"], next),
+            (&json!(["a"]), &json!(1), &object(3))
+        );
+        assert!(
+            JsonFilter::default().apply(text.as_bytes()) == text.as_bytes(),
+            "a single object stays whole"
+        );
+    }
+
+    #[test]
+    fn no_text_counts_as_the_key_of_another_value() {
+        let next = r#"{"object": {"metadata": {"managedFields": [1]}, "spec": {"a": [1]}}}"#;
+        for text in [
+            format!("{{\"z\": \"spec\"}}\n{next}"),
+            format!("{{\"z\": \"managedFields\"}}\n{next}"),
+            format!("{{\"sp\\nec\": {next}}}"),
+        ] {
+            assert_eq!(JsonFilter::for_lists().apply(text.as_bytes()), text.as_bytes(), "{text}");
+        }
     }
 
     #[test]

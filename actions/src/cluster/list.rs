@@ -47,23 +47,25 @@ impl Cluster {
     ) -> Result<Vec<Value>> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         let selectors = [("labelSelector", labels), ("fieldSelector", fields)];
-        let keep = |item, memory: &mut ListMemory| memory.keep(with_type(item, api_version, kind));
+        let memory = ListMemory::default();
+        let keep = |item| memory.keep(with_type(item, api_version, kind));
         Ok(self.pages(OBJECTS, &path, kind, selectors, limit, keep).await?.1)
     }
 
-    /// Lists all objects of a kind, and keeps what `select` returns. Only that needs memory.
-    pub async fn list_selected(
+    /// Lists all objects of a kind, and keeps what `select` returns. The result counts towards
+    /// the budget of all lists until the caller drops `memory`.
+    pub(crate) async fn list_selected(
         &self,
         api_version: &str,
         kind: &str,
         namespace: Option<&str>,
         fields: Option<&str>,
+        memory: &ListMemory<'static>,
         select: impl Fn(Value) -> Option<Value>,
     ) -> Result<Vec<Value>> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
-        let keep = |item, memory: &mut ListMemory| {
-            select(with_type(item, api_version, kind)).map(|kept| memory.keep(kept)).transpose()
-        };
+        let keep =
+            |item| select(with_type(item, api_version, kind)).map(|kept| memory.keep(kept)).transpose();
         let (_, kept) = self.pages(OBJECTS, &path, kind, [("fieldSelector", fields)], u32::MAX, keep).await?;
         Ok(kept.into_iter().flatten().collect())
     }
@@ -78,14 +80,15 @@ impl Cluster {
         limit: u32,
     ) -> Result<Vec<Value>> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
-        let keep = |item, memory: &mut ListMemory| memory.keep(item);
+        let memory = ListMemory::default();
+        let keep = |item| memory.keep(item);
         Ok(self.pages(METADATA, &path, kind, [("labelSelector", Some(labels))], limit, keep).await?.1)
     }
 
     /// Returns the namespaces and names of up to `limit` objects of a kind.
     pub async fn list_names(&self, api_version: &str, kind: &str, limit: u32) -> Result<Vec<ObjectRef>> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, None, None)?;
-        let name = |item: Value, _: &mut ListMemory| {
+        let name = |item: Value| {
             let field = |name: &str| item["metadata"][name].as_str();
             Ok(ObjectRef::new(api_version, kind, field("namespace"), field("name").unwrap_or_default()))
         };
@@ -93,7 +96,7 @@ impl Cluster {
     }
 
     /// Lists all objects of a kind, and keeps only what `part` returns for each.
-    /// Parts must be small, because [`ListMemory`] does not count them.
+    /// Parts must be small, because the budget of all lists does not count them.
     pub async fn list_parts<T>(
         &self,
         api_version: &str,
@@ -105,7 +108,7 @@ impl Cluster {
     ) -> Result<Vec<T>> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         let selectors = [("labelSelector", labels), ("fieldSelector", fields)];
-        Ok(self.pages(OBJECTS, &path, kind, selectors, u32::MAX, |item, _| Ok(part(item))).await?.1)
+        Ok(self.pages(OBJECTS, &path, kind, selectors, u32::MAX, |item| Ok(part(item))).await?.1)
     }
 
     /// Returns up to `limit` objects of a kind from all namespaces, and the token for the next page
@@ -160,7 +163,8 @@ impl Cluster {
         limit: u32,
     ) -> Result<Value> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
-        let keep = |mut row: Value, memory: &mut ListMemory| {
+        let memory = ListMemory::default();
+        let keep = |mut row: Value| {
             if let Some(metadata) = row.pointer_mut("/object/metadata").and_then(Value::as_object_mut) {
                 metadata
                     .retain(|field, _| matches!(field.as_str(), "name" | "namespace" | "ownerReferences"));
@@ -193,9 +197,9 @@ impl Cluster {
         kind: &str,
         selectors: [(&str, Option<&str>); N],
         limit: u32,
-        keep: impl Fn(Value, &mut ListMemory) -> Result<T, String>,
+        keep: impl Fn(Value) -> Result<T, String>,
     ) -> Result<(Value, Vec<T>)> {
-        let (mut all, mut memory) = (Vec::new(), ListMemory::default());
+        let mut all: Vec<T> = Vec::new();
         let mut token: Option<String> = None;
         let mut restarted = false;
         loop {
@@ -206,14 +210,13 @@ impl Cluster {
             let mut page = match self.read_as(accept, page, &format!("{kind} list")).await {
                 // Status 410 means that the continue token has expired. Start again, once.
                 Err(ClusterError::Other { status: Some(410), .. }) if token.is_some() && !restarted => {
-                    (all, memory, token, restarted) = (Vec::new(), ListMemory::default(), None, true);
+                    (all, token, restarted) = (Vec::new(), None, true);
                     continue;
                 }
                 page => page?,
             };
             for entry in entries(&mut page[field]) {
-                let kept = keep(entry, &mut memory);
-                all.push(kept.map_err(|why| self.general_error(format!("{kind} list: {why}")))?);
+                all.push(keep(entry).map_err(|why| self.general_error(format!("{kind} list: {why}")))?);
             }
             token = continue_token(&page);
             if token.is_none() || all.len() >= limit as usize {

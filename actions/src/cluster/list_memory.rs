@@ -4,16 +4,16 @@
 use super::json_filter::memory_of;
 use crate::memory::container_limit;
 use serde_json::Value;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{LazyLock, Mutex, PoisonError};
 
 /// A list of up to this many bytes never fails, so that large lists cannot block small ones.
-const SMALL_LIST: usize = 16 << 20;
+const SMALL_LIST: usize = 8 << 20;
 /// The budget in bytes if the container has no memory limit, or a very large one.
 const MAX_BUDGET: u64 = 2 << 30;
 
 static BUDGET: LazyLock<ListBudget> = LazyLock::new(|| ListBudget {
-    limit: (container_limit() / 2).min(MAX_BUDGET) as usize,
+    limit: (container_limit() / 3).min(MAX_BUDGET) as usize,
     used: AtomicUsize::new(0),
 });
 
@@ -23,12 +23,12 @@ struct ListBudget {
     used: AtomicUsize,
 }
 
-/// The part of the budget that one list uses. Dropping this value frees that part.
+/// The part of the budget that one or several lists use. Dropping this value frees that part.
 pub struct ListMemory<'a> {
     budget: &'a ListBudget,
-    bytes: usize,
+    bytes: AtomicUsize,
     /// The bytes of the largest object so far, and its namespace and name.
-    largest: (usize, String),
+    largest: Mutex<(usize, String)>,
 }
 
 impl Default for ListMemory<'static> {
@@ -39,27 +39,28 @@ impl Default for ListMemory<'static> {
 
 impl ListMemory<'_> {
     fn within(budget: &ListBudget) -> ListMemory<'_> {
-        ListMemory { budget, bytes: 0, largest: Default::default() }
+        ListMemory { budget, bytes: 0.into(), largest: Default::default() }
     }
 
     /// Counts an object or a table row, and returns it. Fails if the budget is used up.
-    pub fn keep(&mut self, entry: Value) -> Result<Value, String> {
+    pub fn keep(&self, entry: Value) -> Result<Value, String> {
         let bytes = memory_of(&entry);
-        if bytes > self.largest.0 {
+        let mut largest = self.largest.lock().unwrap_or_else(PoisonError::into_inner);
+        if bytes > largest.0 {
             let object = if entry["cells"].is_array() { &entry["object"] } else { &entry };
             let name = ["namespace", "name"].iter().filter_map(|part| object["metadata"][part].as_str());
-            self.largest = (bytes, name.collect::<Vec<_>>().join("/"));
+            *largest = (bytes, name.collect::<Vec<_>>().join("/"));
         }
-        self.bytes += bytes;
+        let own = self.bytes.fetch_add(bytes, Relaxed) + bytes;
         let used = self.budget.used.fetch_add(bytes, Relaxed) + bytes;
-        if self.bytes <= SMALL_LIST || used <= self.budget.limit {
+        if own <= SMALL_LIST || used <= self.budget.limit {
             return Ok(entry);
         }
         // Name the object only in the log, because it can be in a hidden namespace (G13).
-        tracing::warn!(largest = self.largest.1, bytes = self.largest.0, "a list needs too much memory");
+        tracing::warn!(largest = largest.1, bytes = largest.0, "a list needs too much memory");
         Err(format!(
-            "the objects exceed the {} MiB of memory that Petrel has for lists. Select fewer objects, or \
-             delete the largest one, which Petrel's log names",
+            "the objects exceed the {} MiB of memory that Petrel has for lists. Raise Petrel's memory \
+             limit, or delete the largest object, which its log names",
             self.budget.limit >> 20
         ))
     }
@@ -67,7 +68,7 @@ impl ListMemory<'_> {
 
 impl Drop for ListMemory<'_> {
     fn drop(&mut self) {
-        self.budget.used.fetch_sub(self.bytes, Relaxed);
+        self.budget.used.fetch_sub(*self.bytes.get_mut(), Relaxed);
     }
 }
 
@@ -80,10 +81,10 @@ mod tests {
     fn large_lists_share_a_budget_and_do_not_block_small_ones() {
         let budget = ListBudget { limit: 3 * SMALL_LIST, used: AtomicUsize::new(0) };
         let object = json!({"data": "x".repeat(SMALL_LIST - 1000)});
-        let fill = |list: &mut ListMemory| (0..10).take_while(|_| list.keep(object.clone()).is_ok()).count();
-        let (mut first, mut second) = (ListMemory::within(&budget), ListMemory::within(&budget));
-        assert_eq!([fill(&mut first), fill(&mut second)], [3, 1]);
+        let fill = |list: &ListMemory| (0..10).take_while(|_| list.keep(object.clone()).is_ok()).count();
+        let (first, second) = (ListMemory::within(&budget), ListMemory::within(&budget));
+        assert_eq!([fill(&first), fill(&second)], [3, 1]);
         drop((first, second));
-        assert_eq!(fill(&mut ListMemory::within(&budget)), 3);
+        assert_eq!(fill(&ListMemory::within(&budget)), 3);
     }
 }

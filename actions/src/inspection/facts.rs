@@ -1,7 +1,7 @@
 //! Reads the objects and metrics that the inspection checks need.
 
 use super::period;
-use crate::cluster::{Cluster, ClusterError, RbacResource, Right, Verb, may};
+use crate::cluster::{Cluster, ClusterError, ListMemory, RbacResource, Right, Verb, may};
 use crate::outside::CallError;
 use futures::future::join_all;
 use http::Method;
@@ -90,6 +90,7 @@ pub(super) async fn read(
     ledger: Option<&Ledger>,
     kind: &'static str,
     now: Timestamp,
+    memory: &ListMemory<'static>,
 ) -> Result<Vec<Value>, String> {
     match kind {
         API_SERVER => {
@@ -113,7 +114,8 @@ pub(super) async fn read(
     }
     let version = KINDS.iter().find(|(known, ..)| *known == kind).map_or("v1", |(_, version, _)| version);
     let fields = (kind == "Secret").then_some("type=kubernetes.io/tls");
-    let listing = cluster.list_selected(version, kind, None, fields, |object| Some(part(kind, object)));
+    let listing =
+        cluster.list_selected(version, kind, None, fields, memory, |object| Some(part(kind, object)));
     match tokio::time::timeout(LIST_TIMEOUT, listing).await {
         Ok(Ok(objects)) => Ok(objects),
         Ok(Err(ClusterError::NotFound { .. })) => Ok(Vec::new()),

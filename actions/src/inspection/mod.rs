@@ -19,7 +19,7 @@ pub use drift::UNAPPROVED;
 pub use facts::rights;
 pub use finding::{Advice, InspectionFinding};
 
-use crate::cluster::{Cluster, ClusterError};
+use crate::cluster::{Cluster, ClusterError, ListMemory};
 use crate::secret::hide;
 use facts::{API_SERVER, ClusterFacts, DRIFT, ENDPOINTS, ETCD_SPACE, OLD_APIS, read};
 use futures::future::join_all;
@@ -81,13 +81,19 @@ pub async fn inspect(
     let mut facts = ClusterFacts { now, version: cluster.version().await?, objects: BTreeMap::new() };
     let needs: BTreeSet<&'static str> = checks.iter().flat_map(|check| check.needs).copied().collect();
     let reading = needs.into_iter().map(|kind| async move {
-        let began = Instant::now();
-        (kind, read(cluster, ledger, kind, now).await, began.elapsed())
+        let (began, memory) = (Instant::now(), ListMemory::default());
+        let objects = read(cluster, ledger, kind, now, &memory).await;
+        (kind, objects.map(|objects| (objects, memory)), began.elapsed())
     });
     let mut read: BTreeMap<&str, (Option<String>, Duration)> = BTreeMap::new();
+    // The objects count towards the budget of all lists until the checks have ended.
+    let mut memories = Vec::new();
     for (kind, objects, took) in join_all(reading).await {
-        let error = objects.map(|objects| facts.add(kind, objects)).err();
-        read.insert(kind, (error, took));
+        let added = objects.map(|(objects, memory)| {
+            facts.add(kind, objects);
+            memories.push(memory);
+        });
+        read.insert(kind, (added.err(), took));
     }
     let outcome = |check: &&'static Check| {
         let began = Instant::now();

@@ -1,7 +1,7 @@
 //! Finds the pods of workloads, their owners, and their resource requests.
 
 use super::{Quantity, Selector};
-use crate::cluster::{Cluster, Result};
+use crate::cluster::{Cluster, ListMemory, Result};
 use crate::json::items;
 use ledger::ObjectRef;
 use serde_json::Value;
@@ -26,7 +26,16 @@ pub async fn pods_of(cluster: &Cluster, workload: &ObjectRef, object: &Value) ->
 pub async fn pods_controlled_by(cluster: &Cluster, owner: &ObjectRef) -> Result<Vec<Value>> {
     let is_owner = |found: &Value| found["uid"].as_str() == owner.uid.as_deref();
     let select = |pod: Value| controller(&pod).is_some_and(is_owner).then_some(pod);
-    cluster.list_selected("v1", "Pod", owner.namespace.as_deref(), Some(NOT_ENDED), select).await
+    cluster
+        .list_selected(
+            "v1",
+            "Pod",
+            owner.namespace.as_deref(),
+            Some(NOT_ENDED),
+            &ListMemory::default(),
+            select,
+        )
+        .await
 }
 
 /// Returns the pods that mount a PersistentVolumeClaim. Includes completed and failed pods, because
@@ -40,9 +49,8 @@ pub async fn pods_with(cluster: &Cluster, claim: &ObjectRef) -> Result<Vec<Value
                     && format!("{}-{}", text(pod, "/metadata/name"), text(volume, "/name")) == claim.name
         })
     };
-    cluster
-        .list_selected("v1", "Pod", claim.namespace.as_deref(), None, |pod| mounts(&pod).then_some(pod))
-        .await
+    let select = |pod: Value| mounts(&pod).then_some(pod);
+    cluster.list_selected("v1", "Pod", claim.namespace.as_deref(), None, &ListMemory::default(), select).await
 }
 
 /// Returns the label selector of a workload's pods, or `None` if it selects no pods.
@@ -56,14 +64,32 @@ pub fn is_live(pod: &Value) -> bool {
 }
 
 /// Returns the pods that a drain evicts from a node. DaemonSet pods and static pods stay.
-pub async fn pods_to_move(cluster: &Cluster, node: &str) -> Result<Vec<Value>> {
+/// Returns only the [`placement_fields`].
+pub async fn pods_to_move(cluster: &Cluster, node: &str, memory: &ListMemory<'static>) -> Result<Vec<Value>> {
     let on_node = format!("spec.nodeName={node}");
-    let pods = cluster.list("v1", "Pod", None, None, Some(&on_node), MAX_PODS).await?;
     let stays = |pod: &Value| {
         controller(pod).is_some_and(|owner| owner["kind"] == "DaemonSet")
             || pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_string()
     };
-    Ok(pods.into_iter().filter(|pod| is_live(pod) && !stays(pod)).collect())
+    let select = |pod: Value| (is_live(&pod) && !stays(&pod)).then(|| placement_fields(pod));
+    cluster.list_selected("v1", "Pod", None, Some(&on_node), memory, select).await
+}
+
+/// Removes the large parts of a pod that do not affect its scheduling or eviction.
+pub fn placement_fields(mut pod: Value) -> Value {
+    let keep = |value: Option<&mut Value>, names: &[&str]| {
+        if let Some(Value::Object(fields)) = value {
+            fields.retain(|name, _| names.contains(&name.as_str()));
+        }
+    };
+    pod.get_mut("metadata").and_then(|metadata| metadata.as_object_mut()?.remove("managedFields"));
+    keep(pod.get_mut("status"), &["phase", "conditions"]);
+    for list in ["/spec/containers", "/spec/initContainers"] {
+        for container in pod.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+            keep(Some(container), &["name", "resources", "restartPolicy"]);
+        }
+    }
+    pod
 }
 
 /// Linux capabilities with which a container can reach its node.

@@ -1,7 +1,7 @@
 //! Drains nodes: evicts their pods, as disruption budgets allow, until none is left.
 
 use crate::catalogue::lost_in_drain;
-use crate::cluster::{Cluster, ClusterError};
+use crate::cluster::{Cluster, ClusterError, ListMemory};
 use crate::json::items;
 use crate::objects::{pods_to_move, text};
 use crate::runner::attempt::{Attempt, StepResult, is_transient};
@@ -225,12 +225,12 @@ async fn evict(
     must_stop: &(dyn Fn() -> bool + Sync),
 ) -> Result<Round, ClusterError> {
     let uid = |pod: &Value| text(pod, "/metadata/uid");
-    let mut pods = Vec::new();
+    let (mut pods, memory) = (Vec::new(), ListMemory::default());
     for node in step.nodes {
         if must_stop() {
             break;
         }
-        pods.extend(pods_to_move(cluster, &node.name).await?);
+        pods.extend(pods_to_move(cluster, &node.name, &memory).await?);
     }
     let has_returned = |pod: &Value| step.interrupted_since.is_some_and(|at| is_created_since(pod, at));
     let first_pods =

@@ -1,6 +1,6 @@
 //! Extracts the configuration of an object, who changed it, and when. Does no I/O.
 
-use crate::cluster::FIELD_MANAGER;
+use crate::cluster::{FIELD_MANAGER, memory_of};
 use crate::json::{any_text, items};
 use crate::objects::{STEP_ANNOTATION, controller, masked, request_of_key, text};
 use crate::secret::{HIDDEN, find, hide};
@@ -42,6 +42,11 @@ const NOTES: [&str; 11] = [
     "volume.kubernetes.io/selected-node",
 ];
 const AUTOSCALER: &str = "kube-controller-manager";
+/// The version of an object that needs more bytes of memory has no content. This must stay below
+/// the size at which `JsonFilter` shortens an object, or `restore` could write a shortened one.
+const MAX_MEMORY: usize = 8 << 20;
+/// The field that such a version has instead. Its value changes with the object, for `drift`.
+pub const TOO_LARGE_FIELD: &str = "tooLargeToCompare";
 
 /// Returns the configuration of an object, without its status and the fields that the API server
 /// adds. Replaces each secret by a keyed hash, so that changes remain visible. The hash differs per
@@ -133,11 +138,16 @@ fn time(entry: &Value) -> Option<Timestamp> {
 }
 
 fn plain(object: &Value) -> Value {
+    let metadata = &object["metadata"];
+    let mut kept = json!({ "name": metadata["name"], "namespace": metadata["namespace"] });
+    if memory_of(object) > MAX_MEMORY {
+        let change = metadata.get("generation").unwrap_or(&metadata["resourceVersion"]);
+        let (api_version, kind) = (&object["apiVersion"], &object["kind"]);
+        return json!({"apiVersion": api_version, "kind": kind, "metadata": kept, TOO_LARGE_FIELD: change});
+    }
     let mut plain = object.clone();
     let Some(fields) = plain.as_object_mut() else { return plain };
     fields.remove("status");
-    let metadata = &object["metadata"];
-    let mut kept = json!({ "name": metadata["name"], "namespace": metadata["namespace"] });
     for field in ["labels", "annotations"] {
         let mut all = metadata[field].as_object().cloned().unwrap_or_default();
         all.retain(|key, _| !NOTES.contains(&key.as_str()));

@@ -1,6 +1,7 @@
 //! Finds objects that differ from the stored inventory. Remembers only a digest of each object.
 
 use super::{configuration, facts};
+use crate::cluster::memory_of;
 use crate::objects::STEP_ANNOTATION;
 use jiff::Timestamp;
 use ledger::{Keys, KnownDigest, SeenConfiguration, SeenObject, SeenObjects};
@@ -10,8 +11,8 @@ use uuid::Uuid;
 
 /// Maximum number of objects in one batch of inventory updates.
 const MAX_BATCH_OBJECTS: usize = 500;
-/// Approximate maximum size of the configurations in one batch, in bytes.
-const MAX_BYTES: usize = 4 << 20;
+/// Approximate maximum memory for the configurations and labels of one batch, in bytes.
+const MAX_BYTES: usize = 8 << 20;
 
 type Digests = HashMap<Uuid, i64>;
 
@@ -76,6 +77,7 @@ impl Inventory {
             return;
         }
         known.changed_at = now;
+        self.pending_bytes += memory_of(&object["metadata"]["labels"]);
         let pending = self.pending.remove(&known.uid);
         let mut configurations = pending.map(|pending| pending.configurations).unwrap_or_default();
         let is_new_step = object["metadata"]["annotations"][STEP_ANNOTATION]
@@ -89,7 +91,7 @@ impl Inventory {
             if is_new_step && configuration.request.is_none() && self.unlisted.contains_key(kind) {
                 configuration.request = configuration::missed_request(object);
             }
-            self.pending_bytes += configuration.doc.to_string().len() * (1 + configuration.other_docs.len());
+            self.pending_bytes += memory_of(&configuration.doc) * (1 + configuration.other_docs.len());
             configurations.push(configuration);
         }
         self.pending.insert(known.uid, SeenObject { object: known, digest, configurations });
@@ -168,6 +170,21 @@ mod tests {
         next.see("Pod", &pod(3, "Failed"), Timestamp::MAX);
         next.end_list("Pod");
         assert_eq!(numbers(next.take()), (vec!["p3".into()], vec![2]));
+    }
+
+    #[test]
+    fn the_version_of_a_huge_object_shows_only_that_it_has_changed() {
+        let mut inventory = Inventory::resume("prod-eu", test_keys(), Vec::new());
+        for generation in [1, 1, 2] {
+            let metadata = json!({"name": "big", "uid": Uuid::nil(), "generation": generation});
+            let object = json!({"metadata": metadata, "spec": {"envFrom": vec![json!({"a": 1}); 15_000]}});
+            inventory.see("CronJob", &object, Timestamp::MAX);
+        }
+        let versions = inventory.take().seen.remove(0).configurations;
+        let marks: Vec<&Value> =
+            versions.iter().map(|one| &one.doc[configuration::TOO_LARGE_FIELD]).collect();
+        assert_eq!(marks, [1, 2]);
+        assert!(versions.iter().all(|one| one.doc["spec"].is_null()));
     }
 
     #[test]

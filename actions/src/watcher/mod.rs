@@ -12,11 +12,12 @@ mod facts;
 mod feed;
 mod idle;
 mod inventory;
+mod list_turns;
 mod object;
 mod problem;
 mod tracker;
 
-pub use configuration::comparable_configuration;
+pub use configuration::{TOO_LARGE_FIELD, comparable_configuration};
 pub use detect::CONTROLLERS;
 pub use facts::CONTACTS;
 pub use feed::Feed;
@@ -34,11 +35,14 @@ use kube::Api;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::runtime::watcher;
 use ledger::{ClusterEvent, Keys, KnownDigest, SeenObject, SeenObjects};
+use list_turns::list_in_turns;
 use object::{LONGEST_NAME, WatchedObject, unwrapped};
 use problem::{ObjectKey, ObjectKind};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::Semaphore;
 use tracker::Tracker;
 
 /// The kinds of objects in the inventory.
@@ -70,6 +74,8 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Pages of ConfigMaps are smaller, because each ConfigMap can have a megabyte.
 const PAGE: u32 = 500;
 const PAGE_OF_CONFIG_MAPS: u32 = 50;
+/// Number of kinds that a watcher lists at the same time, besides those that show problems.
+const LISTS_AT_ONCE: usize = 2;
 /// A watch lists its objects again after this long without a change. The short time applies to the
 /// kinds that show problems. Other kinds change rarely, and their lists can be large.
 const SHORT_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
@@ -162,6 +168,7 @@ impl Watcher {
         keys: Keys,
     ) -> Result<Watcher, ClusterError> {
         let client = cluster.watcher().await?;
+        let shared_turns = Arc::new(Semaphore::new(LISTS_AT_ONCE));
         let watch = |kind: &BuiltInKind, watched: WatchedKind| {
             let version = kind.api_version.rsplit('/').next().unwrap_or_default();
             let name = GroupVersionKind::gvk(kind.group(), version, kind.kind);
@@ -171,8 +178,11 @@ impl Watcher {
             let config = watcher::Config::default().page_size(page).timeout(WATCH_S);
             let shows_problems = matches!(kind.kind, "Pod" | "Node" | "Event");
             let idle_timeout = if shows_problems { SHORT_IDLE_TIMEOUT } else { LONG_IDLE_TIMEOUT };
-            let start =
-                move || watcher(api.clone(), config.clone()).map(|event| event.map(unwrapped)).boxed();
+            let turns = if shows_problems { Arc::new(Semaphore::new(1)) } else { shared_turns.clone() };
+            let start = move || {
+                let events = watcher(api.clone(), config.clone()).map(|event| event.map(unwrapped)).boxed();
+                list_in_turns(events, turns.clone()).boxed()
+            };
             with_backoff(restart_if_idle(start, idle_timeout)).map(move |message| (watched, message)).boxed()
         };
         let (pods, others): (Vec<_>, Vec<_>) = kinds().partition(|kind| kind.kind == "Pod");

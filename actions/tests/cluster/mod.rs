@@ -460,3 +460,14 @@ async fn a_table_keeps_no_metadata_that_an_owner_can_make_large() {
     let metadata = table["rows"][0]["object"]["metadata"].as_object().unwrap();
     assert_eq!(metadata.keys().collect::<Vec<_>>(), ["name", "namespace", "ownerReferences"]);
 }
+
+#[tokio::test]
+async fn a_huge_object_is_not_parsed() {
+    actions::cluster::install_tls();
+    let object =
+        json!({"kind": "Deployment", "spec": {"envFrom": vec![json!({"a": 1}); 70_000]}}).to_string();
+    let server = crate::metric::standin::StandIn::start(move |_| (200, object.clone())).await;
+    let config = serde_json::from_value(json!({"name": "prod", "server": server.url})).unwrap();
+    let error = Clusters::new(vec![config]).get("prod").unwrap().get(&checkout()).await.unwrap_err();
+    assert!(error.to_string().contains("Deployment shop/checkout needs more than 40 MiB"), "{error}");
+}

@@ -74,7 +74,7 @@ impl WebhookServer {
         server::KnownSender::confirm(call.extensions(), &format!("cluster {cluster}"));
         let body = Bytes::from_request(call, self).await.map_err(|error| error.status())?;
         // A valid object loses nothing, because the API server keeps its own `managedFields`.
-        actions::json::read(&JsonFilter::for_lists().apply(&body)).map_err(|_| StatusCode::BAD_REQUEST)
+        actions::json::read(&JsonFilter::for_webhooks().apply(&body)).map_err(|_| StatusCode::BAD_REQUEST)
     }
 }
 
