@@ -22,9 +22,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 const FORM_TIMEOUT: Duration = Duration::from_millis(2_300);
 /// Delay after a rate limit if Slack sends no `Retry-After`.
 const LIMITED: Duration = Duration::from_secs(10);
-/// Messages per page of a channel's history.
-const PAGE: &str = "100";
-/// Maximum number of pages that Petrel searches for a message.
+/// Number of messages of a channel's history that Petrel searches. They usually fit on one page. A
+/// search that needs several pages can fail for ever on the rate limit.
+const SEARCHED: usize = 300;
+/// Maximum number of pages in a search, because Slack can return short ones.
 const PAGES: usize = 3;
 
 /// A client for Slack's Web API with one token.
@@ -242,13 +243,15 @@ impl SlackApi {
             next_cursor: Option<String>,
         }
         let (since, mut cursor) = (since.to_string(), None::<String>);
+        let mut searched = 0;
         for _ in 0..PAGES {
+            let limit = (SEARCHED - searched).to_string();
             let session = self.client.open_session(&self.token);
             let params = vec![
                 ("channel", Some(channel)),
                 ("include_all_metadata", Some("true")),
                 ("oldest", Some(since.as_str())),
-                ("limit", Some(PAGE)),
+                ("limit", Some(limit.as_str())),
                 ("cursor", cursor.as_deref()),
             ];
             let history: HistoryPage = within(
@@ -256,6 +259,7 @@ impl SlackApi {
                 session.http_session_api.http_get("conversations.history", &params, None),
             )
             .await?;
+            searched += history.messages.len();
             let ours = history.messages.into_iter().find(|message| {
                 message.metadata.as_ref().is_some_and(|metadata| {
                     metadata.event_type.as_deref() == Some(EVENT_TYPE)
@@ -267,7 +271,7 @@ impl SlackApi {
             }
             cursor =
                 history.response_metadata.and_then(|next| next.next_cursor).filter(|next| !next.is_empty());
-            if cursor.is_none() {
+            if cursor.is_none() || searched >= SEARCHED {
                 break;
             }
         }
@@ -386,23 +390,40 @@ fn failure(error: SlackClientError) -> SlackFailure {
 #[cfg(test)]
 mod tests {
     use super::SlackApi;
-    use axum::{Form, Json, Router, routing::post};
+    use axum::{Form, Json, Router, routing::get, routing::post};
     use std::collections::HashMap;
+
+    async fn served(slack: Router) -> SlackApi {
+        actions::cluster::install_tls();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let base = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move { axum::serve(listener, slack).await });
+        SlackApi::new(&base, &"token".to_string().into()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_search_in_a_busy_channel_needs_one_call() {
+        let (sender, calls) = tokio::sync::mpsc::unbounded_channel();
+        let history = move |Form(query): Form<HashMap<String, String>>| async move {
+            sender.send(()).unwrap();
+            let messages = vec![serde_json::json!({"ts": "1"}); query["limit"].parse().unwrap()];
+            Json(
+                serde_json::json!({"ok": true, "messages": messages, "response_metadata": {"next_cursor": "a"}}),
+            )
+        };
+        let api = served(Router::new().route("/conversations.history", get(history))).await;
+        assert!(api.find("C1", "card", 0).await.unwrap().is_none());
+        assert_eq!(calls.len(), 1);
+    }
 
     #[tokio::test]
     async fn a_long_description_of_a_picture_is_shortened_for_the_upload() {
-        actions::cluster::install_tls();
         let (sender, mut forms) = tokio::sync::mpsc::unbounded_channel();
         let refuse = move |Form(form): Form<HashMap<String, String>>| async move {
             sender.send(form).unwrap();
             Json(serde_json::json!({"ok": false, "error": "missing_scope"}))
         };
-        let slack = Router::new().route("/files.getUploadURLExternal", post(refuse));
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let base = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(async move { axum::serve(listener, slack).await });
-
-        let api = SlackApi::new(&base, &"token".to_string().into()).unwrap();
+        let api = served(Router::new().route("/files.getUploadURLExternal", post(refuse))).await;
         assert!(api.upload(&"a".repeat(2_000), b"png").await.is_err());
         let form: HashMap<String, String> = forms.try_recv().unwrap();
         assert_eq!(form["alt_txt"].chars().count(), 1_000);

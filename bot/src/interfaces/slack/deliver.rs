@@ -321,7 +321,9 @@ impl Slack {
         let since = made.saturating_sub(CLOCK_SKEW);
         match self.api.find(channel, &delivery.card.to_string(), since).await {
             Ok(found) => Ok(found),
-            Err(failure @ SlackFailure::Refused { .. }) if !failure.is_about_token() => {
+            Err(failure @ SlackFailure::Refused { .. })
+                if !failure.is_about_token() && !failure.is_temporary() =>
+            {
                 tracing::warn!(card.id = %delivery.card, room = %delivery.room, "{}",
                     failure.explain("cannot search for an earlier message, so the card may appear twice"));
                 Ok(None)
@@ -365,6 +367,7 @@ impl Slack {
                 SlackFailure::Unclear(_) => DeliveryError::later(why),
                 // Slack has not processed the picture yet. See `send_message`.
                 SlackFailure::Refused { .. } if failure.is_about_blocks() => DeliveryError::later(why),
+                SlackFailure::Refused { .. } if failure.is_temporary() => DeliveryError::later(why),
                 SlackFailure::Refused { .. } if failure.is_closed() => DeliveryError::closed(why),
                 SlackFailure::Refused { .. } => DeliveryError::blocked(why),
             }
@@ -406,4 +409,23 @@ fn parse_id(id: &str) -> Result<MessageRef, DeliveryError> {
         .split_once(':')
         .ok_or_else(|| DeliveryError::later(format!("'{id}' is not the id of a Slack message")))?;
     Ok(MessageRef { channel: channel.into(), ts: ts.into() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::interfaces::platform::FailureKind;
+
+    #[tokio::test]
+    async fn a_temporary_refusal_does_not_block_the_room() {
+        actions::cluster::install_tls();
+        let api = SlackApi::new("http://127.0.0.1:1", &"token".to_string().into()).unwrap();
+        let slack =
+            Slack::new(Arc::new(api), ledger::testing::fresh("slack_refusal").await.0, str::to_string);
+        for (code, kind) in [("team_added_to_org", FailureKind::Later), ("is_archived", FailureKind::Blocked)]
+        {
+            let refusal = SlackFailure::Refused { code: code.into(), needed: None };
+            assert_eq!(slack.undelivered(&refusal, "post the card").kind, kind);
+        }
+    }
 }
