@@ -12,7 +12,7 @@ mod facts;
 mod feed;
 mod idle;
 mod inventory;
-mod list_turns;
+mod list_turn;
 mod object;
 mod problem;
 mod tracker;
@@ -35,7 +35,7 @@ use kube::Api;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::runtime::watcher;
 use ledger::{ClusterEvent, Keys, KnownDigest, SeenObject, SeenObjects};
-use list_turns::list_in_turns;
+use list_turn::list_in_turns;
 use object::{LONGEST_NAME, WatchedObject, unwrapped};
 use problem::{ObjectKey, ObjectKind};
 use serde_json::{Value, json};
@@ -72,10 +72,8 @@ const TICK: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(500);
 /// Number of objects in one page of a list.
 /// Pages of ConfigMaps are smaller, because each ConfigMap can have a megabyte.
-const PAGE: u32 = 500;
+const PAGE: u32 = 250;
 const PAGE_OF_CONFIG_MAPS: u32 = 50;
-/// Number of kinds that a watcher lists at the same time, besides those that show problems.
-const LISTS_AT_ONCE: usize = 2;
 /// A watch lists its objects again after this long without a change. The short time applies to the
 /// kinds that show problems. Other kinds change rarely, and their lists can be large.
 const SHORT_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
@@ -168,7 +166,8 @@ impl Watcher {
         keys: Keys,
     ) -> Result<Watcher, ClusterError> {
         let client = cluster.watcher().await?;
-        let shared_turns = Arc::new(Semaphore::new(LISTS_AT_ONCE));
+        // The kinds that show problems do not wait for the lists of the other kinds.
+        let [problem_queue, other_queue] = [1, 1].map(|lists| Arc::new(Semaphore::new(lists)));
         let watch = |kind: &BuiltInKind, watched: WatchedKind| {
             let version = kind.api_version.rsplit('/').next().unwrap_or_default();
             let name = GroupVersionKind::gvk(kind.group(), version, kind.kind);
@@ -178,10 +177,10 @@ impl Watcher {
             let config = watcher::Config::default().page_size(page).timeout(WATCH_S);
             let shows_problems = matches!(kind.kind, "Pod" | "Node" | "Event");
             let idle_timeout = if shows_problems { SHORT_IDLE_TIMEOUT } else { LONG_IDLE_TIMEOUT };
-            let turns = if shows_problems { Arc::new(Semaphore::new(1)) } else { shared_turns.clone() };
+            let queue = if shows_problems { &problem_queue } else { &other_queue }.clone();
             let start = move || {
                 let events = watcher(api.clone(), config.clone()).map(|event| event.map(unwrapped)).boxed();
-                list_in_turns(events, turns.clone()).boxed()
+                list_in_turns(events, queue.clone()).boxed()
             };
             with_backoff(restart_if_idle(start, idle_timeout)).map(move |message| (watched, message)).boxed()
         };
