@@ -1,6 +1,6 @@
 //! Tests the inventory: the objects in all clusters, their owners, and their changes.
 
-use crate::environment::{Environment, ROOM, actor};
+use crate::environment::{self, Environment, ROOM, Shop, actor};
 use actions::policy::Principal;
 use bot::cards::Card;
 use bot::commands::{
@@ -11,6 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{RequestId, Target, VersionFilter, testing};
 use practice::{Practice, PracticeConfig};
 use std::time::{Duration, Instant};
+use tokio_util::task::TaskTracker;
 
 fn names(card: &Card) -> Vec<&str> {
     card.table.iter().flat_map(|table| &table.rows).map(|row| row[0].as_str()).collect()
@@ -121,4 +122,20 @@ async fn a_card_names_the_kinds_that_petrel_cannot_watch() {
     let card = Card::titled(bot::cards::Tone::Good, "Nothing differs from what people approved");
     let card = env.app.with_staleness_note(card, &["limited".into()], now).await.unwrap();
     assert_eq!(card.text.as_deref(), Some("Not shown: ConfigMap, which Petrel cannot watch in one cluster."));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_cannot_reach_a_cluster_leaves_its_watcher_to_another_one() {
+    let (ledger, reachable, cut_off) =
+        (environment::ledger("inventory_route").await, Shop::start().await, Shop::start().await);
+    cut_off.practice.faults().fail_share(1.0, 503);
+    let replica = |shop: &Shop| {
+        let app = environment::app(ledger.clone(), &shop.config(), "");
+        heal::intake::watch::start(&app.healer, &TaskTracker::new());
+        app.stop.clone().drop_guard()
+    };
+    let _first = replica(&cut_off);
+    testing::eventually("a probe under the lease", async || cut_off.practice.faults().calls() > 0).await;
+    let _second = replica(&reachable);
+    testing::eventually("the inventory", async || ledger.watched_clusters().await.unwrap().pop()).await;
 }

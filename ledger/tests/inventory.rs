@@ -270,6 +270,21 @@ async fn an_object_that_the_database_refuses_does_not_block_the_others() {
 }
 
 #[tokio::test]
+async fn a_new_digest_alone_does_not_count_as_a_change() {
+    let (ledger, _) = fresh("same_object").await;
+    let disk = |second, bound_to: Option<&str>| {
+        let mut disk = seen("Pod", "disk", 1, Value::Null, second);
+        disk.object.details.bound_to = bound_to.map(String::from);
+        disk
+    };
+    for (second, bound_to, changed) in [(1, None, 1), (2, None, 1), (3, Some("shop/data"), 3)] {
+        store(&ledger, vec![disk(second, bound_to)], &[], second).await;
+        let filter = InventoryFilter { limit: 1, ..InventoryFilter::default() };
+        assert_eq!(ledger.inventory(&filter).await.unwrap()[0].changed_at, at(changed));
+    }
+}
+
+#[tokio::test]
 async fn a_deleted_object_is_known_for_thirty_days() {
     let (ledger, _) = fresh("inventory_gone").await;
     let objects = vec![

@@ -499,6 +499,8 @@ async fn a_released_run_is_free_at_once_but_its_target_is_not() {
     let next = claimed(&ledger, "w2", LEASE).await;
     assert_eq!((next.request.id, next.run.attempt), (first.id, 2));
     assert_eq!(try_claim(&ledger, "w3", at(3)).await, None);
+    ledger.release_run(&next.fence).await.unwrap();
+    assert_eq!(claimed(&ledger, "w3", LEASE).await.run.attempt, 2, "a release uses up no attempt");
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use super::reported_error::ReportedError;
 use super::worker::Runner;
 use crate::cluster::{Cluster, ClusterError};
 use crate::{catalogue, identity};
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Claim, ObjectRef, Plan, Request, RunOutcome, Step, StepRecord, UndoCause, UndoWhen, action_name,
 };
@@ -27,6 +27,11 @@ const REQUIRED_UNDO_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// The `StatusReason` with which Kubernetes rejects a write that is based on an outdated object.
 /// Other reasons of the HTTP status 409, such as `AlreadyExists`, are permanent.
 const OUTDATED_VERSION: &str = "Conflict";
+/// A run goes to another replica at most this often, so that handovers cannot use up its attempts.
+const MAX_HANDOVERS: u32 = 20;
+/// An answer of the cluster within this time proves a working route. This must be shorter than the
+/// outage of [`Cluster::has_long_outage`].
+const RECENT_ANSWER: SignedDuration = SignedDuration::from_secs(5);
 
 pub(super) struct Attempt<'a> {
     pub runner: &'a Runner,
@@ -176,13 +181,23 @@ impl<'a> Attempt<'a> {
         Ok(state)
     }
 
-    /// Returns the run to the queue if its cluster has a new configuration, such as a new address.
-    /// The next attempt uses the new connection.
-    pub fn release_if_cluster_is_replaced(&self) -> Result<()> {
-        match self.runner.clusters.get(self.cluster.name()) {
-            Ok(current) if !current.is_same(&self.cluster) => Err(Exit::Stopping),
-            _ => Ok(()),
+    /// Ends this attempt if the next one can reach the cluster: with a new configuration, such as a
+    /// new address, or on another replica. Call this after a failed call.
+    pub async fn yield_to_better_connection(&self) -> Result<()> {
+        let name = self.cluster.name();
+        if self.runner.clusters.get(name).is_ok_and(|current| !current.is_same(&self.cluster)) {
+            return Err(Exit::Stopping);
         }
+        if self.cluster.has_long_outage() && self.claim.run.attempt <= MAX_HANDOVERS {
+            // A watcher marks the inventory as current only if the cluster answers.
+            let watched = self.lease.write(|| self.runner.ledger.watched_clusters()).await?;
+            let since = Timestamp::now() - RECENT_ANSWER;
+            if watched.iter().any(|watched| watched.cluster == name && watched.at > since) {
+                tracing::warn!("this replica cannot reach the cluster, but another one can");
+                return Err(Exit::Left);
+            }
+        }
+        Ok(())
     }
 
     /// Reports in the log and on the request's card that a call failed and will be retried.
@@ -191,7 +206,7 @@ impl<'a> Attempt<'a> {
         error: &(impl Display + Sync),
         reported: &mut ReportedError,
     ) -> Result<()> {
-        self.release_if_cluster_is_replaced()?;
+        Box::pin(self.yield_to_better_connection()).await?;
         if !reported.update(error) {
             return Ok(());
         }

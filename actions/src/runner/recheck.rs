@@ -104,6 +104,7 @@ impl Attempt<'_> {
             if Instant::now() >= give_up {
                 return Err(fail_unstarted(&error, "Request the change again when the outage is over."));
             }
+            Box::pin(self.yield_to_better_connection()).await?;
             if reported.update(&error) {
                 tracing::warn!(error, "cannot check the cluster before the first step; trying again");
                 self.show_progress(&format!("Nothing has changed yet. Trying again: {error}")).await?;

@@ -69,7 +69,7 @@ impl Attempt<'_> {
             let may_return = self.may_fault_return(until).await?;
             let check = traced_check(&mut verifier, began.elapsed()).await;
             if check.verdict.is_cluster_unreachable {
-                self.release_if_cluster_is_replaced()?;
+                Box::pin(self.yield_to_better_connection()).await?;
             }
             let now = Timestamp::now();
             let fault_since = self.last_change().filter(|_| check.has_fault);

@@ -162,6 +162,27 @@ async fn an_undo_that_waits_for_its_cluster_uses_a_new_address() {
 }
 
 #[tokio::test]
+async fn an_undo_goes_to_a_replica_that_can_reach_its_cluster() {
+    let env = environment("steps_temporary_route").await;
+    let cut_off = env.runner("w1").await;
+    let id = env.ask("scale deploy/checkout 3 --for 1h").await;
+    paused(&env, id).await;
+    // Nothing listens on this port.
+    let server = Some("http://127.0.0.1:1".to_string());
+    cut_off.clusters.replace(vec![ClusterConfig { server, kubeconfig: None, ..env.config.clone() }]);
+    env.cancel(id).await;
+    let is_late = |line: &String| line.contains("Not undone yet");
+    eventually("a failed undo", || async { env.view(id).await.run?.progress.filter(is_late) }).await;
+    let _other = env.runner("w2").await;
+    eventually("the undo, while the other replica watches the cluster", async || {
+        env.ledger.mark_inventory_current(&env.config.name, &[], jiff::Timestamp::now()).await.unwrap();
+        env.replicas("checkout") == 2
+    })
+    .await;
+    env.ends(id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
 async fn a_check_that_waits_for_its_cluster_uses_a_new_address() {
     let env = environment("steps_check_address").await;
     let runner = env.runner("w1").await;

@@ -22,6 +22,10 @@ const RETRY: Duration = Duration::from_secs(2);
 /// How often to record that the inventory of a cluster is current.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
 
+/// A watcher probes its cluster at this interval, and ends after this many failures in a row.
+const PROBE_EVERY: Duration = Duration::from_secs(20);
+const MAX_FAILED_PROBES: u32 = 3;
+
 /// Minimum time between restarts of a watcher after the database has rejected objects. A restart
 /// lists the whole cluster and resets the expiry of warnings, so this must be longer than that
 /// expiry.
@@ -60,20 +64,8 @@ async fn follow_registry(healer: Healer, tasks: TaskTracker) {
             let stop = healer.stop.child_token();
             watched.push((cluster.clone(), stop.clone().drop_guard()));
             let state = (healer.clone(), cluster.clone(), stop);
-            tasks.spawn(supervise(state, |(healer, cluster, stop)| async move {
-                let restarted = LastRestart::default();
-                // Two replicas may watch the cluster for a moment. Only the holder of the lease can
-                // store problems and objects. The holder reads the stored ones only when it starts,
-                // so it would miss another replica's writes.
-                let watch = |lease: Lease| watch_until_stopped(&healer, &cluster, lease, &restarted, &stop);
-                // A cluster without `watch = true` only needs its inventory updated. Use a separate
-                // lease for that, because the module `unwatched` needs the watcher's lease to close
-                // old problems.
-                let name = match cluster.is_watched() {
-                    true => lease_name(cluster.name()),
-                    false => format!("inventory.{}", cluster.name()),
-                };
-                healer.ledger.alone(&name, &healer.worker, stop.cancelled(), watch).await;
+            tasks.spawn(supervise(state, |(healer, cluster, stop)| {
+                watch_while_reachable(healer, cluster, stop)
             }));
         }
     }
@@ -95,34 +87,81 @@ impl LastRestart {
     }
 }
 
-async fn watch_until_stopped(
+/// Watches a cluster under its lease. A replica that cannot reach the cluster gives the lease up,
+/// because another one may have a working route.
+async fn watch_while_reachable(healer: Healer, cluster: Cluster, stop: CancellationToken) {
+    // A cluster without `watch = true` only needs its inventory updated. Use a separate lease for
+    // that, because the module `unwatched` needs the watcher's lease to close old problems.
+    let name = match cluster.is_watched() {
+        true => lease_name(cluster.name()),
+        false => format!("inventory.{}", cluster.name()),
+    };
+    let (healer, cluster, restarted) = (&healer, &cluster, &LastRestart::default());
+    while !stop.is_cancelled() {
+        let give_up = &stop.child_token();
+        // Two replicas may watch the cluster for a moment. Only the holder of the lease can store
+        // problems and objects. The holder reads the stored ones only when it starts, so it would
+        // miss another replica's writes.
+        let work = |lease: Lease| async move {
+            let watching = watch_until_unreachable(healer, cluster, &lease, restarted);
+            match give_up.run_until_cancelled(watching).await {
+                Some(WatchEnd::Failed(error)) => {
+                    tracing::warn!(cluster = cluster.name(), error, "cannot watch a cluster; trying again");
+                }
+                Some(WatchEnd::Unreachable) => {
+                    tracing::warn!(
+                        cluster = cluster.name(),
+                        "cannot watch a cluster: it does not answer, or refuses the credentials"
+                    );
+                    give_up.cancel();
+                }
+                None => {}
+            }
+        };
+        healer.ledger.alone(&name, &healer.worker, give_up.cancelled(), work).await;
+        stop.run_until_cancelled(until_reachable(cluster)).await;
+    }
+}
+
+enum WatchEnd {
+    Failed(String),
+    Unreachable,
+}
+
+async fn until_reachable(cluster: &Cluster) {
+    loop {
+        tokio::time::sleep(RETRY).await;
+        if cluster.answers().await {
+            return;
+        }
+    }
+}
+
+async fn watch_until_unreachable(
     healer: &Healer,
     cluster: &Cluster,
-    lease: Lease,
+    lease: &Lease,
     restarted: &LastRestart,
-    stop: &CancellationToken,
-) {
-    tokio::select! {
-        () = stop.cancelled() => {}
-        error = watch(healer, cluster, &lease, restarted) => {
-            tracing::warn!(cluster = cluster.name(), error, "cannot watch a cluster; trying again");
+) -> WatchEnd {
+    if !cluster.answers().await {
+        return WatchEnd::Unreachable;
+    }
+    let probes = async {
+        let mut failed = 0;
+        while failed < MAX_FAILED_PROBES {
+            tokio::time::sleep(PROBE_EVERY).await;
+            failed = if cluster.answers().await { 0 } else { failed + 1 };
         }
+    };
+    tokio::select! {
+        () = probes => WatchEnd::Unreachable,
+        error = watch(healer, cluster, lease, restarted) => WatchEnd::Failed(error),
     }
 }
 
 /// Watches a cluster until an error occurs. Returns the error.
 async fn watch(healer: &Healer, cluster: &Cluster, lease: &Lease, restarted: &LastRestart) -> String {
     let (ledger, name) = (&healer.ledger, cluster.name());
-    // Before starting the watcher, probe the cluster with single requests until it answers.
-    if !cluster.answers().await {
-        tracing::warn!(
-            cluster = name,
-            "cannot watch a cluster: it does not answer, or refuses the credentials"
-        );
-        while !cluster.answers().await {
-            tokio::time::sleep(RETRY).await;
-        }
-    }
     let source = kubernetes::source(name);
     let now = Timestamp::now();
     let known = ledger.known_digests(name, now);

@@ -273,8 +273,12 @@ async fn upsert_objects(tx: &mut PgConnection, seen: &[SeenObject]) -> Result<()
          from json_populate_recordset(null::known_object, $1::text::json)
          on conflict (cluster, uid) do update
          set owner = excluded.owner, labels = excluded.labels, images = excluded.images,
-             details = excluded.details, digest = excluded.digest, changed_at = excluded.changed_at,
-             gone_at = null",
+             details = excluded.details, digest = excluded.digest, gone_at = null,
+             -- A new key file changes every digest, although the objects are the same.
+             changed_at = case
+                 when (known_object.owner, known_object.labels, known_object.images, known_object.details)
+                     is distinct from (excluded.owner, excluded.labels, excluded.images, excluded.details)
+                 then excluded.changed_at else known_object.changed_at end",
         without_nul(&json!(seen).to_string())
     );
     query.execute(tx).await.map(drop).map_err(sql("store the inventory"))

@@ -247,14 +247,15 @@ impl Ledger {
     }
 
     /// Releases a run when the process shuts down, so that another replica can continue
-    /// immediately.
+    /// immediately. Such an attempt has not failed, so only the first one counts.
     pub async fn release_run(&self, fence: &Fence) -> Result<()> {
         let db_error = sql("release a run");
         let mut tx = self.begin().await.map_err(db_error)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
             "/* run.release */ update run
-             set worker = null, lease_until = null, progress = null, undo_is_late = false
+             set worker = null, lease_until = null, progress = null, undo_is_late = false,
+                 attempt = greatest(attempt - 1, 1)
              where id = $1",
             fence.run.0
         );
