@@ -92,6 +92,13 @@ pub fn items(value: &Value) -> impl Iterator<Item = &Value> + Clone {
     value.as_array().into_iter().flatten()
 }
 
+/// Removes all other fields from a JSON object.
+pub(crate) fn retain_fields(value: Option<&mut Value>, names: &[&str]) {
+    if let Some(Value::Object(fields)) = value {
+        fields.retain(|name, _| names.contains(&name.as_str()));
+    }
+}
+
 /// Returns true if any string in the value, at any depth, passes the test. Ignores field names.
 pub fn any_text(value: &Value, test: fn(&str) -> bool) -> bool {
     match value {

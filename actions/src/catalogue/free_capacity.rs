@@ -1,9 +1,9 @@
 //! Counts how many more pods of a workload fit on the nodes, like the scheduler.
 //! The count considers allocatable resources, requests, node selectors, node affinity and taints.
 
-use crate::cluster::{Cluster, ClusterError, ListMemory};
+use crate::cluster::{Cluster, ClusterError};
 use crate::json::{has_condition, items};
-use crate::objects::{Selector, amount, is_live, placement_fields, requests, text};
+use crate::objects::{Selector, amount, requests, text};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -49,13 +49,27 @@ impl FreeCapacity {
     }
 }
 
+/// The node of a running pod, and what the pod reserves there.
+struct PlacedPod {
+    node: String,
+    requests: BTreeMap<String, i128>,
+}
+
+impl PlacedPod {
+    /// Keeps only the resources that the new pods need too.
+    fn of(spec: &Value, new_spec: &Value) -> PlacedPod {
+        let (mut reserved, needed) = (requests(spec), requests(new_spec));
+        reserved.retain(|resource, _| needed.contains_key(resource));
+        PlacedPod { node: text(spec, "/nodeName"), requests: reserved }
+    }
+}
+
 async fn read(cluster: &Cluster, pod_spec: &Value, wanted: u32) -> Result<FreeCapacity, ClusterError> {
     let nodes = cluster.list("v1", "Node", None, None, None, MAX_NODES).await?;
-    let memory = &ListMemory::default();
     let pods = |fields: String| async move {
         let fields = format!("{fields},status.phase!=Succeeded,status.phase!=Failed");
         cluster
-            .list_selected("v1", "Pod", None, Some(&fields), memory, |pod| Some(placement_fields(pod)))
+            .list_parts("v1", "Pod", None, None, Some(&fields), |pod| PlacedPod::of(&pod["spec"], pod_spec))
             .await
     };
     count_until(pod_spec, wanted, nodes, pods).await
@@ -69,14 +83,14 @@ async fn count_until<F>(
     pods: impl Fn(String) -> F,
 ) -> Result<FreeCapacity, ClusterError>
 where
-    F: Future<Output = Result<Vec<Value>, ClusterError>>,
+    F: Future<Output = Result<Vec<PlacedPod>, ClusterError>>,
 {
     nodes.retain(|node| takes(node, pod_spec));
     let (first, rest) = nodes.split_at(nodes.len().min(ONE_BY_ONE));
     let mut free: u32 = 0;
     for some in first.chunks(AT_ONCE) {
         let read = some.iter().map(|node| pods(format!("spec.nodeName={}", text(node, "/metadata/name"))));
-        let running: Vec<Value> = futures::future::try_join_all(read).await?.into_iter().flatten().collect();
+        let running: Vec<_> = futures::future::try_join_all(read).await?.into_iter().flatten().collect();
         free = free.saturating_add(count(pod_spec, some, &running));
         if free >= wanted {
             return Ok(FreeCapacity::For(free));
@@ -110,15 +124,14 @@ fn unsupported_constraint(pod_spec: &Value) -> Option<&'static str> {
     must_spread.then_some("its pods have topology spread constraints")
 }
 
-fn count(pod_spec: &Value, nodes: &[Value], pods: &[Value]) -> u32 {
+fn count(pod_spec: &Value, nodes: &[Value], pods: &[PlacedPod]) -> u32 {
     let wanted = requests(pod_spec);
     let mut taken: BTreeMap<&str, (u64, BTreeMap<String, i128>)> = BTreeMap::new();
-    for pod in pods.iter().filter(|pod| is_live(pod)) {
-        let Some(node) = pod["spec"]["nodeName"].as_str() else { continue };
-        let (count, requested) = taken.entry(node).or_default();
+    for pod in pods {
+        let (count, requested) = taken.entry(&pod.node).or_default();
         *count += 1;
-        for (resource, amount) in requests(&pod["spec"]) {
-            *requested.entry(resource).or_default() += amount;
+        for (resource, amount) in &pod.requests {
+            *requested.entry(resource.clone()).or_default() += amount;
         }
     }
     let nothing = Default::default();
@@ -184,10 +197,14 @@ mod tests {
         spec
     }
 
+    fn running(node: &str, cpu: &str) -> PlacedPod {
+        let spec = spec(cpu, json!({"nodeName": node}));
+        PlacedPod::of(&spec, &spec)
+    }
+
     #[test]
     fn the_scarcest_resource_decides_on_each_node() {
         let nodes = [node("a", json!([])), node("b", json!([]))];
-        let running = |node: &str, cpu: &str| json!({"spec": spec(cpu, json!({"nodeName": node})), "status": {"phase": "Running"}});
         assert_eq!(count(&spec("500m", json!({})), &nodes, &[]), 16, "8 by cpu and by memory on each");
         assert_eq!(count(&spec("1", json!({})), &nodes, &[running("a", "3500m")]), 4, "none on a");
         assert_eq!(count(&json!({"containers": [{}]}), &nodes, &[running("a", "1")]), 19, "places alone");
@@ -198,14 +215,12 @@ mod tests {
     #[test]
     fn pods_of_other_nodes_are_read_only_if_the_first_nodes_have_no_room() {
         let nodes: Vec<Value> = (0..100).map(|index| node(&format!("n{index}"), json!([]))).collect();
-        let read = |wanted: u32, running: &str| {
+        let read = |wanted: u32, cpu: &str| {
             let asked = std::cell::RefCell::new(Vec::new());
             let pods = |fields: String| {
                 let node = fields.strip_prefix("spec.nodeName=").unwrap_or_default().to_string();
                 asked.borrow_mut().push(fields);
-                let pod =
-                    json!({"spec": spec(running, json!({"nodeName": node})), "status": {"phase": "Running"}});
-                std::future::ready(Ok(vec![pod]))
+                std::future::ready(Ok(vec![running(&node, cpu)]))
             };
             let spec = spec("1", json!({}));
             let capacity =

@@ -351,6 +351,7 @@ pub(super) mod tests {
 
     fn revision(number: u64, text: &str, created_at: Timestamp) -> PodRevision {
         PodRevision {
+            is_huge: false,
             name: String::new(),
             number,
             earlier: Vec::new(),

@@ -16,6 +16,8 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// Limits for a page with several objects: its text, and its memory when parsed.
 const MAX_PAGE_BYTES: usize = 16 << 20;
 const MAX_PAGE_MEMORY: usize = 48 << 20;
+/// After a page below this share of the limits, a page of twice the size should still fit.
+const GROW_BELOW: f64 = 0.45;
 
 /// Sends a request, and limits its response. If a page of a list is too large, asks for fewer
 /// objects. Callers then follow the continue token as usual.
@@ -49,7 +51,7 @@ where
             }
         }
         if size == 1 || body.share_of_page_limit() <= 1.0 {
-            if body.share_of_page_limit() < 0.45 {
+            if head.status.is_success() && body.share_of_page_limit() < GROW_BELOW {
                 sizes.grow(&path, size);
             }
             return Ok(Response::from_parts(head, BoundedBody::new(page.into(), false)));

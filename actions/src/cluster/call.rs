@@ -72,20 +72,21 @@ impl Cluster {
         let text = self.call(call).await?;
         if is_one_object && is_too_large(&text) {
             let limit = MAX_OBJECT_MEMORY >> 20;
-            return Err(
-                self.general_error(format!("{what} needs more than {limit} MiB of memory; use kubectl"))
-            );
+            let message =
+                format!("{what} is too large for Petrel (above {limit} MiB when parsed); use kubectl");
+            return Err(ClusterError::Unreadable { message });
         }
         serde_json::from_slice(&text).map_err(|error| {
-            let why = match returns_object && text.starts_with(b"{") && !error.is_eof() {
-                true => format!(
-                    "Petrel cannot read the JSON of {what} ({error}). Look for invalid or deeply nested \
-                     values with `kubectl get -o json --show-managed-fields`"
-                ),
-                false => format!(
-                    "the answer is not JSON ({error}). Check whether a gateway answers instead of the API server"
-                ),
-            };
+            if !writes && returns_object && text.starts_with(b"{") && !error.is_eof() {
+                let message = format!(
+                    "Petrel cannot read the JSON of {what} ({error}). Look for invalid or deeply nested values \
+                     with `kubectl get -o json --show-managed-fields`"
+                );
+                return ClusterError::Unreadable { message };
+            }
+            let why = format!(
+                "the answer is not JSON ({error}). Check whether a gateway answers instead of the API server"
+            );
             if writes { self.unreachable(why) } else { self.general_error(why) }
         })
     }

@@ -38,6 +38,9 @@ pub enum ClusterError {
     /// A command in a container did not run, or failed.
     #[error("{message}")]
     Command { message: String },
+    /// An object is too large for Petrel, or has invalid JSON. A retry does not help.
+    #[error("{message}")]
+    Unreadable { message: String },
     /// The response is missing, or it is a server error. A write may have happened.
     #[error("cluster {cluster}: {why}")]
     Unreachable { cluster: String, why: String },

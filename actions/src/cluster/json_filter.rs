@@ -14,7 +14,8 @@ const MAX_MANAGED_DEPTH: usize = 64;
 const MAX_MANAGED_MEMORY_IN_LIST: usize = 1 << 20;
 /// The same for a single object, whose `managedFields` Petrel can write back.
 const MAX_MANAGED_MEMORY: usize = 32 << 20;
-/// Memory for one parsed object of a list, in bytes. Beyond it, arrays lose their further items.
+/// Memory for one parsed object of a list, in bytes. Above this limit, the filter ends each array
+/// after its current item. In a watch, the limit applies to each top-level field.
 const MAX_OBJECT_MEMORY_IN_LIST: usize = 16 << 20;
 /// The depth of the items of a list. In a watch, this is the depth of `metadata` and `spec`.
 const ITEM_DEPTH: usize = 3;
@@ -37,7 +38,7 @@ pub struct JsonFilter {
     key: Vec<u8>,
     /// The number of open brackets.
     depth: usize,
-    /// Has the bit of each depth whose open bracket is `[`.
+    /// Bit `n` is set if the open bracket at depth `n` is `[`.
     arrays: u128,
     /// The value of `memory` where the current item of a list began.
     item_start: usize,
@@ -195,6 +196,12 @@ impl JsonFilter {
         self.managed.take_if(|start| start.depth == self.depth);
         self.depth = self.depth.saturating_sub(1);
     }
+}
+
+/// Returns true if a value is so large that it may come from a shortened object of a list. Never
+/// write such a value back.
+pub fn is_huge(value: &Value) -> bool {
+    memory_of(value) > MAX_OBJECT_MEMORY_IN_LIST / 2
 }
 
 /// Returns about how many bytes of memory a parsed value needs, including its strings.

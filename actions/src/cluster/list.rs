@@ -6,6 +6,7 @@ use super::list_memory::ListMemory;
 use super::object::what;
 use super::path;
 use super::registry::Cluster;
+use crate::json::retain_fields;
 use futures::future::try_join;
 use ledger::ObjectRef;
 use serde_json::Value;
@@ -153,7 +154,7 @@ impl Cluster {
     }
 
     /// Returns the `Table` that the API server prints for `kubectl get`, up to `limit` rows.
-    /// Each row has only the name, the namespace and the owners of its object.
+    /// The metadata in each row has only the name, the namespace and the owners.
     pub async fn table(
         &self,
         api_version: &str,
@@ -165,10 +166,7 @@ impl Cluster {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         let memory = ListMemory::default();
         let keep = |mut row: Value| {
-            if let Some(metadata) = row.pointer_mut("/object/metadata").and_then(Value::as_object_mut) {
-                metadata
-                    .retain(|field, _| matches!(field.as_str(), "name" | "namespace" | "ownerReferences"));
-            }
+            retain_fields(row.pointer_mut("/object/metadata"), &["name", "namespace", "ownerReferences"]);
             memory.keep(row)
         };
         let (mut table, rows) =

@@ -57,12 +57,22 @@ impl ListMemory<'_> {
             return Ok(entry);
         }
         // Name the object only in the log, because it can be in a hidden namespace (G13).
-        tracing::warn!(largest = largest.1, bytes = largest.0, "a list needs too much memory");
-        Err(format!(
-            "the objects exceed the {} MiB of memory that Petrel has for lists. Raise Petrel's memory \
-             limit, or delete the largest object, which its log names",
-            self.budget.limit >> 20
-        ))
+        let (largest_bytes, largest) = &*largest;
+        tracing::warn!(
+            list_bytes = own,
+            all_bytes = used,
+            largest,
+            largest_bytes,
+            "a list needs too much memory"
+        );
+        let limit = self.budget.limit >> 20;
+        Err(match own > self.budget.limit / 2 {
+            true => format!(
+                "the objects do not fit into Petrel's {limit} MiB for lists. Raise its memory limit, or check \
+                 the largest object, which its log names"
+            ),
+            false => format!("other lists are using Petrel's {limit} MiB for lists. Try again"),
+        })
     }
 }
 

@@ -39,7 +39,7 @@ pub use error::{ClusterError, Result};
 pub use exec::{ExecLimits, ExecOutput};
 pub use health::Health;
 pub use json_filter::JsonFilter;
-pub(crate) use json_filter::memory_of;
+pub(crate) use json_filter::{is_huge, memory_of};
 pub use kind::{BuiltInKind, KINDS, by_kind, by_word, nearest, normalize_target, short_kind};
 pub use list::PartialList;
 pub(crate) use list_memory::ListMemory;

@@ -2,6 +2,7 @@
 
 use super::period;
 use crate::cluster::{Cluster, ClusterError, ListMemory, RbacResource, Right, Verb, may};
+use crate::json::retain_fields;
 use crate::outside::CallError;
 use futures::future::join_all;
 use http::Method;
@@ -151,12 +152,6 @@ fn part(kind: &'static str, object: Value) -> Value {
     retain_fields(object.get_mut("metadata"), &["name", "namespace", "labels", "ownerReferences"]);
     object.insert("kind".into(), kind.into());
     Value::Object(object)
-}
-
-fn retain_fields(value: Option<&mut Value>, names: &[&str]) {
-    if let Some(Value::Object(fields)) = value {
-        fields.retain(|name, _| names.contains(&name.as_str()));
-    }
 }
 
 /// Returns a fact about the whole cluster in the form of an object.

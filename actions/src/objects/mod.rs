@@ -41,9 +41,9 @@ pub(crate) use ledger::Quantity;
 pub(crate) use mask::mask_in_place;
 pub(crate) use masked_diff::{CHANGED, MAY_RUN};
 pub(crate) use pods::{
-    MAX_PODS, amount, belongs_to, controller, is_live, lasting_containers, limits, node_access,
-    placement_fields, pod_selector, pods_controlled_by, pods_of, pods_to_move, pods_with, quantity, requests,
-    service_accounts, share_of, text,
+    MAX_PODS, amount, belongs_to, controller, is_live, lasting_containers, limits, node_access, pod_selector,
+    pods_controlled_by, pods_of, pods_to_move, pods_with, quantity, requests, service_accounts, share_of,
+    text,
 };
 pub(crate) use redact::redact;
 pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions};

@@ -2,7 +2,7 @@
 
 use super::{Quantity, Selector};
 use crate::cluster::{Cluster, ListMemory, Result};
-use crate::json::items;
+use crate::json::{items, retain_fields};
 use ledger::ObjectRef;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,29 +64,24 @@ pub fn is_live(pod: &Value) -> bool {
 }
 
 /// Returns the pods that a drain evicts from a node. DaemonSet pods and static pods stay.
-/// Returns only the [`placement_fields`].
+/// The pods lack `managedFields`, most of their status, and most fields of their containers.
 pub async fn pods_to_move(cluster: &Cluster, node: &str, memory: &ListMemory<'static>) -> Result<Vec<Value>> {
     let on_node = format!("spec.nodeName={node}");
     let stays = |pod: &Value| {
         controller(pod).is_some_and(|owner| owner["kind"] == "DaemonSet")
             || pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_string()
     };
-    let select = |pod: Value| (is_live(&pod) && !stays(&pod)).then(|| placement_fields(pod));
+    let select = |pod: Value| (is_live(&pod) && !stays(&pod)).then(|| without_large_fields(pod));
     cluster.list_selected("v1", "Pod", None, Some(&on_node), memory, select).await
 }
 
 /// Removes the large parts of a pod that do not affect its scheduling or eviction.
-pub fn placement_fields(mut pod: Value) -> Value {
-    let keep = |value: Option<&mut Value>, names: &[&str]| {
-        if let Some(Value::Object(fields)) = value {
-            fields.retain(|name, _| names.contains(&name.as_str()));
-        }
-    };
+fn without_large_fields(mut pod: Value) -> Value {
     pod.get_mut("metadata").and_then(|metadata| metadata.as_object_mut()?.remove("managedFields"));
-    keep(pod.get_mut("status"), &["phase", "conditions"]);
+    retain_fields(pod.get_mut("status"), &["phase", "conditions"]);
     for list in ["/spec/containers", "/spec/initContainers"] {
         for container in pod.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            keep(Some(container), &["name", "resources", "restartPolicy"]);
+            retain_fields(Some(container), &["name", "resources", "restartPolicy"]);
         }
     }
     pod

@@ -27,8 +27,9 @@ const REQUIRED_UNDO_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// The `StatusReason` with which Kubernetes rejects a write that is based on an outdated object.
 /// Other reasons of the HTTP status 409, such as `AlreadyExists`, are permanent.
 const OUTDATED_VERSION: &str = "Conflict";
-/// A run goes to another replica at most this often, so that handovers cannot use up its attempts.
-const MAX_HANDOVERS: u32 = 20;
+/// Each handover to another replica uses an attempt. Later attempts keep the run, so that it does
+/// not end for lack of attempts.
+const LAST_HANDOVER_ATTEMPT: u32 = 20;
 /// An answer of the cluster within this time proves a working route. This must be shorter than the
 /// outage of [`Cluster::has_long_outage`].
 const RECENT_ANSWER: SignedDuration = SignedDuration::from_secs(5);
@@ -181,14 +182,14 @@ impl<'a> Attempt<'a> {
         Ok(state)
     }
 
-    /// Ends this attempt if the next one can reach the cluster: with a new configuration, such as a
-    /// new address, or on another replica. Call this after a failed call.
+    /// Ends this attempt if the cluster has a new configuration, or if only another replica reaches
+    /// it. Any replica can claim the run next, including this one. Call this after a failed call.
     pub async fn yield_to_better_connection(&self) -> Result<()> {
         let name = self.cluster.name();
         if self.runner.clusters.get(name).is_ok_and(|current| !current.is_same(&self.cluster)) {
             return Err(Exit::Stopping);
         }
-        if self.cluster.has_long_outage() && self.claim.run.attempt <= MAX_HANDOVERS {
+        if self.cluster.has_long_outage() && self.claim.run.attempt <= LAST_HANDOVER_ATTEMPT {
             // A watcher marks the inventory as current only if the cluster answers.
             let watched = self.lease.write(|| self.runner.ledger.watched_clusters()).await?;
             let since = Timestamp::now() - RECENT_ANSWER;

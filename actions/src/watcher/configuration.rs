@@ -1,6 +1,6 @@
 //! Extracts the configuration of an object, who changed it, and when. Does no I/O.
 
-use crate::cluster::{FIELD_MANAGER, memory_of};
+use crate::cluster::{FIELD_MANAGER, is_huge};
 use crate::json::{any_text, items};
 use crate::objects::{STEP_ANNOTATION, controller, masked, request_of_key, text};
 use crate::secret::{HIDDEN, find, hide};
@@ -42,10 +42,8 @@ const NOTES: [&str; 11] = [
     "volume.kubernetes.io/selected-node",
 ];
 const AUTOSCALER: &str = "kube-controller-manager";
-/// The version of an object that needs more bytes of memory has no content. This must stay below
-/// the size at which `JsonFilter` shortens an object, or `restore` could write a shortened one.
-const MAX_MEMORY: usize = 8 << 20;
-/// The field that such a version has instead. Its value changes with the object, for `drift`.
+/// The version of a huge object has this field instead of content. Its value is the object's
+/// generation, or else its resource version.
 pub const TOO_LARGE_FIELD: &str = "tooLargeToCompare";
 
 /// Returns the configuration of an object, without its status and the fields that the API server
@@ -140,7 +138,7 @@ fn time(entry: &Value) -> Option<Timestamp> {
 fn plain(object: &Value) -> Value {
     let metadata = &object["metadata"];
     let mut kept = json!({ "name": metadata["name"], "namespace": metadata["namespace"] });
-    if memory_of(object) > MAX_MEMORY {
+    if is_huge(object) {
         let change = metadata.get("generation").unwrap_or(&metadata["resourceVersion"]);
         let (api_version, kind) = (&object["apiVersion"], &object["kind"]);
         return json!({"apiVersion": api_version, "kind": kind, "metadata": kept, TOO_LARGE_FIELD: change});

@@ -166,8 +166,8 @@ impl Watcher {
         keys: Keys,
     ) -> Result<Watcher, ClusterError> {
         let client = cluster.watcher().await?;
-        // The kinds that show problems do not wait for the lists of the other kinds.
-        let [problem_queue, other_queue] = [1, 1].map(|lists| Arc::new(Semaphore::new(lists)));
+        // A cluster reads two lists at a time: one of pods, nodes or events, and one of another kind.
+        let (problem_queue, other_queue) = (Arc::new(Semaphore::new(1)), Arc::new(Semaphore::new(1)));
         let watch = |kind: &BuiltInKind, watched: WatchedKind| {
             let version = kind.api_version.rsplit('/').next().unwrap_or_default();
             let name = GroupVersionKind::gvk(kind.group(), version, kind.kind);

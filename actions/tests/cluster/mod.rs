@@ -469,5 +469,5 @@ async fn a_huge_object_is_not_parsed() {
     let server = crate::metric::standin::StandIn::start(move |_| (200, object.clone())).await;
     let config = serde_json::from_value(json!({"name": "prod", "server": server.url})).unwrap();
     let error = Clusters::new(vec![config]).get("prod").unwrap().get(&checkout()).await.unwrap_err();
-    assert!(error.to_string().contains("Deployment shop/checkout needs more than 40 MiB"), "{error}");
+    assert!(error.to_string().contains("checkout is too large") && !error.is_unavailable(), "{error}");
 }

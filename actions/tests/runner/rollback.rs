@@ -222,3 +222,21 @@ async fn a_rollback_of_a_repair_needs_approval_during_and_after_a_temporary_chan
     assert!(during.starts_with("revision 3 was itself rolled back"), "{during}");
     assert!(after.starts_with("revision 2 was itself rolled back"), "{after}");
 }
+
+#[tokio::test]
+async fn a_revision_that_a_list_may_have_shortened_is_not_restored() {
+    let env = Environment::new("runner_rollback_huge").await;
+    env.deployment("checkout", 0).await;
+    let checkout = env.get("Deployment", "checkout").expect("it");
+    let mut template = checkout["spec"]["template"].clone();
+    template["spec"]["readinessGates"] = vec![json!({"conditionType": "a"}); 13_000].into();
+    let owner = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "checkout",
+        "uid": checkout["metadata"]["uid"], "controller": true});
+    let metadata = json!({"name": "checkout-old", "namespace": "shop", "labels": template["metadata"]["labels"],
+        "annotations": {"deployment.kubernetes.io/revision": "0"}, "ownerReferences": [owner]});
+    let spec = json!({"replicas": 0, "selector": checkout["spec"]["selector"], "template": template});
+    env.practice
+        .apply(json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata, "spec": spec}));
+    let why = env.refused("rollback deploy/checkout").await;
+    assert!(why.contains("revision 0 is too large"), "{why}");
+}

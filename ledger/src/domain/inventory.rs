@@ -26,7 +26,7 @@ pub struct KnownObject {
     pub images: Vec<String>,
     pub details: ObjectDetails,
     pub created_at: Timestamp,
-    /// When Petrel last noticed a change of the object.
+    /// When Petrel last noticed a change of the owner, labels, images or details.
     pub changed_at: Timestamp,
     /// When the object was deleted. Petrel keeps deleted objects for 30 days.
     pub gone_at: Option<Timestamp>,

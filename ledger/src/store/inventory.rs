@@ -274,7 +274,7 @@ async fn upsert_objects(tx: &mut PgConnection, seen: &[SeenObject]) -> Result<()
          on conflict (cluster, uid) do update
          set owner = excluded.owner, labels = excluded.labels, images = excluded.images,
              details = excluded.details, digest = excluded.digest, gone_at = null,
-             -- A new key file changes every digest, although the objects are the same.
+             -- Ignore the digest, because a new key file changes it for every object.
              changed_at = case
                  when (known_object.owner, known_object.labels, known_object.images, known_object.details)
                      is distinct from (excluded.owner, excluded.labels, excluded.images, excluded.details)

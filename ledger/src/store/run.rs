@@ -246,8 +246,8 @@ impl Ledger {
         Ok(request)
     }
 
-    /// Releases a run when the process shuts down, so that another replica can continue
-    /// immediately. Such an attempt has not failed, so only the first one counts.
+    /// Returns a run to the queue, so that another worker can continue at once. Decrements
+    /// `attempt`, but not below 1, because the attempt has not failed.
     pub async fn release_run(&self, fence: &Fence) -> Result<()> {
         let db_error = sql("release a run");
         let mut tx = self.begin().await.map_err(db_error)?;

@@ -22,8 +22,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 const FORM_TIMEOUT: Duration = Duration::from_millis(2_300);
 /// Delay after a rate limit if Slack sends no `Retry-After`.
 const LIMITED: Duration = Duration::from_secs(10);
-/// Number of messages of a channel's history that Petrel searches. They usually fit on one page. A
-/// search that needs several pages can fail for ever on the rate limit.
+/// Maximum number of messages to search. Petrel asks for them in one call, because it reserves only
+/// one call of the rate limit.
 const SEARCHED: usize = 300;
 /// Maximum number of pages in a search, because Slack can return short ones.
 const PAGES: usize = 3;

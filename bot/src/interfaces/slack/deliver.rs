@@ -322,7 +322,7 @@ impl Slack {
         match self.api.find(channel, &delivery.card.to_string(), since).await {
             Ok(found) => Ok(found),
             Err(failure @ SlackFailure::Refused { .. })
-                if !failure.is_about_token() && !failure.is_temporary() =>
+                if !failure.is_about_token() && !failure.affects_all_rooms() =>
             {
                 tracing::warn!(card.id = %delivery.card, room = %delivery.room, "{}",
                     failure.explain("cannot search for an earlier message, so the card may appear twice"));
@@ -367,7 +367,7 @@ impl Slack {
                 SlackFailure::Unclear(_) => DeliveryError::later(why),
                 // Slack has not processed the picture yet. See `send_message`.
                 SlackFailure::Refused { .. } if failure.is_about_blocks() => DeliveryError::later(why),
-                SlackFailure::Refused { .. } if failure.is_temporary() => DeliveryError::later(why),
+                SlackFailure::Refused { .. } if failure.affects_all_rooms() => DeliveryError::later(why),
                 SlackFailure::Refused { .. } if failure.is_closed() => DeliveryError::closed(why),
                 SlackFailure::Refused { .. } => DeliveryError::blocked(why),
             }

@@ -44,9 +44,9 @@ impl SlackFailure {
         matches!(self.code(), "user_not_found" | "user_disabled" | "cannot_dm_bot" | "user_not_visible")
     }
 
-    /// Whether the refusal says nothing about the room: the workspace is being migrated, or the
-    /// network or a proxy is not allowed.
-    pub fn is_temporary(&self) -> bool {
+    /// Whether the refusal applies to all rooms: Slack is migrating the workspace, or Slack or a
+    /// proxy rejects Petrel's connection.
+    pub fn affects_all_rooms(&self) -> bool {
         matches!(self.code(), "team_added_to_org" | "accesslimited" | "http_403" | "http_407" | "http_408")
     }
 
