@@ -49,12 +49,6 @@ impl Breaker {
         }
     }
 
-    /// Returns true if the cluster has not responded for at least 12 seconds: four probes in a row
-    /// have failed.
-    pub fn is_long_open(&self) -> bool {
-        matches!(self.state, BreakerState::Open { wait, .. } | BreakerState::Probing { wait, .. } if wait >= FIRST_WAIT * 16)
-    }
-
     /// Closes the breaker. Call this after every response, including errors.
     pub fn record_response(&mut self) {
         self.state = BreakerState::Closed { silent: 0 };

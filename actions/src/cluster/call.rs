@@ -202,11 +202,6 @@ impl Cluster {
         }
     }
 
-    /// Returns true if this process has had no response from the cluster for at least 12 seconds.
-    pub(crate) fn has_long_outage(&self) -> bool {
-        self.breaker(|breaker| breaker.is_long_open())
-    }
-
     /// Tells the circuit breaker that the cluster has responded.
     pub(super) fn record_response(&self) {
         self.breaker(|breaker| breaker.record_response());

@@ -37,6 +37,7 @@ pub struct PartialList<T = Value> {
 impl Cluster {
     /// Lists up to `limit` objects of a kind, across pages.
     /// Selectors must come from our code, never from user text.
+    /// Pods, nodes and events lack their `managedFields`, which are half of their size.
     pub async fn list(
         &self,
         api_version: &str,
@@ -49,7 +50,7 @@ impl Cluster {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         let selectors = [("labelSelector", labels), ("fieldSelector", fields)];
         let memory = ListMemory::default();
-        let keep = |item| memory.keep(with_type(item, api_version, kind));
+        let keep = |item| memory.keep(normalized(item, api_version, kind));
         Ok(self.pages(OBJECTS, &path, kind, selectors, limit, keep).await?.1)
     }
 
@@ -66,7 +67,7 @@ impl Cluster {
     ) -> Result<Vec<Value>> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         let keep =
-            |item| select(with_type(item, api_version, kind)).map(|kept| memory.keep(kept)).transpose();
+            |item| select(normalized(item, api_version, kind)).map(|kept| memory.keep(kept)).transpose();
         let (_, kept) = self.pages(OBJECTS, &path, kind, [("fieldSelector", fields)], u32::MAX, keep).await?;
         Ok(kept.into_iter().flatten().collect())
     }
@@ -225,8 +226,12 @@ impl Cluster {
     }
 }
 
-/// Adds the kind and the version, which the API server omits in lists.
-fn with_type(mut item: Value, api_version: &str, kind: &str) -> Value {
+/// Adds the kind and the version, which the API server omits in lists. Removes `managedFields` from
+/// the most numerous kinds.
+fn normalized(mut item: Value, api_version: &str, kind: &str) -> Value {
+    if let ("Pod" | "Node" | "Event", Some(Value::Object(metadata))) = (kind, item.get_mut("metadata")) {
+        metadata.remove("managedFields");
+    }
     if item.is_object() {
         item["apiVersion"] = api_version.into();
         item["kind"] = kind.into();

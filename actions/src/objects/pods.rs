@@ -64,7 +64,7 @@ pub fn is_live(pod: &Value) -> bool {
 }
 
 /// Returns the pods that a drain evicts from a node. DaemonSet pods and static pods stay.
-/// The pods lack `managedFields`, most of their status, and most fields of their containers.
+/// The pods lack most of their status, and most fields of their containers.
 pub async fn pods_to_move(cluster: &Cluster, node: &str, memory: &ListMemory<'static>) -> Result<Vec<Value>> {
     let on_node = format!("spec.nodeName={node}");
     let stays = |pod: &Value| {
@@ -77,7 +77,6 @@ pub async fn pods_to_move(cluster: &Cluster, node: &str, memory: &ListMemory<'st
 
 /// Removes the large parts of a pod that do not affect its scheduling or eviction.
 fn without_large_fields(mut pod: Value) -> Value {
-    pod.get_mut("metadata").and_then(|metadata| metadata.as_object_mut()?.remove("managedFields"));
     retain_fields(pod.get_mut("status"), &["phase", "conditions"]);
     for list in ["/spec/containers", "/spec/initContainers"] {
         for container in pod.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {

@@ -1,6 +1,6 @@
 //! `nodes forecast` shows how many nodes each pool will need, and when it will be full.
 
-use super::pool::{Pool, pool, pools};
+use super::pool::{PodLoad, Pool, pool, pools};
 use super::question::{Answer, Query, QueryContext, QueryError, Result, option};
 use crate::cluster::*;
 use crate::metric::{Range, SETTLED, amount};
@@ -65,9 +65,11 @@ pub(crate) struct NodesNeeded {
     pub facts: Vec<(String, String)>,
 }
 
-async fn nodes_and_pods(cluster: &Cluster) -> Result<(Vec<Value>, Vec<Value>), ClusterError> {
-    let all = |kind| cluster.list("v1", kind, None, None, None, MAX_OBJECTS_READ);
-    try_join(all("Node"), all("Pod")).await
+async fn nodes_and_pods(cluster: &Cluster) -> Result<(Vec<Value>, Vec<PodLoad>), ClusterError> {
+    let nodes = cluster.list("v1", "Node", None, None, None, MAX_OBJECTS_READ);
+    let pods = cluster.list_parts("v1", "Pod", None, None, None, |pod| PodLoad::of(&pod));
+    let (nodes, pods) = try_join(nodes, pods).await?;
+    Ok((nodes, pods.into_iter().flatten().collect()))
 }
 
 /// Returns how many nodes a pool needs at the time `at`, and how many after the period `ahead`.
@@ -367,16 +369,17 @@ mod tests {
             "status": {"allocatable": {"cpu": "4", "memory": "16Gi", "pods": "110"}}})
     }
 
-    fn pod(node: &str, cpu: &str, owner: &str) -> Value {
-        json!({"metadata": {"ownerReferences": [{"kind": owner, "controller": true}]}, "status": {"phase": "Running"},
-            "spec": {"nodeName": node, "containers": [{"resources": {"requests": {"cpu": cpu, "memory": "1Gi"}}}]}})
+    fn pod(node: &str, cpu: &str, owner: &str) -> PodLoad {
+        let pod = json!({"metadata": {"ownerReferences": [{"kind": owner, "controller": true}]}, "status": {"phase": "Running"},
+            "spec": {"nodeName": node, "containers": [{"resources": {"requests": {"cpu": cpu, "memory": "1Gi"}}}]}});
+        PodLoad::of(&pod).unwrap()
     }
 
     #[test]
     fn for_a_growing_pool_the_answer_says_when_it_is_full_and_how_many_nodes_it_needs() {
         let nodes: Vec<Value> =
             (0..6).map(|i| node(&format!("web-{i}"), "web", ["a", "b", "c"][i % 3])).collect();
-        let pods: Vec<Value> = (0..12).map(|i| pod(&format!("web-{}", i % 6), "1", "ReplicaSet")).collect();
+        let pods: Vec<_> = (0..12).map(|i| pod(&format!("web-{}", i % 6), "1", "ReplicaSet")).collect();
         let pools = pools(&nodes, &pods);
         assert_eq!((pools.len(), pools[0].zones, pools[0].requested.cpu), (1, 3, 12.0));
         // The requests grew by half a core per day for four weeks. Now they are 12 of 24 cores.

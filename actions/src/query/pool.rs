@@ -1,6 +1,6 @@
 //! Groups nodes into pools, and pods by size, for capacity planning.
 
-use crate::objects::{Quantity, controller, requests};
+use crate::objects::{Quantity, controller, is_live, requests};
 use forecast::capacity::nodes::{NodeCapacity, PodGroup, Size};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,8 +35,26 @@ pub(super) struct Pool {
     pub groups: Vec<PodGroup>,
 }
 
+/// What a pod requests from its node. A cluster can have too many pods to keep them whole.
+pub(super) struct PodLoad {
+    node: String,
+    size: Size,
+    is_of_daemon_set: bool,
+}
+
+impl PodLoad {
+    /// Returns `None` if the pod has no node, or has ended.
+    pub fn of(pod: &Value) -> Option<PodLoad> {
+        Some(PodLoad {
+            node: pod["spec"]["nodeName"].as_str().filter(|_| is_live(pod))?.into(),
+            size: size(&pod["spec"]),
+            is_of_daemon_set: controller(pod).is_some_and(|owner| owner["kind"] == "DaemonSet"),
+        })
+    }
+}
+
 /// Returns the pools that run user pods, sorted by name.
-pub(super) fn pools(nodes: &[Value], pods: &[Value]) -> Vec<Pool> {
+pub(super) fn pools(nodes: &[Value], pods: &[PodLoad]) -> Vec<Pool> {
     let mut by_name: BTreeMap<String, Vec<&Value>> = BTreeMap::new();
     for node in nodes {
         let labels = &node["metadata"]["labels"];
@@ -52,7 +70,7 @@ pub(super) fn pool_of(labels: &Value) -> &str {
     POOL_LABELS.iter().find_map(|label| labels[label].as_str()).unwrap_or("nodes")
 }
 
-pub(super) fn pool(name: String, nodes: &[&Value], pods: &[Value]) -> Pool {
+pub(super) fn pool(name: String, nodes: &[&Value], pods: &[PodLoad]) -> Pool {
     let names: Vec<String> =
         nodes.iter().filter_map(|node| node["metadata"]["name"].as_str()).map(str::to_string).collect();
     let zones: BTreeSet<&str> =
@@ -60,18 +78,9 @@ pub(super) fn pool(name: String, nodes: &[&Value], pods: &[Value]) -> Pool {
     let mut everywhere: BTreeMap<&str, (Size, u32)> = BTreeMap::new();
     let mut sizes: BTreeMap<(u64, u64), u32> = BTreeMap::new();
     let mut requested = Size::default();
-    for pod in pods {
-        let Some(node) =
-            pod["spec"]["nodeName"].as_str().filter(|node| names.iter().any(|name| name == node))
-        else {
-            continue;
-        };
-        if matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
-            continue;
-        }
-        let size = size(&pod["spec"]);
+    for &PodLoad { ref node, size, is_of_daemon_set } in pods.iter().filter(|pod| names.contains(&pod.node)) {
         requested = sum(requested, size);
-        if controller(pod).is_some_and(|owner| owner["kind"] == "DaemonSet") {
+        if is_of_daemon_set {
             let (all, count) = everywhere.entry(node).or_default();
             (*all, *count) = (sum(*all, size), *count + 1);
         } else {

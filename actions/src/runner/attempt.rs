@@ -1,13 +1,14 @@
 //! An `Attempt` is one worker's execution of a run. It holds the state that all phases share, and
 //! reads objects from the cluster with retries.
 
+use super::handover::{FailedCalls, LAST_HANDOVER_ATTEMPT, has_recent_answer};
 use super::lease::{Backoff, Exit, Result, RunLease};
 use super::messages;
 use super::reported_error::ReportedError;
 use super::worker::Runner;
 use crate::cluster::{Cluster, ClusterError};
 use crate::{catalogue, identity};
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use ledger::{
     Actor, Claim, ObjectRef, Plan, Request, RunOutcome, Step, StepRecord, UndoCause, UndoWhen, action_name,
 };
@@ -27,12 +28,6 @@ const REQUIRED_UNDO_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// The `StatusReason` with which Kubernetes rejects a write that is based on an outdated object.
 /// Other reasons of the HTTP status 409, such as `AlreadyExists`, are permanent.
 const OUTDATED_VERSION: &str = "Conflict";
-/// Each handover to another replica uses an attempt. Later attempts keep the run, so that it does
-/// not end for lack of attempts.
-const LAST_HANDOVER_ATTEMPT: u32 = 20;
-/// An answer of the cluster within this time proves a working route. This must be shorter than the
-/// outage of [`Cluster::has_long_outage`].
-const RECENT_ANSWER: SignedDuration = SignedDuration::from_secs(5);
 
 pub(super) struct Attempt<'a> {
     pub runner: &'a Runner,
@@ -53,6 +48,7 @@ pub(super) struct Attempt<'a> {
     pub has_lost_cluster: AtomicBool,
     /// When a call last failed with a transient error, for example in an outage.
     pub last_transient_error: Mutex<Option<Instant>>,
+    pub failed_calls: FailedCalls,
     /// True while the run has stored Kubernetes warnings, from this worker or an earlier one.
     pub has_warnings: AtomicBool,
 }
@@ -189,11 +185,9 @@ impl<'a> Attempt<'a> {
         if self.runner.clusters.get(name).is_ok_and(|current| !current.is_same(&self.cluster)) {
             return Err(Exit::Stopping);
         }
-        if self.cluster.has_long_outage() && self.claim.run.attempt <= LAST_HANDOVER_ATTEMPT {
-            // A watcher marks the inventory as current only if the cluster answers.
+        if self.failed_calls.record(Instant::now()) && self.claim.run.attempt <= LAST_HANDOVER_ATTEMPT {
             let watched = self.lease.write(|| self.runner.ledger.watched_clusters()).await?;
-            let since = Timestamp::now() - RECENT_ANSWER;
-            if watched.iter().any(|watched| watched.cluster == name && watched.at > since) {
+            if has_recent_answer(&watched, name) && !self.cluster.answers().await {
                 tracing::warn!("this replica cannot reach the cluster, but another one can");
                 return Err(Exit::Left);
             }

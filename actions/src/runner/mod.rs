@@ -18,6 +18,7 @@ mod drill;
 mod effect;
 mod for_each;
 mod halt;
+mod handover;
 mod health;
 mod helm;
 mod helm_fixes;

@@ -47,6 +47,7 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
                     is_undoing: false,
                     has_lost_cluster,
                     last_transient_error: Default::default(),
+                    failed_calls: Default::default(),
                     has_warnings: AtomicBool::new(claim.run.warnings.is_some()),
                 };
                 match attempt.execute().await {

@@ -192,13 +192,15 @@ impl Watcher {
         let messages = stream::select_all(others.chain(events)).boxed();
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut tracker = Tracker::resume(reported, Timestamp::now());
+        tracker.awaits_pods = true;
         Ok(Watcher {
             cluster: cluster.name().to_string(),
             messages,
             pods,
             has_events: false,
             tick,
-            tracker: Tracker::resume(reported, Timestamp::now()),
+            tracker,
             inventory: Inventory::resume(cluster.name(), keys, digests),
             feed: Feed::default(),
             failing: BTreeMap::new(),
@@ -250,6 +252,10 @@ impl Watcher {
         };
         let is_listed = matches!(message, Ok(watcher::Event::InitDone) | Err(_));
         self.has_events |= is_listed && watched == WatchedKind::Events;
+        if matches!(watched, WatchedKind::Objects(kind) if kind.kind == "Pod") {
+            self.tracker.awaits_pods =
+                matches!(message, Ok(watcher::Event::Init | watcher::Event::InitApply(_)));
+        }
         let event = match message {
             Ok(event) => event,
             Err(watcher::Error::WatchError(status)) if status.code == 410 => {

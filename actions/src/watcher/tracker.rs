@@ -47,6 +47,9 @@ pub(super) struct Tracker {
     recovered: BTreeMap<ObjectKey, (&'static [ProblemKind], Timestamp)>,
     /// True if a problem was ignored because there are too many.
     pub full: bool,
+    /// True until the current list of pods has ended or failed. Warnings wait for that list,
+    /// because it can show that they are outdated.
+    pub awaits_pods: bool,
 }
 
 impl Tracker {
@@ -181,7 +184,8 @@ impl Tracker {
         self.recovered.retain(|_, (_, at)| now.duration_since(*at) <= MAX_AGE);
         let mut changes = Vec::new();
         for open in self.open.values_mut().flat_map(BTreeMap::values_mut) {
-            if open.report_at.is_some_and(|report_at| report_at <= now) {
+            let must_wait = self.awaits_pods && open.problem.key.kind.is_only_in_warnings();
+            if !must_wait && open.report_at.is_some_and(|report_at| report_at <= now) {
                 open.report_at = None;
                 changes.push(ProblemChange::Began(open.problem.clone()));
             }
@@ -279,6 +283,15 @@ mod tests {
         assert!(tracker.tick(at(259)).is_empty());
         assert_eq!(names(tracker.tick(at(260))), ["-a"]);
         assert_eq!(tracker.count, 0);
+    }
+
+    #[test]
+    fn a_warning_waits_for_the_list_of_pods() {
+        let mut tracker = Tracker { awaits_pods: true, ..Tracker::default() };
+        tracker.see_problem(warning(ProblemKind::FailedMount, "a", 0), at(0));
+        assert!(tracker.tick(at(60)).is_empty());
+        tracker.awaits_pods = false;
+        assert_eq!(names(tracker.tick(at(61))), ["+a"]);
     }
 
     #[test]

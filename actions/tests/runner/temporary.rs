@@ -3,6 +3,7 @@
 use super::apply::apply;
 use super::environment::{NAMESPACE, deployment, eventually};
 use super::plans::{all_replicas, ask, environment, has_replicas, object, paused, scale, wait};
+use crate::metric::standin::StandIn;
 use actions::{cluster::ClusterConfig, gate::SubmitOutcome};
 use ledger::{Condition, Flow, RequestState, RequestView, Step, UndoWhen, testing::PATIENCE};
 use std::time::Duration;
@@ -167,8 +168,8 @@ async fn an_undo_goes_to_a_replica_that_can_reach_its_cluster() {
     let cut_off = env.runner("w1").await;
     let id = env.ask("scale deploy/checkout 3 --for 1h").await;
     paused(&env, id).await;
-    // Nothing listens on this port.
-    let server = Some("http://127.0.0.1:1".to_string());
+    let gateway = StandIn::start(|_| (503, "no healthy upstream".into())).await;
+    let server = Some(gateway.url.clone());
     cut_off.clusters.replace(vec![ClusterConfig { server, kubeconfig: None, ..env.config.clone() }]);
     env.cancel(id).await;
     let is_late = |line: &String| line.contains("Not undone yet");

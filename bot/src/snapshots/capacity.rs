@@ -19,7 +19,7 @@ pub struct ExpectedShortage {
 pub struct CapacityForecast {
     /// The resources that will soon run out, the most urgent first.
     pub shortages: Vec<ExpectedShortage>,
-    /// False if Prometheus has failed, so that shortages may be missing.
+    /// False if Prometheus or the cluster has failed, so that shortages may be missing.
     pub is_complete: bool,
 }
 
@@ -30,12 +30,12 @@ pub async fn read(cluster: &Cluster) -> CapacityForecast {
         pools_that_run_out(cluster, Duration::from_secs(DAYS * 86_400), now),
         volumes(cluster, now)
     );
+    let is_complete = pools.is_ok() && volumes.is_some();
     let pools = pools.unwrap_or_default().into_iter().map(|(pool, resource, days)| ExpectedShortage {
         namespace: None,
         what: format!("{resource} of node pool {pool}"),
         days,
     });
-    let is_complete = volumes.is_some();
     let mut shortages: Vec<ExpectedShortage> = pools.chain(volumes.unwrap_or_default()).collect();
     shortages.sort_by(|a, b| a.days.total_cmp(&b.days));
     CapacityForecast { shortages, is_complete }

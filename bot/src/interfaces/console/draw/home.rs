@@ -148,7 +148,7 @@ pub fn capacity(Capacity { shortages: all, unanswered }: &Capacity) -> Markup {
     html! {
         section aria-labelledby="capacity" {
             h2 id="capacity" { "Disks and nodes that will soon be full" }
-            @if !unanswered.is_empty() { p.empty { "No complete forecast for " (unanswered.join(", ")) ": the data is still loading, or Prometheus has failed." } }
+            @if !unanswered.is_empty() { p.empty { "No complete forecast for " (unanswered.join(", ")) ": the data is still loading, or reading it has failed." } }
             @else if all.is_empty() { p.empty { "None is forecast to be full within 30 days. Only clusters with a Prometheus have forecasts." } }
             ul.list {
                 @for one in all {
