@@ -1,7 +1,7 @@
 //! An `Attempt` is one worker's execution of a run. It holds the state that all phases share, and
 //! reads objects from the cluster with retries.
 
-use super::handover::{FailedCalls, LAST_HANDOVER_ATTEMPT, has_recent_answer};
+use super::handover::{FailedCalls, has_recent_answer};
 use super::lease::{Backoff, Exit, Result, RunLease};
 use super::messages;
 use super::reported_error::ReportedError;
@@ -179,17 +179,17 @@ impl<'a> Attempt<'a> {
     }
 
     /// Ends this attempt if the cluster has a new configuration, or if only another replica reaches
-    /// it. Any replica can claim the run next, including this one. Call this after a failed call.
+    /// it. Call this after a failed call.
     pub async fn yield_to_better_connection(&self) -> Result<()> {
         let name = self.cluster.name();
         if self.runner.clusters.get(name).is_ok_and(|current| !current.is_same(&self.cluster)) {
             return Err(Exit::Stopping);
         }
-        if self.failed_calls.record(Instant::now()) && self.claim.run.attempt <= LAST_HANDOVER_ATTEMPT {
+        if self.failed_calls.record(Instant::now()) {
             let watched = self.lease.write(|| self.runner.ledger.watched_clusters()).await?;
             if has_recent_answer(&watched, name) && !self.cluster.answers().await {
                 tracing::warn!("this replica cannot reach the cluster, but another one can");
-                return Err(Exit::Left);
+                return Err(Exit::HandedOver);
             }
         }
         Ok(())

@@ -6,9 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Each handover uses an attempt. Later attempts keep the run, so that it does not end for lack of
-/// attempts.
-pub(super) const LAST_HANDOVER_ATTEMPT: u32 = 20;
+/// After a handover, the worker claims no runs for this long. Otherwise it could take the run back.
+const CLAIM_PAUSE: Duration = Duration::from_secs(3);
 /// A worker keeps its run at least this long after its calls begin to fail.
 const LONG_OUTAGE: Duration = Duration::from_secs(12);
 /// Two failures belong to one outage if they are at most this far apart.
@@ -27,6 +26,20 @@ impl FailedCalls {
         let first = outage.filter(|(_, last)| now - *last <= MAX_GAP).map_or(now, |(first, _)| first);
         *outage = Some((first, now));
         now - first >= LONG_OUTAGE
+    }
+}
+
+/// The time until which a worker claims no runs.
+#[derive(Default)]
+pub(super) struct ClaimPause(Mutex<Option<Instant>>);
+
+impl ClaimPause {
+    pub fn begin(&self) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now() + CLAIM_PAUSE);
+    }
+
+    pub fn is_active(&self) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|until| Instant::now() < until)
     }
 }
 

@@ -20,6 +20,8 @@ pub(super) enum Exit {
     Postponed,
     /// The run must return to the queue, because this process stops or the cluster was replaced.
     Stopping,
+    /// The run must return to the queue, because only another replica reaches its cluster.
+    HandedOver,
     /// This replica cannot execute the run. Another one claims it when the lease expires.
     Left,
     /// Another worker may hold the run. This worker must not change or write anything more.

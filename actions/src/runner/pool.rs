@@ -1,5 +1,6 @@
 //! Claims approved runs, and executes each of them in a task.
 
+use super::handover::ClaimPause;
 use super::lease::RunLease;
 use super::phases::execute;
 use super::supersede::cancel_same;
@@ -49,6 +50,7 @@ impl Runner {
         let wakes = runner.ledger.subscribe();
         let mut ticker = Ticker::new(POLL, &stop).woken_by(wakes, |wake| *wake == Wake::Run, Duration::ZERO);
         let places = Arc::new(Semaphore::new(runner.config.concurrency));
+        let pause = Arc::new(ClaimPause::default());
         let mut runs = JoinSet::new();
         while ticker.next().await {
             while let Some(ended) = runs.try_join_next() {
@@ -62,6 +64,9 @@ impl Runner {
                 continue;
             }
             let Some(free) = stop.run_until_cancelled(free_places(&places)).await else { break };
+            if pause.is_active() {
+                continue;
+            }
             let (asked, most) = (Instant::now(), free.len());
             let RunnerConfig { worker, lease: duration, .. } = &runner.config;
             match runner.ledger.claim_runs(worker, *duration, most, jiff::Timestamp::now()).await {
@@ -78,7 +83,13 @@ impl Runner {
                             place,
                             stop.clone(),
                         );
-                        runs.spawn(runner.clone().execute_claim(claim, lease, asked, held.clone()));
+                        runs.spawn(runner.clone().execute_claim(
+                            claim,
+                            lease,
+                            asked,
+                            held.clone(),
+                            pause.clone(),
+                        ));
                     }
                 }
                 Err(error) => tracing::warn!(%error, "cannot take runs from the queue; trying again"),
@@ -90,7 +101,14 @@ impl Runner {
     }
 
     /// Executes a claimed run as long as this worker holds the lease.
-    async fn execute_claim(self: Arc<Self>, claim: Claim, lease: RunLease, asked: Instant, held: Arc<Held>) {
+    async fn execute_claim(
+        self: Arc<Self>,
+        claim: Claim,
+        lease: RunLease,
+        asked: Instant,
+        held: Arc<Held>,
+        pause: Arc<ClaimPause>,
+    ) {
         let request = &claim.request;
         // This span is for log lines. Traces use a separate span.
         let logged = tracing::info_span!(
@@ -127,6 +145,9 @@ impl Runner {
             {
                 tracing::warn!(%error, "cannot cancel waiting requests for the same change");
             }
+            if matches!(exit, Exit::HandedOver) {
+                pause.begin();
+            }
             match exit {
                 Exit::Ended(ended) if ended.state() == ledger::RequestState::Unknown => {
                     tracing::error!(duration_ms, ?ended, "the run ended, and somebody must check its target");
@@ -137,7 +158,7 @@ impl Runner {
                 Exit::Left => tracing::info!(duration_ms, "left the run to another replica"),
                 Exit::Lost => tracing::warn!(duration_ms, "another worker may hold the run; stopped working on it"),
                 Exit::Broken(error) => tracing::error!(%error, "cannot continue the run; another attempt follows when its lease expires"),
-                Exit::Stopping => match self.ledger.release_run(&claim.fence).await {
+                Exit::Stopping | Exit::HandedOver => match self.ledger.release_run(&claim.fence).await {
                     Ok(()) => tracing::info!(duration_ms, "returned the run to the queue"),
                     Err(error) => tracing::warn!(%error, "cannot return the run to the queue; it is free when its lease expires"),
                 },
