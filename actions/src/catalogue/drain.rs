@@ -4,7 +4,7 @@ use super::pod_impact::short_lived_volumes;
 use super::prelude::*;
 use super::support::chosen::{count_fact, select_objects};
 use super::workload::budgets;
-use crate::cluster::ListMemory;
+use crate::cluster::{ClusterError, ListMemory, may_be_shortened};
 use crate::cluster::{NODES, POD_EVICTIONS};
 use crate::json::items;
 use crate::objects::{controller, pods_to_move, text};
@@ -66,7 +66,13 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let mut blast =
         BlastRadius { pods: pods.len() as u32, total_pods: pods.len() as u32, ..BlastRadius::default() };
     blast.facts.push(count_fact("Node", nodes.len()));
-    budgets(cluster, None).await?.add_eviction_note(&pods, &mut blast);
+    match budgets(cluster, None).await {
+        // Huge budgets of one namespace must not prevent every drain. Evictions still respect them.
+        Err(error @ ClusterError::Other { status: None, .. }) => {
+            blast.notes.push(format!("it is unknown whether a disruption budget blocks evictions: {error}"));
+        }
+        budgets => budgets?.add_eviction_note(&pods, &mut blast),
+    }
     super::quota::warn_of_evictions(cluster, &pods, &mut blast).await;
     blast.notes.extend(silent(&nodes, &pods));
     let (lost, force) = (lost_in_drain(&pods), parameters["force"] == true);
@@ -137,6 +143,11 @@ pub(crate) fn lost_in_drain(pods: &[Value]) -> Vec<String> {
     if emptied > 0 {
         let pods = super::workload::pods(emptied as u32);
         lost.push(format!("the data in emptyDir volumes of {pods} is lost"));
+    }
+    let unchecked = pods.iter().filter(|pod| may_be_shortened(pod)).count();
+    if unchecked > 0 {
+        let pods = super::workload::pods(unchecked as u32);
+        lost.push(format!("Petrel cannot check {pods} for emptyDir data, because of the size"));
     }
     lost
 }

@@ -2,6 +2,7 @@
 
 use super::call::JSON;
 use super::error::{ClusterError, Result};
+use super::json_filter::is_huge;
 use super::list_memory::ListMemory;
 use super::object::what;
 use super::path;
@@ -13,6 +14,9 @@ use serde_json::Value;
 
 /// Number of objects per page of a list.
 const PAGE: u32 = 500;
+
+/// Petrel's own field for [`may_be_shortened`].
+const HUGE_FIELD: &str = "tooLargeForPetrel";
 
 /// A media type, and the field of its responses that contains the entries.
 const OBJECTS: (&str, &str) = (JSON, "items");
@@ -226,9 +230,18 @@ impl Cluster {
     }
 }
 
+/// Returns true if the arrays of a listed object can lack items. Safety checks must then assume the
+/// worst. The result stays the same if the caller removes large parts of the object.
+pub fn may_be_shortened(object: &Value) -> bool {
+    object[HUGE_FIELD] == true
+}
+
 /// Adds the kind and the version, which the API server omits in lists. Removes `managedFields` from
-/// the most numerous kinds.
+/// the most numerous kinds, and marks huge objects.
 fn normalized(mut item: Value, api_version: &str, kind: &str) -> Value {
+    if item.is_object() && is_huge(&item) {
+        item[HUGE_FIELD] = true.into();
+    }
     if let ("Pod" | "Node" | "Event", Some(Value::Object(metadata))) = (kind, item.get_mut("metadata")) {
         metadata.remove("managedFields");
     }

@@ -42,6 +42,7 @@ pub use json_filter::JsonFilter;
 pub(crate) use json_filter::{is_huge, memory_of};
 pub use kind::{BuiltInKind, KINDS, by_kind, by_word, nearest, normalize_target, short_kind};
 pub use list::PartialList;
+pub(crate) use list::may_be_shortened;
 pub(crate) use list_memory::ListMemory;
 pub(crate) use object::FIELD_MANAGER;
 pub use object::WriteMode;

@@ -3,6 +3,7 @@
 use super::facts::{ClusterFacts, namespace};
 use super::finding::{Advice, InspectionFinding, advice};
 use super::workload::workloads;
+use crate::cluster::may_be_shortened;
 use crate::json::items;
 use crate::objects::{node_access, text};
 use serde_json::Value;
@@ -80,6 +81,9 @@ pub(super) fn privileges(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let allowed: BTreeSet<String> =
         facts.all("Namespace").filter(allows).map(|space| text(space, "/metadata/name")).collect();
     let finding = |(object, _): (&Value, &Value)| {
+        if may_be_shortened(object) {
+            return Some(PRIVILEGED.at(object, "too large to check"));
+        }
         let faults = node_access(object);
         (!faults.is_empty()).then(|| PRIVILEGED.at(object, faults.join(", ")))
     };

@@ -3,7 +3,7 @@
 
 use super::pods::{controller, text};
 use super::selector::Selector;
-use crate::cluster::{Cluster, ClusterError, is_huge};
+use crate::cluster::{Cluster, ClusterError, may_be_shortened};
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -76,7 +76,7 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
                 } else {
                     &object["data"]["spec"]["template"]
                 }),
-                is_huge: is_huge(object),
+                is_huge: may_be_shortened(object),
                 cause: text(object, "/metadata/annotations/kubernetes.io~1change-cause"),
                 pods: object["status"]["replicas"].as_u64().unwrap_or(0) as u32,
                 created_at: text(object, "/metadata/creationTimestamp").parse().unwrap_or_default(),

@@ -43,7 +43,7 @@ const NOTES: [&str; 11] = [
 ];
 const AUTOSCALER: &str = "kube-controller-manager";
 /// The version of a huge object has this field instead of content. Its value is the object's
-/// generation, or else its resource version.
+/// resource version. An owner could freeze the generation, and so hide changes from `drift`.
 pub const TOO_LARGE_FIELD: &str = "tooLargeToCompare";
 
 /// Returns the configuration of an object, without its status and the fields that the API server
@@ -139,7 +139,7 @@ fn plain(object: &Value) -> Value {
     let metadata = &object["metadata"];
     let mut kept = json!({ "name": metadata["name"], "namespace": metadata["namespace"] });
     if is_huge(object) {
-        let change = metadata.get("generation").unwrap_or(&metadata["resourceVersion"]);
+        let change = &metadata["resourceVersion"];
         let (api_version, kind) = (&object["apiVersion"], &object["kind"]);
         return json!({"apiVersion": api_version, "kind": kind, "metadata": kept, TOO_LARGE_FIELD: change});
     }

@@ -175,15 +175,16 @@ mod tests {
     #[test]
     fn the_version_of_a_huge_object_shows_only_that_it_has_changed() {
         let mut inventory = Inventory::resume("prod-eu", test_keys(), Vec::new());
-        for generation in [1, 1, 2] {
-            let metadata = json!({"name": "big", "uid": Uuid::nil(), "generation": generation});
+        for version in ["1", "1", "2"] {
+            let metadata =
+                json!({"name": "big", "uid": Uuid::nil(), "generation": 1, "resourceVersion": version});
             let object = json!({"metadata": metadata, "spec": {"envFrom": vec![json!({"a": 1}); 15_000]}});
             inventory.see("CronJob", &object, Timestamp::MAX);
         }
         let versions = inventory.take().seen.remove(0).configurations;
         let marks: Vec<&Value> =
             versions.iter().map(|one| &one.doc[configuration::TOO_LARGE_FIELD]).collect();
-        assert_eq!(marks, [1, 2]);
+        assert_eq!(marks, ["1", "2"]);
         assert!(versions.iter().all(|one| one.doc["spec"].is_null()));
     }
 

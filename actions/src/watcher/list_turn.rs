@@ -4,53 +4,61 @@
 use futures::{Stream, StreamExt, stream};
 use kube::runtime::watcher::{Event, Result};
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::{Semaphore, oneshot, watch};
+use std::time::{Duration, Instant};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
 static ALL_LISTS: Semaphore = Semaphore::const_new(4);
-/// A list loses its turn after this long without progress, so that it cannot block other clusters.
-const MAX_IDLE: Duration = Duration::from_secs(10);
+/// The longest turn. A slow or large list then queues again, so that it cannot block other clusters.
+pub(super) const LONGEST_TURN: Duration = Duration::from_secs(30);
 
-/// The permission to read one list. It ends when this value is dropped.
+/// The permission to read a list for a limited time. It ends early when this value is dropped.
 struct ListTurn {
-    progress: watch::Sender<()>,
+    began: Instant,
+    _end: oneshot::Sender<()>,
 }
 
 impl ListTurn {
     /// Waits for a permit of `queue`, and then for one of the process.
-    async fn take(queue: Arc<Semaphore>, max_idle: Duration) -> ListTurn {
-        let ((progress, mut seen), (grant, granted)) = (watch::channel(()), oneshot::channel());
+    async fn take(queue: Arc<Semaphore>, lasts: Duration) -> ListTurn {
+        let ((end, ended), (grant, granted)) = (oneshot::channel(), oneshot::channel());
         // A separate task holds the permits, because a watcher that waits for the database does not
         // poll its streams.
         tokio::spawn(async move {
             let _permits = (queue.acquire().await, ALL_LISTS.acquire().await);
-            let _ = grant.send(());
-            while let Ok(Ok(())) = timeout(max_idle, seen.changed()).await {}
+            let _ = grant.send(Instant::now());
+            let _ = timeout(lasts, ended).await;
         });
-        let _ = granted.await;
-        ListTurn { progress }
-    }
-
-    /// Reports progress. Returns false if the turn has already ended.
-    fn extend(&self) -> bool {
-        self.progress.send(()).is_ok()
+        ListTurn { began: granted.await.unwrap_or_else(|_| Instant::now()), _end: end }
     }
 }
 
-/// Makes each list of a watch wait for its turn. `queue` limits the lists of one cluster.
+/// Makes each list of a watch wait for its turn. `queue` limits the lists of one cluster, and `page`
+/// is the usual number of objects per page.
 pub(super) fn list_in_turns<T>(
     events: impl Stream<Item = Result<Event<T>>> + Unpin,
     queue: Arc<Semaphore>,
+    page: u32,
+    turn_lasts: Duration,
 ) -> impl Stream<Item = Result<Event<T>>> {
-    stream::unfold((events, queue, false, None), |(mut events, queue, is_listing, mut turn)| async move {
-        while is_listing && !turn.as_ref().is_some_and(ListTurn::extend) {
-            turn = Some(ListTurn::take(queue.clone(), MAX_IDLE).await);
+    let state = (events, queue, None::<u32>, None::<ListTurn>);
+    stream::unfold(state, move |(mut events, queue, listed, mut turn)| async move {
+        if let Some(listed) = listed {
+            // Prefer to end a turn between two pages, when the list holds no objects.
+            let limit = if listed % page == 0 { turn_lasts * 2 / 3 } else { turn_lasts };
+            while turn.as_ref().is_none_or(|turn| turn.began.elapsed() >= limit) {
+                drop(turn);
+                turn = Some(ListTurn::take(queue.clone(), turn_lasts).await);
+            }
         }
         let event = events.next().await?;
-        // `kube` sends `Init` before it reads the first page.
-        let is_listing = matches!(event, Ok(Event::Init | Event::InitApply(_)));
-        Some((event, (events, queue, is_listing, turn.filter(|_| is_listing))))
+        let listed = match event {
+            // `kube` sends `Init` before it reads the first page.
+            Ok(Event::Init) => Some(0),
+            Ok(Event::InitApply(_)) => listed.map(|count| count + 1),
+            _ => None,
+        };
+        Some((event, (events, queue, listed, turn.filter(|_| listed.is_some()))))
     })
 }
 
@@ -69,7 +77,7 @@ mod tests {
         for end in [Ok(Event::InitDone), Err(Error::NoResourceVersion)] {
             let begun = async |end| {
                 let events = stream::iter([Ok(Event::Init), Ok(Event::InitApply(())), end]);
-                let mut list = list_in_turns(events, Arc::new(Semaphore::new(1))).boxed();
+                let mut list = list_in_turns(events, Arc::new(Semaphore::new(1)), 10, LONGEST_TURN).boxed();
                 list.next().await;
                 list
             };
@@ -80,15 +88,20 @@ mod tests {
             }
             assert!(waits(lists[4].next()).await);
             lists[0].next().await;
-            timeout(MAX_IDLE / 2, lists[4].next()).await.expect("its turn");
+            timeout(LONGEST_TURN / 2, lists[4].next()).await.expect("its turn");
         }
     }
 
     #[tokio::test]
-    async fn a_list_without_progress_loses_its_turn() {
-        let queue = Arc::new(Semaphore::new(1));
-        let stuck = ListTurn::take(queue.clone(), Duration::from_millis(1)).await;
-        let next = ListTurn::take(queue, MAX_IDLE).await;
-        assert!(next.extend() && !stuck.extend());
+    async fn an_endless_list_lets_others_take_their_turns() {
+        let (queue, lasts) = (Arc::new(Semaphore::new(1)), Duration::from_millis(300));
+        let items = stream::repeat(()).then(|()| tokio::task::yield_now()).map(|()| Ok(Event::InitApply(())));
+        let events = stream::iter([Ok(Event::Init)]).chain(items).boxed();
+        let mut endless = list_in_turns(events, queue.clone(), 10, lasts).boxed();
+        endless.by_ref().take(2).count().await;
+        tokio::select! {
+            _ = endless.count() => unreachable!(),
+            other = timeout(LONGEST_TURN, ListTurn::take(queue, lasts)) => assert!(other.is_ok()),
+        }
     }
 }

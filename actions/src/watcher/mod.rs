@@ -35,7 +35,7 @@ use kube::Api;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::runtime::watcher;
 use ledger::{ClusterEvent, Keys, KnownDigest, SeenObject, SeenObjects};
-use list_turn::list_in_turns;
+use list_turn::{LONGEST_TURN, list_in_turns};
 use object::{LONGEST_NAME, WatchedObject, unwrapped};
 use problem::{ObjectKey, ObjectKind};
 use serde_json::{Value, json};
@@ -74,6 +74,8 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Pages of ConfigMaps are smaller, because each ConfigMap can have a megabyte.
 const PAGE: u32 = 250;
 const PAGE_OF_CONFIG_MAPS: u32 = 50;
+/// The inventory is outdated while a list takes longer than this.
+const LONG_LIST: Duration = Duration::from_mins(2);
 /// A watch lists its objects again after this long without a change. The short time applies to the
 /// kinds that show problems. Other kinds change rarely, and their lists can be large.
 const SHORT_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
@@ -152,6 +154,8 @@ pub struct Watcher {
     feed: Feed,
     /// Resources whose watch has failed, and has returned nothing since.
     failing: BTreeMap<&'static str, WatchFailure>,
+    /// When the current list of each resource began to wait for its turn.
+    listing: BTreeMap<&'static str, Instant>,
     /// Resources that the cluster does not serve, or that Petrel may not watch.
     refused: BTreeSet<&'static str>,
 }
@@ -180,7 +184,7 @@ impl Watcher {
             let queue = if shows_problems { &problem_queue } else { &other_queue }.clone();
             let start = move || {
                 let events = watcher(api.clone(), config.clone()).map(|event| event.map(unwrapped)).boxed();
-                list_in_turns(events, queue.clone()).boxed()
+                list_in_turns(events, queue.clone(), page, LONGEST_TURN).boxed()
             };
             with_backoff(restart_if_idle(start, idle_timeout)).map(move |message| (watched, message)).boxed()
         };
@@ -204,6 +208,7 @@ impl Watcher {
             inventory: Inventory::resume(cluster.name(), keys, digests),
             feed: Feed::default(),
             failing: BTreeMap::new(),
+            listing: BTreeMap::new(),
             refused: BTreeSet::new(),
         })
     }
@@ -240,7 +245,9 @@ impl Watcher {
     pub fn missing(&self) -> Option<Vec<String>> {
         let is_known = |kind: &BuiltInKind| {
             let fails = self.failing.get(kind.plural).is_some_and(|failure| failure.lasts(Instant::now()));
-            (self.inventory.complete.contains(kind.kind) && !fails) || self.refused.contains(kind.plural)
+            let is_late = self.listing.get(kind.plural).is_some_and(|began| began.elapsed() > LONG_LIST);
+            (self.inventory.complete.contains(kind.kind) && !fails && !is_late)
+                || self.refused.contains(kind.plural)
         };
         kinds().all(is_known).then(|| self.refused.iter().map(|plural| plural.to_string()).collect())
     }
@@ -252,9 +259,13 @@ impl Watcher {
         };
         let is_listed = matches!(message, Ok(watcher::Event::InitDone) | Err(_));
         self.has_events |= is_listed && watched == WatchedKind::Events;
-        if matches!(watched, WatchedKind::Objects(kind) if kind.kind == "Pod") {
-            self.tracker.awaits_pods =
-                matches!(message, Ok(watcher::Event::Init | watcher::Event::InitApply(_)));
+        match message {
+            Ok(watcher::Event::Init) => drop(self.listing.insert(what, Instant::now())),
+            Ok(watcher::Event::InitApply(_)) => {}
+            _ => drop(self.listing.remove(what)),
+        }
+        if what == "pods" {
+            self.tracker.awaits_pods = self.listing.contains_key(what);
         }
         let event = match message {
             Ok(event) => event,

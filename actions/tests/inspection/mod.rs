@@ -1,7 +1,7 @@
 //! Tests inspections of a practice cluster.
 
 use crate::environment::{Environment, with_rights};
-use actions::inspection::{CHECKS, CheckOutcome, inspect, rights};
+use actions::inspection::{CHECKS, CheckOutcome, check, inspect, rights};
 use jiff::Timestamp;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -43,4 +43,19 @@ async fn ten_thousand_objects_are_inspected_within_seconds() {
     assert_eq!(problems(&outcomes, "services").len(), 10_000);
     // An inspection should take at most 10 s. Allow more, because test machines are busy.
     assert!(began.elapsed() < Duration::from_secs(100), "{:?}", began.elapsed());
+}
+
+#[tokio::test]
+async fn padding_does_not_hide_the_privileges_of_a_workload() {
+    let environment = Environment::shop().await;
+    let mut web = environment.object("Deployment", "web");
+    web["spec"]["replicas"] = 0.into();
+    web["spec"]["template"]["spec"]["readinessGates"] = vec![json!({"conditionType": "a"}); 26_000].into();
+    web["spec"]["template"]["spec"]["volumes"] =
+        json!([{"name": "a", "emptyDir": {}}, {"name": "b", "hostPath": {"path": "/"}}]);
+    environment.practice.apply(web);
+    let (cluster, check) =
+        (environment.also(&environment.practice.kubeconfig(), 60), check("privileges").unwrap());
+    let outcomes = inspect(&cluster, None, &[check], Timestamp::now()).await.unwrap();
+    assert!(problems(&outcomes, "privileges").iter().any(|found| found.ends_with(" web")), "{outcomes:?}");
 }

@@ -321,8 +321,8 @@ async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
     }
     Ok(Reply::private(Card {
         text: Some(format!(
-            "Within ten minutes, type this in the other chat:\n`people link {code}`\nIt works once. Keep it secret: \
-             whoever types it can act as you."
+            "Within ten minutes, type this in the other chat:\n`people link {code}`\nIt works once. Send it \
+             where nobody else can read it: anybody who types it first can act as you."
         )),
         has_secret: true,
         ..Card::titled(Tone::Neutral, "Code to link another identity")

@@ -6,7 +6,7 @@ use super::counter::EventLabels;
 use super::kubernetes::{self, lease_name};
 use super::unwatched;
 use crate::healer::Healer;
-use actions::cluster::Cluster;
+use actions::cluster::{Cluster, ClusterError};
 use actions::watcher::{ProblemChange, WatchUpdate, Watcher, find_workload};
 use jiff::Timestamp;
 use ledger::{ClusterEvent, Lease, LedgerError, NewEvent, Ticker, supervise};
@@ -150,7 +150,11 @@ async fn watch_until_unreachable(
         let mut failed = 0;
         while failed < MAX_FAILED_PROBES {
             tokio::time::sleep(PROBE_EVERY).await;
-            failed = if cluster.answers().await { 0 } else { failed + 1 };
+            failed = match cluster.probe().await {
+                // An overloaded API server refuses lists, but its watches continue to work.
+                Ok(()) | Err(ClusterError::Other { status: Some(429), .. }) => 0,
+                Err(_) => failed + 1,
+            };
         }
     };
     tokio::select! {
