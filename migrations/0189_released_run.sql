@@ -1,4 +1,4 @@
--- Replaces `run_guard` from migration 0080. `attempt` can decrease by 1 if a worker releases its run.
+-- Replaces `run_guard` from migration 0080. `attempt` can decrease by 1 if a run is released.
 -- Otherwise restarts during the outage of a cluster could use up the attempts of a required undo.
 create or replace function run_guard() returns trigger language plpgsql set search_path = public, pg_temp as $$
 declare

@@ -9,7 +9,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
 static ALL_LISTS: Semaphore = Semaphore::const_new(4);
-/// The longest turn. A slow or large list then queues again, so that it cannot block other clusters.
+/// The longest turn. A slow or large list then queues again, so that it cannot block others.
 pub(super) const LONGEST_TURN: Duration = Duration::from_secs(30);
 
 /// The permission to read a list for a limited time. It ends early when this value is dropped.
@@ -33,8 +33,8 @@ impl ListTurn {
     }
 }
 
-/// Makes each list of a watch wait for its turn. `queue` limits the lists of one cluster, and `page`
-/// is the usual number of objects per page.
+/// Makes each list of a watch wait for its turn. `queue` limits the lists of one cluster, and
+/// `page` is the usual number of objects per page.
 pub(super) fn list_in_turns<T>(
     events: impl Stream<Item = Result<Event<T>>> + Unpin,
     queue: Arc<Semaphore>,

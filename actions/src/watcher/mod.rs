@@ -170,7 +170,7 @@ impl Watcher {
         keys: Keys,
     ) -> Result<Watcher, ClusterError> {
         let client = cluster.watcher().await?;
-        // A cluster reads two lists at a time: one of pods, nodes or events, and one of another kind.
+        // A cluster reads two lists at a time: one of pods, nodes or events, and one other.
         let (problem_queue, other_queue) = (Arc::new(Semaphore::new(1)), Arc::new(Semaphore::new(1)));
         let watch = |kind: &BuiltInKind, watched: WatchedKind| {
             let version = kind.api_version.rsplit('/').next().unwrap_or_default();
