@@ -24,7 +24,7 @@ pub use vote::Ballot;
 use crate::cluster::Clusters;
 use crate::identity;
 use crate::policy::{Policy, PolicyHandle, Principal};
-use crate::secret::{hide_link_codes, hide_typed};
+use crate::secret::hide_typed;
 use crate::shorten::truncate_error;
 use jiff::Timestamp;
 use ledger::{Actor, Ledger, LedgerError, Refusal, Request, RequestId, RoomId, entry_kind};
@@ -113,9 +113,7 @@ impl Gate {
         let who = self.who(actor).await?;
         if who.is_none() {
             let because = self.unknown_identity(actor).to_string();
-            // Hide link codes in the logged line. A mistyped `people link` command can contain one,
-            // and the code is a secret.
-            let line = truncate_error(&hide_typed(&hide_link_codes(line)));
+            let line = truncate_error(&hide_typed(line));
             let body = json!({ "line": line, "place": room, "because": because });
             self.ledger
                 .record_unknown_identity_refusal(entry_kind::ASK_REJECTED, actor.as_str(), None, &body, now)
@@ -167,11 +165,14 @@ fn refuse_long_text(text: Option<&str>) -> Option<Refusal> {
 
 fn unknown_identity(policy: &Policy, actor: &Actor) -> Refusal {
     let contact = policy.contact().unwrap_or("the people who maintain the policy file");
-    Refusal::Policy {
-        reason: format!(
-            "Petrel does not know {actor}. Ask {contact} to add this identity to somebody in the policy \
-             file. If Petrel knows you in another chat, type `people link` there, and then type the \
-             command from the reply here."
-        ),
+    let mut reason = format!(
+        "Petrel does not know {actor}. Ask {contact} to add this identity to somebody in the policy file."
+    );
+    if actor.is_in_chat() {
+        reason += &format!(
+            " If Petrel knows you in another chat, type `{}` there, and then type the command from the reply here.",
+            identity::link_command(actor)
+        );
     }
+    Refusal::Policy { reason }
 }

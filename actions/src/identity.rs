@@ -1,5 +1,6 @@
 //! Finds the person behind a chat or console identity, and calls clusters in that person's name.
 
+use crate::catalogue::quote;
 use crate::cluster::{Cluster, ClusterError};
 use crate::policy::{Policy, Principal};
 use jiff::Timestamp;
@@ -26,6 +27,11 @@ pub async fn who(policy: &Policy, ledger: &Ledger, actor: &Actor) -> Result<Opti
         }
         who => Ok(who),
     }
+}
+
+/// Returns the command with which a person links this identity to themselves.
+pub fn link_command(new: &Actor) -> String {
+    format!("people link {}", quote(new.as_str()))
 }
 
 /// Returns the identity whose token an AI agent uses: `console:ann` for `agent:console:ann`.

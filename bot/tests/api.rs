@@ -11,7 +11,6 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::*;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
@@ -218,7 +217,7 @@ async fn strangers_who_send_slowly_delay_no_upload() {
 #[tokio::test]
 async fn a_stolen_token_cannot_create_a_second_identity() {
     let env = Environment::new("api_people").await;
-    for line in ["people link", "people unlink slack:T1:UANN"] {
+    for line in ["people link slack:T1:U3", "people unlink slack:T1:UANN"] {
         let (status, answer) = env.ask(line).await;
         assert_eq!(status, StatusCode::BAD_REQUEST, "{answer}");
         assert!(answer.to_string().contains("api:ann cannot link or remove identities"), "{answer}");
@@ -230,7 +229,7 @@ async fn a_stolen_token_cannot_create_a_second_identity() {
         room: None,
         key: "k".into(),
     };
-    let code: CodeHash = Sha256::digest("K7QFM2XD9TRA").into();
+    let code = bot::commands::people::code_hash(&"api:mallory".parse().unwrap(), "K7QF-M2XD-9TRA");
     let lasts = SignedDuration::from_mins(10);
     assert!(env.app.ledger.offer_link(&offer, &code, lasts, Timestamp::now()).await.unwrap());
     let line = json!({ "line": "people link K7QF-M2XD-9TRA" });

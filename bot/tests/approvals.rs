@@ -1,6 +1,7 @@
 //! Tests approvals for external pipelines: the API, the signed proof, and the callback.
 
 use crate::environment::{self, ledger, served, token};
+use crate::handover::wait_for_handover;
 use axum::{Router, extract::State, http::HeaderMap, routing::post};
 use bot::{app::App, interfaces::api::proof, serve, workers::checkpoint};
 use ed25519_dalek::{Signature, SigningKey};
@@ -94,6 +95,22 @@ impl Environment {
     async fn decision(&self, id: &str) -> Value {
         self.call("ci", Method::GET, &format!("/approvals/{id}?wait=50"), Value::Null).await.1
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_person_cannot_exclude_an_approver_by_naming_them_as_the_starter() {
+    let env = Environment::new("approvals_starter").await;
+    let typed = json!({"line": "external ns/shop Deploy --started-by bob -c prod-eu"});
+    let (_, answer) = env.call("ann", Method::POST, "/ask", typed).await;
+    assert!(answer.to_string().contains("only a machine, such as a pipeline, may set this"), "{answer}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_whose_callbacks_fail_lets_another_one_try() {
+    let env = Environment::new("approvals_handover").await;
+    let (status, _) = env.ask(json!({"labels": {}, "callback": format!("{}-missing", env.callback)})).await;
+    assert_eq!(status, StatusCode::OK);
+    wait_for_handover(&env.app.ledger, "callback").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

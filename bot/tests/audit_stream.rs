@@ -159,7 +159,8 @@ async fn syslog_over_tls_is_complete_before_the_position_moves() {
     let seen = async |last: i64| {
         drop(listener.accept().await.unwrap());
         let mut stream = acceptor.accept(listener.accept().await.unwrap().0).await.unwrap();
-        assert!(app.ledger.audit_position(&url).await.unwrap() < last, "not confirmed yet");
+        let stored = app.ledger.audit_position(&url).await.unwrap();
+        assert_eq!(stored, 0, "another replica would also send all unconfirmed entries");
         let mut text = String::new();
         stream.read_to_string(&mut text).await.expect("the end of the stream is marked");
         drop(stream);

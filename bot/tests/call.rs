@@ -154,6 +154,28 @@ async fn page_and_resolve(database: &str, path: &str, forged_key: Option<&str>) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_replica_pages_if_the_first_cannot_reach_the_paging_service() {
+    let (address, heard) = server("").await;
+    let (ledger, folder) = (ledger("call_cut_off").await, tempfile::tempdir().unwrap());
+    let replica = |address: &str| {
+        let file = folder.path().join("pager");
+        std::fs::write(&file, format!("{address}/page")).unwrap();
+        let config = format!(
+            "[[cluster]]\nname = \"dead\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n\
+             [call]\nincidents_after = \"0s\"\nwebhook_file = \"{}\"\n",
+            file.display()
+        );
+        app(ledger.clone(), &config, POLICY)
+    };
+    let cut_off = replica("http://127.0.0.1:9");
+    report(&cut_off, "firing").await;
+    tokio::spawn(call::work(cut_off.clone()));
+    eventually("a failed page", async || cut_off.metrics.pager_failures.get() > 0).await;
+    tokio::spawn(call::work(replica(&address)));
+    eventually("the page", async || heard.lock().unwrap().len() == 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn people_are_paged_again_if_a_critical_alert_arrives_after_the_last_page() {
     let (address, heard) = server("").await;
     let folder = tempfile::tempdir().unwrap();

@@ -17,6 +17,7 @@ mod external;
 mod forms;
 mod git;
 mod grammar;
+mod handover;
 mod healing;
 mod impersonate;
 mod inspect;

@@ -1,7 +1,6 @@
 //! Tests AI agents at `/mcp` with a simulated cluster.
 
 use crate::environment::{Environment, actor, app, served, token};
-use crate::people;
 use actions::gate::{Ballot, RunAnswer};
 use bot::serve;
 use futures::future::join_all;
@@ -343,13 +342,11 @@ async fn the_newest_protocol_and_the_one_before_work() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_link_code_that_an_agent_sends_becomes_invalid() {
-    let agent = Agent::new("mcp_link_code").await;
-    let calls = [("plan_change", "command"), ("request_change", "plan"), ("find", "unknown")];
-    for (number, (tool, argument)) in calls.into_iter().enumerate() {
-        let line = format!("people link {}", people::code(&agent.env, "console:bob").await);
-        agent.call(tool, json!({ argument: line })).await.unwrap_err();
-        let stolen = people::types(&agent.env, &format!("discord:G1:{number}"), &line).await;
-        assert!(stolen.contains("The code is not valid"), "{tool}: {stolen}");
+async fn an_agent_cannot_use_the_options_of_pipelines() {
+    let agent = Agent::new("mcp_pipeline_options").await;
+    for option in ["--callback https:ci.example.org/hooks", "--started-by bob"] {
+        let command = format!("external ns/shop Deploy -c prod-eu {option}");
+        let refused = agent.call("plan_change", json!({ "command": command })).await.unwrap_err();
+        assert!(refused.contains("They are for pipelines"), "{refused}");
     }
 }

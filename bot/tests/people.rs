@@ -3,6 +3,7 @@
 
 use crate::browser::Browser;
 use crate::environment::{Environment, ROOM, app, ledger};
+use actions::identity::link_command;
 use axum::{body::Body, http::Request};
 use bot::{
     cards::{Card, Tone, draw},
@@ -21,8 +22,6 @@ use ledger::{
     RequestId, RequestState, RoomId,
     testing::{self, eventually},
 };
-use serde_json::json;
-use sha2::{Digest, Sha256};
 use std::{collections::BTreeSet, time::Duration};
 
 const NEW: &str = "discord:G1:77";
@@ -34,7 +33,7 @@ person = [{ person = "bob", token_env = "bob" }, { person = "eve", token_env = "
 "#;
 
 /// Types a command in a chat. Returns the private answer as text.
-pub async fn types(env: &Environment, who: &str, line: &str) -> String {
+async fn types(env: &Environment, who: &str, line: &str) -> String {
     let room = match who.split(':').next().unwrap() {
         "discord" => "discord:G1:C7".to_string(),
         kind => format!("{kind}:ops"),
@@ -43,56 +42,22 @@ pub async fn types(env: &Environment, who: &str, line: &str) -> String {
     answer.map(|card| draw::text(&card, str::to_string)).unwrap_or_default()
 }
 
-pub async fn code(env: &Environment, who: &str) -> String {
-    let shown = types(env, who, "people link").await;
+/// Returns a code with which `new` can become bob.
+async fn code_for(env: &Environment, new: &str) -> String {
+    let shown = types(env, "console:bob", &link_command(&new.parse().unwrap())).await;
     let code = shown.split('`').nth(1).and_then(|line| line.strip_prefix("people link "));
     code.unwrap_or_else(|| panic!("no code in {shown}")).to_string()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_code_of_a_mistyped_command_is_not_stored() {
-    let env = Environment::new("people_mistyped").await;
-    let code = code(&env, "console:bob").await;
-    types(&env, NEW, &format!("peple link {code}")).await;
-    env.app.ledger.record_unknown_identities(Timestamp::now() + SignedDuration::from_hours(2)).await.unwrap();
-    let refused = format!("{:?}", env.records("ask.rejected").await);
-    assert!(refused.contains("peple link") && !refused.contains(&code), "{refused}");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_code_becomes_invalid_even_after_many_words_that_look_like_codes() {
-    let env = Environment::new("people_many_words").await;
-    let code = code(&env, "console:bob").await;
-    types(&env, NEW, &format!("{}{}", "organisation ".repeat(50), code.replace('-', ""))).await;
-    let stolen = types(&env, "discord:G1:666", &format!("people link {code}")).await;
-    assert!(stolen.contains("The code is not valid"), "{stolen}");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_code_in_an_ignored_message_becomes_invalid() {
-    let env = Environment::new("people_ignored").await;
-    let line = format!("people link {}", code(&env, "console:bob").await);
-    let (actor, room, now) = (NEW.parse().unwrap(), RoomId("discord:G1:C7".into()), Timestamp::now());
-    for _ in 0..20 {
-        env.app
-            .ledger
-            .record_unknown_identity_refusal("ask.rejected", NEW, None, &json!({}), now)
-            .await
-            .unwrap();
-    }
-    let event = ChatEvent::Line { text: line.clone() };
-    let arrival = Arrival { key: "k".into(), actor, room, event, reply_to: None, sent_at: None };
-    assert!(inbox::receive(&env.app, &arrival, now).await.unwrap().is_none());
-    let stolen = types(&env, "discord:G1:666", &line).await;
-    assert!(stolen.contains("The code is not valid"), "{stolen}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_linked_identity_is_the_same_person_and_has_no_second_vote() {
     let env = Environment::new("people_link").await;
     let stranger = types(&env, NEW, "whoami").await;
-    assert!(stranger.contains("Petrel does not know") && stranger.contains("people link"), "{stranger}");
-    let code = code(&env, "console:bob").await;
+    assert!(
+        stranger.contains("Petrel does not know") && stranger.contains(&format!("`people link {NEW}`")),
+        "{stranger}"
+    );
+    let code = code_for(&env, NEW).await;
     let linked = types(&env, NEW, &format!("People link {}.", code.to_lowercase())).await;
     assert!(linked.contains("You are bob in this chat"), "{linked}");
     assert!(types(&env, NEW, "whoami").await.contains("You are bob"));
@@ -126,54 +91,55 @@ async fn a_linked_identity_is_the_same_person_and_has_no_second_vote() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stolen_code_is_noticed_links_no_further_identities_and_is_undone_with_one_command() {
-    let env = Environment::new("people_thief").await;
-    let code = code(&env, "console:bob").await;
-    // Eve has read bob's link code and types it. Petrel already knows her from the policy file, so
-    // it refuses and invalidates the code.
-    let eve = types(&env, "console:eve", &format!("petrel people LINK {code}")).await;
+async fn a_code_works_only_for_the_identity_that_it_was_made_for() {
+    let env = Environment::new("people_overheard").await;
+    let line = format!("people link {}", code_for(&env, NEW).await);
+    let stranger = types(&env, "discord:G1:666", &line).await;
+    assert!(stranger.contains("The code is not valid"), "{stranger}");
+    let eve = types(&env, "console:eve", &line).await;
     assert!(eve.contains("already knows you as eve"), "{eve}");
-    assert!(types(&env, NEW, &format!("people link {code}")).await.contains("was not linked"));
-    // Petrel also invalidates a code in a mistyped command from any identity.
-    for (at, (who, start)) in [
-        ("console:bob", ""),
-        ("console:bob", "people link-"),
-        ("console:bob", "people link --"),
-        ("api:unknown", "people link "),
-        ("discord:G1:5", "link "),
-        ("discord:G1:6", "people link code-"),
-    ]
-    .into_iter()
-    .enumerate()
-    {
-        let code = self::code(&env, "console:bob").await;
-        types(&env, who, &format!("{start}{code}")).await;
-        let late = types(&env, &format!("discord:G1:9{at}"), &format!("people link {code}")).await;
-        assert!(late.contains("The code is not valid"), "{start}: {late}");
-    }
+    assert!(types(&env, NEW, &line).await.contains("You are bob"), "others cannot use up the code");
+    assert_eq!(env.app.ledger.links(&Person("bob".into())).await.unwrap().len(), 1);
+}
 
-    // An identity that is locked out cannot tell the right code from a wrong one. Petrel
-    // invalidates the right one.
-    let (guesser, code) = ("discord:G1:13", self::code(&env, "console:bob").await);
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_code_needs_the_identity_of_a_chat() {
+    let env = Environment::new("people_which").await;
+    for (line, answer) in [
+        ("people link", "send Petrel `whoami` there"),
+        ("people link U012AB3CD", "send Petrel `whoami` there"),
+        ("people link api:stolen", "Only identities of a chat can be linked"),
+    ] {
+        let shown = types(&env, "console:bob", line).await;
+        assert!(shown.contains(answer), "{line}: {shown}");
+    }
+    assert!(env.records("people.").await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_identity_that_is_locked_out_cannot_tell_the_right_code_from_a_wrong_one() {
+    let env = Environment::new("people_guess").await;
+    let code = code_for(&env, NEW).await;
     let mut wrong = String::new();
     for _ in 0..6 {
-        wrong = types(&env, guesser, "people link AAAA-AAAA-AAAA").await;
+        wrong = types(&env, NEW, "people link AAAA-AAAA-AAAA").await;
     }
     assert!(wrong.contains("Too many wrong codes"), "{wrong}");
-    assert_eq!(types(&env, guesser, &format!("people link {code}")).await, wrong);
-    let late = types(&env, "discord:G1:14", &format!("people link {code}")).await;
-    assert!(late.contains("The code is not valid"), "{late}");
+    assert_eq!(types(&env, NEW, &format!("people link {code}")).await, wrong);
+}
 
-    // An unknown identity can use the code. Petrel notifies bob in the room where he requested the
-    // code.
-    let code = self::code(&env, "console:bob").await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_link_of_a_thief_is_noticed_links_no_further_identities_and_is_undone_with_one_command() {
+    let env = Environment::new("people_thief").await;
+    // The thief has stolen bob's session. Petrel notifies bob in the room that showed the code.
     let thief = "discord:G1:666";
+    let code = code_for(&env, thief).await;
     assert!(types(&env, thief, &format!("people link {code}")).await.contains("You are bob"));
     let told = env.titled("ops", "bob", "was linked to you").await;
     assert!(told.text.unwrap().contains("people unlink discord:G1:666"));
     let none = env.cards("ops", "ann").await;
     assert!(none.iter().all(|card| !card.title.ends_with("was linked to you")), "nobody else");
-    let further = types(&env, thief, "people link").await;
+    let further = types(&env, thief, "people link discord:G1:667").await;
     assert!(further.contains("it cannot link others"), "{further}");
     let out = types(&env, thief, "people unlink console:bob").await;
     assert!(out.contains("is in the policy file"), "{out}");
@@ -195,7 +161,8 @@ async fn a_link_and_a_code_end_with_the_identity_that_made_them() {
     assert!(types(&env, "console:bob", "people").await.contains("does not count"));
 
     let offer = LinkOffer { key: "k2".into(), ..offer };
-    ledger.offer_link(&offer, &Sha256::digest("AAAABBBBCCCC").into(), lasts, now).await.unwrap();
+    let hash = people::code_hash(&"discord:G1:666".parse().unwrap(), "AAAA-BBBB-CCCC");
+    ledger.offer_link(&offer, &hash, lasts, now).await.unwrap();
     let late = types(&env, "discord:G1:666", "people link AAAA-BBBB-CCCC").await;
     assert!(late.contains("has lost its place in the policy file"), "{late}");
 }
@@ -238,7 +205,7 @@ async fn a_code_is_deleted_from_the_outbox_after_delivery() {
         key: "outbox-1".into(),
         actor: "console:bob".parse().unwrap(),
         room: room.clone(),
-        event: ChatEvent::Line { text: "people link".into() },
+        event: ChatEvent::Line { text: format!("people link {NEW}") },
         reply_to: None,
         sent_at: None,
     };
@@ -284,21 +251,12 @@ groups = ["sre"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tokens_and_machines_cannot_link_and_cannot_be_linked() {
     let env = Environment::under(SEVERAL_CHATS, "people_tokens", ROOM).await;
-    for line in ["people link", "people unlink discord:100:2"] {
+    for line in ["people link discord:100:3", "people unlink discord:100:2"] {
         let refused = types(&env, "api:bob", line).await;
         assert!(refused.contains("api:bob cannot link or remove identities"), "{refused}");
     }
     let machine = types(&env, "schedule:robot", "people link").await;
     assert!(machine.contains("schedule:robot cannot link or remove identities"), "{machine}");
-    let code = code(&env, "console:bob").await;
-    let stolen = types(&env, "api:stolen", &format!("people link {code}")).await;
-    assert!(stolen.contains("Only identities of a chat can be linked"), "{stolen}");
-    assert!(types(&env, "api:stolen", "whoami").await.contains("Petrel does not know"));
-    // A code is invalid after somebody has sent it with a token.
-    let line = format!("people link {}", self::code(&env, "console:bob").await);
-    assert!(types(&env, "api:bob", &line).await.contains("cannot link"));
-    types(&env, NEW, &line).await;
-    assert_eq!(env.app.ledger.links(&Person("bob".into())).await.unwrap(), []);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -316,7 +274,7 @@ async fn a_machine_with_a_chat_identity_cannot_link() {
     assert!(ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(1), now).await.unwrap());
     let linked: Actor = NEW.parse().unwrap();
     assert!(matches!(ledger.redeem_link(&[1; 32], &linked, now).await.unwrap(), RedeemOutcome::Linked(_)));
-    let refused = types(&env, NEW, "people link").await;
+    let refused = types(&env, NEW, "people link discord:G1:78").await;
     assert!(refused.contains("Only people can link identities"), "{refused}");
 }
 
@@ -340,7 +298,7 @@ async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows
         let reply = answer_command(&app, incoming).await;
         format!("{:?}", reply.unwrap())
     };
-    let offered = say("console:bob", "people link").await;
+    let offered = say("console:bob", "people link discord:100:77").await;
     let code = offered.split('`').nth(1).unwrap_or_else(|| panic!("no code in {offered}"));
     assert!(say("discord:100:77", code).await.contains("You are bob in this chat"));
     let mut told = BTreeSet::new();
@@ -373,7 +331,7 @@ async fn a_replayed_message_cannot_use_an_expired_code() {
         let reply = answer_command(&app, incoming).await;
         format!("{:?}", reply.unwrap())
     };
-    let offered = say("console:bob", "people link").await;
+    let offered = say("console:bob", "people link console:new").await;
     let code = offered.split('`').nth(1).unwrap_or_else(|| panic!("no code in {offered}"));
     let refused = say("console:new", code).await;
     assert!(refused.contains("The code is not valid"), "{refused}");
@@ -382,7 +340,7 @@ async fn a_replayed_message_cannot_use_an_expired_code() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thief_who_disconnects_does_not_prevent_the_warning() {
     let env = Environment::new("people_disconnect").await;
-    let (code, thief) = (code(&env, "console:bob").await, "oidc:corp:eve".parse::<Actor>().unwrap());
+    let (code, thief) = (code_for(&env, "oidc:corp:eve").await, "oidc:corp:eve".parse::<Actor>().unwrap());
     let passkey = Passkey { id: "new".into(), key: vec![4; 65], counter: 0, added_at: Timestamp::now() };
     // The server drops the future of a request when its client disconnects.
     people::redeem(&env.app, &thief, &code).now_or_never();
@@ -401,7 +359,8 @@ async fn a_session_that_ends_during_the_command_gets_no_code() {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let bob = Browser::sign_in(serve::router(app(ledger, CONSOLE, SEVERAL_CHATS)), "bob").await;
     let csrf = bob.csrf().await;
-    let form = [("csrf", csrf.as_str()), ("key", "12345678"), ("room", "ops"), ("text", "people link")];
+    let form =
+        [("csrf", csrf.as_str()), ("key", "12345678"), ("room", "ops"), ("text", "people link slack:T1:U3")];
     let (link, sign_out) =
         (bob.post("/say", &form, "application/json"), bob.post("/sign-out", &form[..1], "text/html"));
     let page = testing::interrupt_command(&owner_url, link, sign_out).await;
@@ -435,7 +394,7 @@ async fn in_direct_messages_on_discord_the_policy_file_comes_before_a_link() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_in_a_warning_removes_an_identity_with_a_quotation_mark() {
     let env = Environment::new("people_quote").await;
-    let line = format!("people link {}", code(&env, "console:bob").await);
+    let line = format!("people link {}", code_for(&env, "oidc:corp:o'brien").await);
     env.event("oidc:corp:o'brien", "console:ops", ChatEvent::Line { text: line }).await;
     let warning = env.titled("ops", "bob", "was linked to you").await.text.unwrap();
     let answer = types(&env, "console:bob", warning.split('`').nth(1).unwrap()).await;

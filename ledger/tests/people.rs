@@ -103,7 +103,7 @@ async fn signing_out_ends_only_the_own_link_code() {
 }
 
 #[tokio::test]
-async fn expired_replaced_and_blocked_codes_are_refused() {
+async fn expired_and_replaced_codes_are_refused() {
     let (ledger, _) = fresh("late").await;
     let redeem = async |n: u8, user: &str, seconds: i64| {
         ledger.redeem_link(&[n; 32], &slack(user), at(seconds)).await.unwrap()
@@ -113,8 +113,6 @@ async fn expired_replaced_and_blocked_codes_are_refused() {
     offered(&ledger, 2).await;
     offered(&ledger, 3).await;
     assert_eq!(redeem(2, "U2", 1).await, RedeemOutcome::Wrong, "a newer code has replaced this one");
-    ledger.invalidate_link_codes(&[[9; 32], [3; 32]], &actor("bob"), at(1)).await.unwrap();
-    assert_eq!(redeem(3, "U3", 2).await, RedeemOutcome::Wrong, "another person has seen the code");
     assert_eq!(ledger.links(&ann()).await.unwrap(), []);
     offered(&ledger, 4).await;
     assert!(matches!(redeem(4, "U4", 1).await, RedeemOutcome::Linked(_)));

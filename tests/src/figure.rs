@@ -12,9 +12,18 @@ pub fn row(figure: &str, measured: String, target: &str) {
 
 /// Returns the resident memory of a process in megabytes.
 pub fn memory(pid: u32) -> Result<f64> {
+    megabytes(pid, "VmRSS:")
+}
+
+/// Returns the highest resident memory of a process so far, in megabytes.
+pub fn peak_memory(pid: u32) -> Result<f64> {
+    megabytes(pid, "VmHWM:")
+}
+
+fn megabytes(pid: u32, field: &'static str) -> Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("VmRSS")?;
-    Ok(rss.trim().trim_end_matches(" kB").trim().parse::<f64>()? / 1024.0)
+    let size = status.lines().find_map(|line| line.strip_prefix(field)).context(field)?;
+    Ok(size.trim().trim_end_matches(" kB").trim().parse::<f64>()? / 1024.0)
 }
 
 /// Returns a percentile, with `p` from 0 to 1. `sorted` must be in ascending order.

@@ -149,12 +149,6 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             )));
         }
         for object in all_of_kind {
-            if crate::cluster::may_be_shortened(&object) {
-                return Err(PlanError::Invalid(format!(
-                    "{kind} {} is too large for Petrel to find what it reads; use `apply` and `restart` instead",
-                    text(&object, "/metadata/name")
-                )));
-            }
             let reads = reads(&object["spec"]["template"], &map.name, &keys);
             let name = text(&object, "/metadata/name");
             let uid = Some(text(&object, "/metadata/uid"));

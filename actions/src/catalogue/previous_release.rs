@@ -351,7 +351,6 @@ pub(super) mod tests {
 
     fn revision(number: u64, text: &str, created_at: Timestamp) -> PodRevision {
         PodRevision {
-            is_huge: false,
             name: String::new(),
             number,
             earlier: Vec::new(),

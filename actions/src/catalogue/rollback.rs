@@ -125,9 +125,6 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
             subject.kind_and_name()
         )));
     }
-    if wanted.is_huge {
-        return Err(PlanError::Invalid(format!("revision {number} is too large for Petrel; use kubectl")));
-    }
     let change = json!({"spec": {"template": strategic_patch(&current, template)}});
     let mut draft = Draft::rollout(subject, PatchKind::Strategic, change).await?;
     if !is_subset(template, &canonical(&draft.after["spec"]["template"])) {
@@ -317,7 +314,6 @@ mod tests {
         let (template, created_at) =
             (json!({"image": image}), Timestamp::from_second(number as i64).unwrap());
         PodRevision {
-            is_huge: false,
             name: String::new(),
             number,
             earlier: Vec::new(),

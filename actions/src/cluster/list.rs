@@ -42,6 +42,9 @@ impl Cluster {
     /// Lists up to `limit` objects of a kind, across pages.
     /// Selectors must come from our code, never from user text.
     /// Pods, nodes and events lack their `managedFields`, which are half of their size.
+    ///
+    /// A list of one namespace fails if an object is huge. In a list of the whole cluster, such an
+    /// object [`may_be_shortened`] instead, so that one tenant cannot fail the list for everybody.
     pub async fn list(
         &self,
         api_version: &str,
@@ -54,12 +57,13 @@ impl Cluster {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         let selectors = [("labelSelector", labels), ("fieldSelector", fields)];
         let memory = ListMemory::default();
-        let keep = |item| memory.keep(normalized(item, api_version, kind));
+        let keep = |item| self.keep(&memory, kind, normalized(item, api_version, kind, namespace)?);
         Ok(self.pages(OBJECTS, &path, kind, selectors, limit, keep).await?.1)
     }
 
     /// Lists all objects of a kind, and keeps what `select` returns. The result counts towards
-    /// the budget of all lists until the caller drops `memory`.
+    /// the budget of all lists until the caller drops `memory`. Treats huge objects like
+    /// [`Cluster::list`].
     pub(crate) async fn list_selected(
         &self,
         api_version: &str,
@@ -70,8 +74,10 @@ impl Cluster {
         select: impl Fn(Value) -> Option<Value>,
     ) -> Result<Vec<Value>> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
-        let keep =
-            |item| select(normalized(item, api_version, kind)).map(|kept| memory.keep(kept)).transpose();
+        let keep = |item| {
+            let kept = select(normalized(item, api_version, kind, namespace)?);
+            kept.map(|kept| self.keep(memory, kind, kept)).transpose()
+        };
         let (_, kept) = self.pages(OBJECTS, &path, kind, [("fieldSelector", fields)], u32::MAX, keep).await?;
         Ok(kept.into_iter().flatten().collect())
     }
@@ -87,7 +93,7 @@ impl Cluster {
     ) -> Result<Vec<Value>> {
         let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         let memory = ListMemory::default();
-        let keep = |item| memory.keep(item);
+        let keep = |item| self.keep(&memory, kind, item);
         Ok(self.pages(METADATA, &path, kind, [("labelSelector", Some(labels))], limit, keep).await?.1)
     }
 
@@ -172,7 +178,7 @@ impl Cluster {
         let memory = ListMemory::default();
         let keep = |mut row: Value| {
             retain_fields(row.pointer_mut("/object/metadata"), &["name", "namespace", "ownerReferences"]);
-            memory.keep(row)
+            self.keep(&memory, kind, row)
         };
         let (mut table, rows) =
             self.pages(ROWS, &path, kind, [("labelSelector", labels)], limit, keep).await?;
@@ -191,6 +197,11 @@ impl Cluster {
         Ok([entries(&mut core["items"]), entries(&mut others["items"])].concat())
     }
 
+    /// Counts an entry towards the memory of its list.
+    fn keep(&self, memory: &ListMemory, kind: &str, entry: Value) -> Result<Value> {
+        memory.keep(entry).map_err(|why| self.general_error(format!("{kind} list: {why}")))
+    }
+
     /// Reads a list page by page, up to `limit` entries, and converts each entry with `keep`. Also
     /// returns the last page without its entries.
     async fn pages<T, const N: usize>(
@@ -200,7 +211,7 @@ impl Cluster {
         kind: &str,
         selectors: [(&str, Option<&str>); N],
         limit: u32,
-        keep: impl Fn(Value) -> Result<T, String>,
+        keep: impl Fn(Value) -> Result<T>,
     ) -> Result<(Value, Vec<T>)> {
         let mut all: Vec<T> = Vec::new();
         let mut token: Option<String> = None;
@@ -219,7 +230,7 @@ impl Cluster {
                 page => page?,
             };
             for entry in entries(&mut page[field]) {
-                all.push(keep(entry).map_err(|why| self.general_error(format!("{kind} list: {why}")))?);
+                all.push(keep(entry)?);
             }
             token = continue_token(&page);
             if token.is_none() || all.len() >= limit as usize {
@@ -230,16 +241,21 @@ impl Cluster {
     }
 }
 
-/// Returns true if the arrays of a listed object can lack items. Safety checks must then assume the
-/// worst. The result stays the same if the caller removes large parts of the object.
+/// Returns true if an object from a list of the whole cluster can lack items of its arrays. Safety
+/// checks must then assume the worst. The result stays the same if the caller removes large parts.
 pub fn may_be_shortened(object: &Value) -> bool {
     object[HUGE_FIELD] == true
 }
 
 /// Adds the kind and the version, which the API server omits in lists. Removes `managedFields` from
-/// the most numerous kinds, and marks huge objects.
-fn normalized(mut item: Value, api_version: &str, kind: &str) -> Value {
+/// the most numerous kinds. Refuses a huge object in the list of a namespace, and marks it in others.
+fn normalized(mut item: Value, api_version: &str, kind: &str, namespace: Option<&str>) -> Result<Value> {
     if item.is_object() && is_huge(&item) {
+        if namespace.is_some() {
+            let name = item["metadata"]["name"].as_str().unwrap_or_default();
+            let message = format!("{kind} {name} is too large for Petrel; shrink or delete it with kubectl");
+            return Err(ClusterError::Unreadable { message });
+        }
         item[HUGE_FIELD] = true.into();
     }
     if let ("Pod" | "Node" | "Event", Some(Value::Object(metadata))) = (kind, item.get_mut("metadata")) {
@@ -249,7 +265,7 @@ fn normalized(mut item: Value, api_version: &str, kind: &str) -> Value {
         item["apiVersion"] = api_version.into();
         item["kind"] = kind.into();
     }
-    item
+    Ok(item)
 }
 
 fn continue_token(page: &Value) -> Option<String> {

@@ -107,6 +107,12 @@ impl Submission<'_> {
         {
             return Err(format!("{}: the policy file has no person '{name}'", parameter.name));
         }
+        // Otherwise any requester could take the vote and the veto away from an approver (G4).
+        if let Some((parameter, _)) = definition.given(Kind::Person, &ask.parameters)
+            && !policy.is_machine(&who.person)
+        {
+            return Err(format!("{}: only a machine, such as a pipeline, may set this", parameter.name));
+        }
         let is_known = |name: &str| {
             gate.clusters.get(name).is_ok_and(|cluster| !policy.hides(who, name, cluster.labels(), now))
         };

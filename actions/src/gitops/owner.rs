@@ -1,7 +1,7 @@
 //! Finds the GitOps tool that manages an object, and predicts when it reverts a change.
 
 use super::fields::{differs, may_override, overrides};
-use crate::cluster::{Cluster, ClusterError, is_dns_subdomain};
+use crate::cluster::{Cluster, ClusterError, is_dns_subdomain, may_be_shortened};
 use crate::json::items;
 use jiff::SignedDuration;
 use ledger::{ObjectRef, api_group};
@@ -169,6 +169,10 @@ impl Owner {
                 let found = cluster
                     .list(version, "Application", namespace, None, Some(&name), MAX_APPLICATIONS)
                     .await?;
+                if found.iter().any(may_be_shortened) {
+                    let message = format!("Application {} is too large for Petrel", self.name);
+                    return Err(ClusterError::Unreadable { message });
+                }
                 return Ok(only_manager(found, object));
             }
             Tool::Kustomization => ("kustomize.toolkit.fluxcd.io/v1", "Kustomization"),

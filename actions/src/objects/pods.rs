@@ -1,7 +1,7 @@
 //! Finds the pods of workloads, their owners, and their resource requests.
 
 use super::{Quantity, Selector};
-use crate::cluster::{Cluster, ListMemory, Result, may_be_shortened};
+use crate::cluster::{Cluster, ListMemory, Result};
 use crate::json::{items, retain_fields};
 use ledger::ObjectRef;
 use serde_json::Value;
@@ -49,7 +49,7 @@ pub async fn pods_with(cluster: &Cluster, claim: &ObjectRef) -> Result<Vec<Value
                     && format!("{}-{}", text(pod, "/metadata/name"), text(volume, "/name")) == claim.name
         })
     };
-    let select = |pod: Value| (mounts(&pod) || may_be_shortened(&pod)).then_some(pod);
+    let select = |pod: Value| mounts(&pod).then_some(pod);
     cluster.list_selected("v1", "Pod", claim.namespace.as_deref(), None, &ListMemory::default(), select).await
 }
 

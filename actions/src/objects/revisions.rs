@@ -3,7 +3,7 @@
 
 use super::pods::{controller, text};
 use super::selector::Selector;
-use crate::cluster::{Cluster, ClusterError, may_be_shortened};
+use crate::cluster::{Cluster, ClusterError};
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -22,8 +22,6 @@ pub struct PodRevision {
     /// workload returns to it. Kubernetes records the earlier numbers only for Deployments.
     pub earlier: Vec<u64>,
     pub template: Value,
-    /// True if the revision is so large that `template` may be incomplete.
-    pub is_huge: bool,
     /// The annotation `kubernetes.io/change-cause`, or an empty text.
     pub cause: String,
     /// How many pods run this revision now. Always 0 except for Deployments.
@@ -76,7 +74,6 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
                 } else {
                     &object["data"]["spec"]["template"]
                 }),
-                is_huge: may_be_shortened(object),
                 cause: text(object, "/metadata/annotations/kubernetes.io~1change-cause"),
                 pods: object["status"]["replicas"].as_u64().unwrap_or(0) as u32,
                 created_at: text(object, "/metadata/creationTimestamp").parse().unwrap_or_default(),

@@ -13,20 +13,17 @@ mod form;
 pub(crate) mod growth;
 mod json;
 mod key;
-mod link_code;
 mod named;
 mod option;
 mod text;
 mod typed;
 
 pub(crate) use key::key_lines_in_log;
-pub use link_code::link_codes;
 pub use text::hide;
 pub use typed::hide_typed;
 
 pub(crate) use code::{is_program, may_run, regex};
 pub(crate) use json::{FoundSecret, Replacer, replace_in_json};
-pub(crate) use link_code::hide_link_codes;
 pub(crate) use option::CommandParser;
 pub(crate) use text::{find, merged, replace, secret_parts};
 

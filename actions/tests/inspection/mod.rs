@@ -58,4 +58,5 @@ async fn padding_does_not_hide_the_privileges_of_a_workload() {
         (environment.also(&environment.practice.kubeconfig(), 60), check("privileges").unwrap());
     let outcomes = inspect(&cluster, None, &[check], Timestamp::now()).await.unwrap();
     assert!(problems(&outcomes, "privileges").iter().any(|found| found.ends_with(" web")), "{outcomes:?}");
+    assert!(format!("{outcomes:?}").contains("too large to check"), "{outcomes:?}");
 }

@@ -104,3 +104,16 @@ async fn the_policy_decides_again_if_the_pod_has_become_the_last_ready_one() {
         plan.blast.notes
     );
 }
+
+#[tokio::test]
+async fn no_plan_relies_on_a_pod_that_a_list_may_have_shortened() {
+    let env = without_controllers("runner_delete_huge").await;
+    env.practice.apply(deployment("web", 1, "shop/app:1"));
+    let mut pod = deployment("web", 1, "shop/app:1")["spec"]["template"].clone();
+    (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into());
+    (pod["metadata"]["name"], pod["metadata"]["namespace"]) = ("web-huge".into(), NAMESPACE.into());
+    pod["spec"]["tolerations"] = vec![json!({"key": "a"}); 26_000].into();
+    env.practice.apply(pod);
+    let why = env.refused("restart deploy/web").await;
+    assert!(why.contains("Pod web-huge is too large for Petrel"), "{why}");
+}

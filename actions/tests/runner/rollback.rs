@@ -238,5 +238,5 @@ async fn a_revision_that_a_list_may_have_shortened_is_not_restored() {
     env.practice
         .apply(json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata, "spec": spec}));
     let why = env.refused("rollback deploy/checkout").await;
-    assert!(why.contains("revision 0 is too large"), "{why}");
+    assert!(why.contains("ReplicaSet checkout-old is too large"), "{why}");
 }

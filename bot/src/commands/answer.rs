@@ -88,17 +88,11 @@ pub fn preview<'a>(
 async fn answer(app: &App, incoming: IncomingCommand<'_>) -> Result<Reply, LedgerError> {
     let IncomingCommand { id, actor, room, text, now, .. } = incoming;
     let text = command_in(text, room);
-    people::invalidate_codes(app, actor, attached(text).line, now).await?;
-    let link_code = people::typed_code(text);
-    if let Some(code) = link_code
+    if let Some(code) = people::typed_code(text)
         && app.gate.who(actor).await?.is_none()
     {
         return people::redeem(app, actor, code).await;
     }
-    // Rewrite the text as `people link <CODE>`, so that the code is invalidated even if the command
-    // was mistyped.
-    let corrected = link_code.map(|code| format!("people link {code}"));
-    let text = corrected.as_deref().unwrap_or(text);
     let Some(caller) = admit(app, IncomingCommand { text, ..incoming }).await? else {
         return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
     };
@@ -106,12 +100,7 @@ async fn answer(app: &App, incoming: IncomingCommand<'_>) -> Result<Reply, Ledge
     let context = context(app, room, &clusters);
     match debug_span!("parse").in_scope(|| parse(text, &context)) {
         Ok(command) => execute(app, id, &caller, command, text).await,
-        Err(card) => {
-            if link_code.is_some() {
-                people::invalidate_all_codes(app, actor, text, now).await?;
-            }
-            add_suggestions(app, &caller, *card, text, &context).await.map(Reply::private_error)
-        }
+        Err(card) => add_suggestions(app, &caller, *card, text, &context).await.map(Reply::private_error),
     }
 }
 

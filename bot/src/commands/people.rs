@@ -1,18 +1,18 @@
 //! The commands `people` and `whoami` show a person's identities and link new ones.
 //!
-//! To link a new identity, a person requests a secret code with a known identity, and types it with
-//! the new identity. Both must be chat identities, so that a stolen API token cannot create a
-//! second identity that can approve.
+//! To link a new identity, a person names it in a chat where Petrel knows them, and gets a code.
+//! The new identity then types the code. No other identity can use it. Both must be chat
+//! identities, so that a stolen API token cannot create an identity that can approve.
 //!
-//! Only identities from the policy file get codes. So a thief who linked an identity with a stolen
-//! code cannot link more, and `people unlink` removes it. When a code is used, Petrel notifies the
-//! person in every chat.
+//! Only identities from the policy file get codes. So a thief who linked an identity from a stolen
+//! session cannot link more, and `people unlink` removes it. When a code is used, Petrel notifies
+//! the person in every chat.
 
-use super::grammar::{OwnLine, attached, bare};
+use super::grammar::OwnLine;
 use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
 use crate::cards::{Card, CardField, Tone, draw};
-use actions::{catalogue::quote, identity, secret::link_codes};
+use actions::{catalogue::quote, identity};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, CodeHash, LedgerError, LinkOffer, Passkey, Person, RedeemOutcome, RoomId};
 use rand::Rng;
@@ -23,9 +23,12 @@ use tokio::task::JoinError;
 
 /// How long a code is valid.
 const LASTS: SignedDuration = SignedDuration::from_mins(10);
-/// Maximum number of link codes to invalidate for one command. No chat message has room for more.
-const MAX_INVALIDATED: usize = 10_000;
-/// Crockford's base 32 alphabet without similar letters. A code of 12 letters has 60 random bits.
+const HOW_TO_LINK: &str =
+    "To link another chat, send Petrel `whoami` there. The answer contains a command to type here.";
+const ONLY_CHATS: &str = "Only identities of a chat can be linked. Add this one to the policy file.";
+/// The length of a code without its dashes. This makes 60 random bits.
+const CODE_LETTERS: usize = 12;
+/// Crockford's base 32 alphabet without similar letters.
 const LETTERS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
 pub fn whoami(app: &App, caller: &Caller) -> Reply {
@@ -44,16 +47,18 @@ pub fn whoami(app: &App, caller: &Caller) -> Reply {
 pub async fn people(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     Ok(match (command.text("operation"), command.text("code_or_identity")) {
         // Refuse the API and terminals, because their tokens could be stolen.
-        (Some(_), code) if !is_in_chat(&caller.actor) || caller.room.is_none() => {
-            // The code can now be in a shell's history or in the log of a pipeline.
-            app.ledger.invalidate_link_codes(code.map(hash).as_slice(), &caller.actor, caller.now).await?;
-            Reply::private_error(Card {
-                text: Some("Type this command in Slack, Discord or the console.".into()),
-                ..Card::titled(Tone::Bad, format!("{} cannot link or remove identities", caller.actor))
-            })
+        (Some(_), _) if !caller.actor.is_in_chat() || caller.room.is_none() => Reply::private_error(Card {
+            text: Some("Type this command in Slack, Discord or the console.".into()),
+            ..Card::titled(Tone::Bad, format!("{} cannot link or remove identities", caller.actor))
+        }),
+        (Some("link"), Some(code)) if is_code(code) => {
+            handle_code_from_known_identity(app, caller, code).await?
         }
-        (Some("link"), None) => offer(app, caller).await?,
-        (Some("link"), Some(code)) => handle_code_from_known_identity(app, caller, code).await?,
+        (Some("link"), Some(identity)) => offer(app, caller, identity).await?,
+        (Some("link"), None) => Reply::private_error(Card {
+            text: Some(HOW_TO_LINK.into()),
+            ..Card::titled(Tone::Bad, "Which identity?")
+        }),
         (Some(_), Some(identity)) => unlink(app, caller, identity).await?,
         (Some(_), None) => Reply::private_error(Card {
             text: Some("`people` lists yours.".into()),
@@ -64,78 +69,26 @@ pub async fn people(app: &App, caller: &Caller, command: &OwnLine) -> CommandRes
 }
 
 /// Returns the code in `people link <CODE>`, the only command that Petrel accepts from unknown
-/// people. Tolerates capital letters, a leading `petrel` and extra words. Otherwise a mistyped
-/// command would show the code to a room and leave it valid.
+/// people. Tolerates capital letters, a leading `petrel` and extra words, because Petrel shows
+/// unknown people no usage help.
 pub fn typed_code(text: &str) -> Option<&str> {
     let is_name = |word: &&str| word.trim_start_matches(['/', '@']).eq_ignore_ascii_case("petrel");
     match text.split_whitespace().skip_while(is_name).collect::<Vec<_>>().as_slice() {
         [people, link, code, ..] if format!("{people} {link}").eq_ignore_ascii_case("people link") => {
-            Some(*code)
+            Some(*code).filter(|code| is_code(code))
         }
         _ => None,
     }
 }
 
-/// Invalidates the link codes in a command, because others may have read them. The code that the
-/// command itself redeems stays valid.
-pub async fn invalidate_codes(
-    app: &App,
-    actor: &Actor,
-    line: &str,
-    now: Timestamp,
-) -> Result<(), LedgerError> {
-    let redeemed = typed_code(line).map(hash);
-    let hashes: Vec<CodeHash> = possible_hashes(line).filter(|hash| Some(*hash) != redeemed).collect();
-    app.ledger.invalidate_link_codes(&hashes, actor, now).await
-}
-
-/// Like [`invalidate_codes`] for a command that does not run, and so redeems no code.
-pub async fn invalidate_all_codes(
-    app: &App,
-    actor: &Actor,
-    line: &str,
-    now: Timestamp,
-) -> Result<(), LedgerError> {
-    let hashes: Vec<CodeHash> = possible_hashes(line).chain(typed_code(line).map(hash)).collect();
-    app.ledger.invalidate_link_codes(&hashes, actor, now).await
-}
-
-fn possible_hashes(line: &str) -> impl Iterator<Item = CodeHash> {
-    possible_codes(line).into_iter().take(MAX_INVALIDATED).map(|code| hash(&code))
-}
-
-/// Whether a message that is no command may contain a code. Plain words, such as "what does this",
-/// count only if the text also says "link". So ordinary talk causes no work in the database.
-pub fn may_contain_code(text: &str) -> bool {
-    let says_link = text.to_ascii_lowercase().contains("link");
-    possible_codes(text).iter().any(|code| says_link || !code.bytes().all(|b| b.is_ascii_alphabetic()))
-}
-
-/// Returns what could be a code: with its dashes, without them, or with other separators.
-fn possible_codes(line: &str) -> Vec<String> {
-    let words: Vec<&str> =
-        line.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
-    let joined = words.iter().filter(|word| word.len() == 12).map(ToString::to_string);
-    let apart =
-        words.windows(3).filter(|three| three.iter().all(|word| word.len() == 4)).map(<[&str]>::concat);
-    link_codes(line).map(String::from).chain(joined).chain(apart).collect()
-}
-
-/// Returns the command as the room may see it. Removes the link code, which anybody could use, and
-/// the attached file, which can contain secrets.
-pub fn without_code(text: &str) -> &str {
-    typed_code(bare(text)).map_or(attached(text).line, |_| "people link (code)")
-}
-
-/// Whether an identity belongs to a person in a chat. Tokens and machines can neither be linked nor
-/// link others.
-fn is_in_chat(actor: &Actor) -> bool {
-    ["console", "slack", "discord", "oidc", "email"].contains(&actor.kind())
+/// Whether the argument of `people link` is a code. An identity always has a colon.
+fn is_code(argument: &str) -> bool {
+    !argument.contains(':') && argument.chars().filter(char::is_ascii_alphanumeric).count() == CODE_LETTERS
 }
 
 /// Links the unknown identity that has typed a code.
 pub async fn redeem(app: &App, actor: &Actor, code: &str) -> Result<Reply, LedgerError> {
-    let (app, actor, hash) = (app.clone(), actor.clone(), hash(code));
+    let (app, actor, hash) = (app.clone(), actor.clone(), code_hash(actor, code));
     run_to_end(async move { link_and_notify(&app, &actor, hash).await }).await
 }
 
@@ -155,23 +108,20 @@ async fn link_and_notify(app: &App, actor: &Actor, hash: CodeHash) -> Result<Rep
         let text = Some(text.to_string());
         Reply::private_error(Card { text, ..Card::titled(Tone::Bad, "This identity was not linked") })
     };
-    if !is_in_chat(actor) {
-        app.ledger.invalidate_link_codes(&[hash], actor, Timestamp::now()).await?;
-        return Ok(wrong("Only identities of a chat can be linked. Add this one to the policy file."));
+    if !actor.is_in_chat() {
+        return Ok(wrong(ONLY_CHATS));
     }
     // Do not use the time of the message, because a replayed message would revive an expired code.
     let offer = match app.ledger.redeem_link(&hash, actor, Timestamp::now()).await? {
         RedeemOutcome::Linked(offer) => offer,
         RedeemOutcome::Wrong => {
-            return Ok(wrong(
-                "The code is not valid. It may be mistyped, used, replaced by a newer one, or older than ten minutes. \
-                 A mistyped command also invalidates its code. \
-                 Type `people link` again in a chat where Petrel knows you.",
-            ));
+            return Ok(wrong(&format!(
+                "The code is not valid. A code works once, for ten minutes, and only for the identity that it \
+                 was made for. To get a new one, type `{}` in a chat where Petrel knows you.",
+                identity::link_command(actor)
+            )));
         }
         RedeemOutcome::TooMany => {
-            // Others may have read the code. The answer is the same for right and wrong codes.
-            app.ledger.invalidate_link_codes(&[hash], actor, Timestamp::now()).await?;
             return Ok(wrong("Too many wrong codes; try again in an hour, with a new code."));
         }
         RedeemOutcome::Known(person) => {
@@ -294,7 +244,8 @@ async fn direct_rooms(app: &App, actor: &Actor) -> Result<Vec<RoomId>, LedgerErr
     })
 }
 
-async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
+/// Shows a code that links `identity` to the caller.
+async fn offer(app: &App, caller: &Caller, identity: &str) -> Result<Reply, LedgerError> {
     if app.policy.current().is_machine(&caller.who.person) {
         return Ok(Reply::private_error(Card::titled(Tone::Bad, "Only people can link identities")));
     }
@@ -304,6 +255,16 @@ async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
             ..Card::titled(Tone::Bad, "This identity was linked, so it cannot link others")
         }));
     }
+    let new = match identity.parse::<Actor>() {
+        Ok(new) if new.is_in_chat() => new,
+        parsed => {
+            let text = Some(if parsed.is_ok() { ONLY_CHATS } else { HOW_TO_LINK }.into());
+            return Ok(Reply::private_error(Card {
+                text,
+                ..Card::titled(Tone::Bad, format!("Petrel cannot link {identity}"))
+            }));
+        }
+    };
     let code = code(&mut rand::rng());
     let offer = LinkOffer {
         person: caller.who.person.clone(),
@@ -311,21 +272,21 @@ async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
         room: caller.room.clone(),
         key: caller.key.clone(),
     };
-    if !app.ledger.offer_link(&offer, &hash(&code), LASTS, caller.now).await? {
+    if !app.ledger.offer_link(&offer, &code_hash(&new, &code), LASTS, caller.now).await? {
         // An earlier attempt created the link code, but crashed before showing it. The code is
         // lost, because the database stores only its hash.
         return Ok(Reply::private_error(Card::titled(
             Tone::Bad,
-            "Petrel could not show the code. Type `people link` again",
+            "Petrel could not show the code. Type the command again",
         )));
     }
     Ok(Reply::private(Card {
         text: Some(format!(
-            "Within ten minutes, type this in the other chat:\n`people link {code}`\nIt works once. Send it \
-             where nobody else can read it: anybody who types it first can act as you."
+            "Within ten minutes, type this as {new}:\n`people link {code}`\nThat identity can then approve in \
+             your name. If it is not yours, or somebody asks you for this code, stop here."
         )),
         has_secret: true,
-        ..Card::titled(Tone::Neutral, "Code to link another identity")
+        ..Card::titled(Tone::Neutral, format!("Code to link {new}"))
     }))
 }
 
@@ -335,27 +296,18 @@ async fn handle_code_from_known_identity(
     caller: &Caller,
     code: &str,
 ) -> Result<Reply, LedgerError> {
-    let hash = hash(code);
     let title = format!("Petrel already knows you as {}", caller.who.person);
-    if app.policy.current().who(&caller.actor).is_some() {
-        // Invalidate the code, because other people may have read it in this room.
-        app.ledger.invalidate_link_codes(&[hash], &caller.actor, caller.now).await?;
-        let text = "Type the code in the chat where Petrel does not know you yet. This code is no longer valid; `people \
-                    link` shows a new one.";
-        return Ok(Reply::private_error(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }));
+    // After a crash, Petrel may handle the command that has linked this identity again.
+    let hash = code_hash(&caller.actor, code);
+    if app.policy.current().who(&caller.actor).is_none()
+        && let RedeemOutcome::Linked(offer) =
+            app.ledger.redeem_link(&hash, &caller.actor, Timestamp::now()).await?
+    {
+        notify(app, &offer, &caller.actor, &hex::encode(hash)).await?;
+        return Ok(Reply::private(Card::titled(Tone::Good, title)));
     }
-    // The identity is already linked. After a crash, Petrel may handle the same command twice.
-    match app.ledger.redeem_link(&hash, &caller.actor, Timestamp::now()).await? {
-        RedeemOutcome::Linked(offer) => {
-            notify(app, &offer, &caller.actor, &hex::encode(hash)).await?;
-            Ok(Reply::private(Card::titled(Tone::Good, title)))
-        }
-        RedeemOutcome::Known(_) | RedeemOutcome::Wrong | RedeemOutcome::TooMany => {
-            app.ledger.invalidate_link_codes(&[hash], &caller.actor, caller.now).await?;
-            let text = Some("`people unlink` removes an identity, from any of your chats.".into());
-            Ok(Reply::private_error(Card { text, ..Card::titled(Tone::Bad, title) }))
-        }
-    }
+    let text = format!("Type a code in the chat where Petrel does not know you yet. {HOW_TO_LINK}");
+    Ok(Reply::private_error(Card { text: Some(text), ..Card::titled(Tone::Bad, title) }))
 }
 
 async fn list(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
@@ -378,7 +330,7 @@ async fn list(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
         };
         fields.push((link.actor.to_string(), said));
     }
-    let text = Some("`people link` adds an identity from another chat.".to_string());
+    let text = Some(HOW_TO_LINK.to_string());
     let fields = fields.into_iter().map(CardField::from).collect();
     Ok(Reply::private(Card { fields, text, ..Card::titled(Tone::Neutral, format!("You are {person}")) }))
 }
@@ -434,20 +386,21 @@ fn named(app: &App, person: &Person) -> Vec<Actor> {
 
 /// Returns a random code such as `K7QF-M2XD-9TRA`.
 fn code(random: &mut impl Rng) -> String {
-    let mut bytes = [0u8; 12];
+    let mut bytes = [0u8; CODE_LETTERS];
     random.fill_bytes(&mut bytes);
     let letters: Vec<char> = bytes.iter().map(|byte| char::from(LETTERS[usize::from(byte % 32)])).collect();
     letters.chunks(4).map(|four| four.iter().collect::<String>()).collect::<Vec<_>>().join("-")
 }
 
-/// Hashes a code. Ignores case and dashes, and accepts letters that look like digits.
-fn hash(code: &str) -> CodeHash {
+/// Hashes a code with the identity that may use it. Ignores the case and the dashes of the code,
+/// and accepts letters that look like digits.
+pub fn code_hash(new: &Actor, code: &str) -> CodeHash {
     let meant = code.chars().filter(char::is_ascii_alphanumeric).map(|c| match c.to_ascii_uppercase() {
         'O' => '0',
         'I' | 'L' => '1',
         c => c,
     });
-    Sha256::digest(meant.collect::<String>()).into()
+    Sha256::digest(format!("{} {new}", meant.collect::<String>())).into()
 }
 
 /// Returns all identities of a person, including AI agents that use their token. Empty for an empty
@@ -473,24 +426,26 @@ mod tests {
         let code = code(&mut rand::rng());
         assert_eq!(code.len(), 14);
         assert!(code.split('-').all(|four| four.len() == 4 && four.bytes().all(|b| LETTERS.contains(&b))));
+        let hash = |code| code_hash(&"slack:T1:U2".parse().unwrap(), code);
         assert_eq!(hash("k7qf-m2xd9tr1"), hash("K7QF-M2XD-9TRI"));
         assert_ne!(hash("K7QF-M2XD-9TRA"), hash("K7QF-M2XD-9TRB"));
     }
 
     #[test]
     fn only_the_command_with_a_code_is_taken_from_strangers() {
-        assert_eq!(without_code("`people link ABCD`"), "people link (code)");
-        assert_eq!(typed_code(" people  link ABCD "), Some("ABCD"));
-        for typed in ["people link K7QF M2XD 9TRA", "peple link K7QFM2XD9TRA", "help linkK7QF-M2XD-9TRA"] {
-            assert!(possible_codes(typed).iter().any(|code| hash(code) == hash("K7QF-M2XD-9TRA")), "{typed}");
+        assert_eq!(typed_code(" people  link K7QF-M2XD-9TRA "), Some("K7QF-M2XD-9TRA"));
+        assert_eq!(typed_code("People link K7QF-M2XD-9TRA thanks"), Some("K7QF-M2XD-9TRA"));
+        for text in [
+            "petrel people link K7QF-M2XD-9TRA",
+            "/petrel people LINK K7QF-M2XD-9TRA",
+            "@Petrel people link\nK7QF-M2XD-9TRA",
+        ] {
+            assert_eq!(typed_code(text), Some("K7QF-M2XD-9TRA"), "{text}");
         }
-        assert_eq!(typed_code("People link ABCD thanks"), Some("ABCD"));
-        for text in ["petrel people link ABCD", "/petrel people LINK ABCD", "@Petrel people link\nABCD"] {
-            assert_eq!(typed_code(text), Some("ABCD"), "{text}");
-        }
-        assert!(!without_code(" people  link ABCD ").contains("ABCD"));
-        for other in ["people link", "people unlink x", "restart people link"] {
-            assert_eq!((typed_code(other), without_code(other)), (None, other));
+        for other in
+            ["people link", "people link slack:T1:U2", "people link U012AB3CD", "restart people link"]
+        {
+            assert_eq!(typed_code(other), None, "{other}");
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::{app::App, config::AuditStream};
 use actions::{cluster::error_chain, webhook::Webhook};
 use hyper_rustls::ConfigBuilderExt;
 use jiff::Timestamp;
-use ledger::{Head, LedgerError, SealedEntry, Ticker};
+use ledger::{Head, LedgerError, Outage, SealedEntry, Ticker};
 use reqwest::Url;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -23,8 +23,8 @@ use tokio_rustls::TlsConnector;
 
 /// Interval between batches.
 const BATCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum delay before retrying after failures.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// Delay before retrying after a failure.
+const AFTER_ERROR: Duration = Duration::from_secs(5);
 /// Timeout for sending one batch.
 const WITHIN: Duration = Duration::from_secs(30);
 /// Maximum size of a batch in bytes, unless its first entry alone is larger.
@@ -44,27 +44,32 @@ pub async fn work(app: App) {
     app.ledger.alone("audit-stream", &app.worker, app.stop.cancelled(), send).await;
 }
 
+/// Returns when Petrel stops, or after a long outage.
 async fn send_all(app: &App, stream: &AuditStream) {
     let mut ticker = Ticker::new(BATCH_INTERVAL, &app.stop);
     // Keep the position in memory too, so that a change in the database cannot stop the stream.
     let mut position = None;
     let mut last_batch = None;
-    let mut failures = 0;
-    while ticker.next().await {
-        match send_next(app, stream, &mut position).await {
+    let mut outage = Outage::default();
+    while ticker.next().await && !outage.is_long() {
+        let sent = send_next(app, stream, &mut position).await;
+        outage.record_call(sent.is_ok());
+        match sent {
             Ok(sent) => {
-                failures = 0;
                 ticker.wait(if sent.is_some() { Duration::ZERO } else { BATCH_INTERVAL });
                 last_batch = sent.or(last_batch);
             }
             Err(why) => {
                 // Send the last batch again. Syslog has no acknowledgements, so the receiver may
                 // have crashed before it stored that batch.
-                if stream.secret.is_none() {
-                    position = last_batch.take().or(position);
+                if let Some(head) = last_batch.take().filter(|_| stream.secret.is_none()) {
+                    // Another replica may continue, so store the position too.
+                    if let Err(error) = store_position(app, stream.to.url.as_str(), &head).await {
+                        tracing::warn!(%error, "cannot store the position of the audit stream");
+                    }
+                    position = Some(head);
                 }
-                ticker.wait((BATCH_INTERVAL * 2u32.pow(failures)).min(LONGEST_PAUSE));
-                failures = (failures + 1).min(6);
+                ticker.wait(AFTER_ERROR);
                 let position = position.as_ref().map(|head| head.seq);
                 tracing::warn!(why, position, "cannot send the audit log; trying again");
             }
@@ -94,14 +99,14 @@ async fn send_next(
     let receiver = AuditSink::new(stream).await?;
     let sent = tokio::time::timeout(WITHIN, receiver.send(&batch, &app.config.address("/"))).await;
     sent.map_err(|_| format!("the receiver took longer than {} s", WITHIN.as_secs()))??;
-    *position = Some(Head { seq: last.seq, hash: last.hash.clone() });
+    let last = position.insert(Head { seq: last.seq, hash: last.hash.clone() });
     store_position(app, address, last).await.map_err(|error| error.to_string())?;
     Ok(Some(after))
 }
 
 /// Stores the receiver's position, unless a failover has lost the entry since Petrel read it.
-async fn store_position(app: &App, address: &str, last: &SealedEntry) -> Result<(), LedgerError> {
-    if app.ledger.hash_at(last.seq).await?.is_some_and(|hash| hash == last.hash) {
+async fn store_position(app: &App, address: &str, last: &Head) -> Result<(), LedgerError> {
+    if app.ledger.hash_at(last.seq).await?.unwrap_or_default() == last.hash {
         app.ledger.store_audit_position(address, last.seq).await?;
     }
     Ok(())

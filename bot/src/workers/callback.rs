@@ -7,10 +7,11 @@ use anyhow::{Context, Error, Result, anyhow};
 use ed25519_dalek::Signer;
 use futures::{FutureExt, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{LedgerError, RequestId, Ticker, action_name};
+use ledger::{LedgerError, Outage, RequestId, Ticker, action_name};
 use reqwest::redirect::Policy;
 use serde_json::json;
 use std::{collections::HashMap, time::Duration};
+use tokio::sync::Mutex;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long Petrel keeps trying to post a decision.
@@ -55,11 +56,15 @@ fn next_round(
 
 pub async fn work(app: App) {
     if !app.config.callbacks.is_empty() {
-        app.ledger.alone("callback", &app.worker, app.stop.cancelled(), |_| post_regularly(&app)).await;
+        // Keep the backoffs between leases, so that the pauses for a dead receiver still grow.
+        let backoffs = Mutex::default();
+        let post = |_| async { post_regularly(&app, &mut *backoffs.lock().await).await };
+        app.ledger.alone("callback", &app.worker, app.stop.cancelled(), post).await;
     }
 }
 
-async fn post_regularly(app: &App) {
+/// Returns when Petrel stops, or after a long outage.
+async fn post_regularly(app: &App, backoffs: &mut HashMap<RequestId, NextAttempt>) {
     let http = match reqwest::Client::builder().redirect(Policy::none()).build() {
         Ok(http) => http,
         Err(error) => {
@@ -67,9 +72,9 @@ async fn post_regularly(app: &App) {
         }
     };
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
-    let mut backoffs = HashMap::new();
-    while ticker.next().await {
-        if let Err(error) = post_round(app, &http, &mut backoffs, Timestamp::now()).await {
+    let mut outage = Outage::default();
+    while ticker.next().await && !outage.is_long() {
+        if let Err(error) = post_round(app, &http, backoffs, &mut outage, Timestamp::now()).await {
             tracing::warn!(%error, "cannot read the pending approval callbacks; trying again");
         }
     }
@@ -79,6 +84,7 @@ async fn post_round(
     app: &App,
     http: &reqwest::Client,
     backoffs: &mut HashMap<RequestId, NextAttempt>,
+    outage: &mut Outage,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
     let due = next_round(app.ledger.pending_callbacks(now - RETRY_PERIOD).await?, backoffs, now);
@@ -86,6 +92,7 @@ async fn post_round(
         due.into_iter().map(|id| async move { (id, post(app, http, id).await) }.boxed()).collect();
     let mut results = stream::iter(posts).buffer_unordered(CONCURRENCY).boxed();
     while let Some((id, result)) = results.next().await {
+        outage.record_call(result.is_ok());
         let backoff = match result {
             Ok(()) => NextAttempt::NEVER,
             Err(error) => {

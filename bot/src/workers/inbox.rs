@@ -12,9 +12,10 @@ use crate::{
         decide::{answer, cancel, vote},
         drift::{self, DriftClickOutcome},
         files,
+        grammar::attached,
         intervene::intervene,
         line::{self, room_refusal_card},
-        people, pull_request,
+        pull_request,
         reply::{Caller, Reply},
     },
 };
@@ -69,16 +70,7 @@ pub async fn receive(
     arrival: &Arrival,
     now: Timestamp,
 ) -> Result<Option<ClaimedEvent>, LedgerError> {
-    let claimed = app.ledger.receive(arrival, &app.worker, LEASE, now).await?;
-    // Others can read the link code in a message that Petrel ignores.
-    if let ChatEvent::Line { text } | ChatEvent::Files { text, .. } = &arrival.event
-        && claimed.is_none()
-        && app.ledger.is_ignored(&arrival.actor)
-        && people::may_contain_code(text)
-    {
-        people::invalidate_all_codes(app, &arrival.actor, text, now).await?;
-    }
-    Ok(claimed)
+    app.ledger.receive(arrival, &app.worker, LEASE, now).await
 }
 
 /// Handles an event that [`receive`] has returned. Can wait for slow clusters, so interfaces
@@ -171,7 +163,7 @@ async fn rescue(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
         && inbound.room.platform() == "console"
     {
         let guard = json!(line::guard(app, &inbound.room, text));
-        let shown = people::without_code(text);
+        let shown = attached(text).line;
         app.ledger
             .store_room_line(&inbound.key, &inbound.room, &inbound.actor, shown, &guard, inbound.at)
             .await?;

@@ -10,7 +10,7 @@ use actions::cluster::{Cluster, ClusterError, WriteMode};
 use anyhow::{Result, bail};
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Actor, ObjectRef, PatchKind, Request, RequestId, RequestState, Ticker};
+use ledger::{Actor, ObjectRef, Outage, PatchKind, Request, RequestId, RequestState, Ticker};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet, hash_map::Entry};
@@ -110,10 +110,13 @@ pub async fn work(app: App, cluster: String) {
     app.ledger.alone(&lease, &app.worker, app.stop.cancelled(), |_| poll_regularly(&app, &cluster)).await;
 }
 
+/// Returns when Petrel stops, or after a long outage of the cluster.
 async fn poll_regularly(app: &App, cluster: &str) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     let (mut logged, mut submissions) = (None, Submissions::default());
-    while ticker.next().await {
+    let mut outage = Outage::default();
+    // Keep the lease while only this replica knows a refusal. The next holder would submit again.
+    while ticker.next().await && !(outage.is_long() && submissions.refusals.is_empty()) {
         let error = reconcile_all(app, cluster, Timestamp::now() - MAX_AGE, &mut submissions)
             .await
             .err()
@@ -124,11 +127,17 @@ async fn poll_regularly(app: &App, cluster: &str) {
             }
             ticker.wait(AFTER_ERROR);
         }
+        outage.record_call(error.is_none() || answers(app, cluster).await);
         logged = error;
     }
     // Hold the lease until the running plans end. Otherwise another replica could end a deleted
     // object while this replica still creates its request.
     submissions.finish().await;
+}
+
+async fn answers(app: &App, cluster: &str) -> bool {
+    let Ok(cluster) = app.clusters.get(cluster) else { return false };
+    cluster.answers().await
 }
 
 /// Hides the token of the webhooks, whose address the API server quotes if it cannot reach them.

@@ -81,8 +81,7 @@ async fn a_code_links_a_console_identity_to_a_person() {
         room: Some(RoomId("console:ops".into())),
         key: "k".into(),
     };
-    let hash: CodeHash =
-        sha2::Digest::finalize(<sha2::Sha256 as sha2::Digest>::new_with_prefix("K7QFM2XD9TRA")).into();
+    let hash = bot::commands::people::code_hash(&"console:eve".parse().unwrap(), "K7QF-M2XD-9TRA");
     let lasts = SignedDuration::from_mins(10);
     assert!(console.app.ledger.offer_link(&offer, &hash, lasts, Timestamp::now()).await.unwrap());
     assert_eq!(code("K7QF-M2XD-9TRA", "forged").await.status, StatusCode::FORBIDDEN);

@@ -30,6 +30,12 @@ impl Actor {
         matches!(self.kind(), "oidc" | "email")
     }
 
+    /// Whether this is a person in a chat or in the console. Only such identities can be linked, or
+    /// link others.
+    pub fn is_in_chat(&self) -> bool {
+        self.is_from_provider() || matches!(self.kind(), "console" | "slack" | "discord")
+    }
+
     /// Whether this is an alert, in whose name healing rules make requests.
     pub fn is_alert(&self) -> bool {
         self.kind() == "alert"

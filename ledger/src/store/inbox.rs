@@ -91,7 +91,7 @@ struct InboxRow {
     key: String,
     actor: String,
     place: String,
-    /// The event, encrypted because a typed command can contain a link code.
+    /// The event, encrypted because a typed command can contain secrets.
     event: String,
     /// The reply address. It is encrypted, because anybody who knows it can read private answers
     /// and post as Petrel.

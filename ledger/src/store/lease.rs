@@ -3,19 +3,27 @@
 //! [`Ledger::alone`] performs a task under a lease, and renews the lease regularly. If its holder
 //! dies, another replica takes over within seconds. Expiry uses the clock of the database, because
 //! the clocks of replicas differ.
+//!
+//! A replica can also lose its route to the service that a task needs. Such a task measures the
+//! [`Outage`], and returns to let another replica try.
 
 use crate::{Ledger, LedgerError, Result, sql};
+use futures::FutureExt;
 use sqlx::PgConnection;
 use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// How long a lease lasts after its last renewal.
 const LASTS: Duration = Duration::from_secs(10);
 const HEARTBEAT: Duration = Duration::from_secs(3);
 /// How often other replicas try to take the lease.
 const PROBE: Duration = Duration::from_secs(2);
+/// After giving up a lease, a replica waits this long, so that the others try first.
+const AFTER_GIVING_UP: Duration = Duration::from_secs(4);
+/// How long a task may fail before its replica gives up the lease.
+const LONG_OUTAGE: Duration = Duration::from_secs(15);
 /// How often [`Ledger::with_lease`] tries to take the lease.
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -29,10 +37,27 @@ pub struct Lease {
     pub epoch: i64,
 }
 
+/// Measures how long calls have failed without a success.
+#[derive(Clone, Copy, Default)]
+pub struct Outage {
+    since: Option<Instant>,
+}
+
+impl Outage {
+    pub fn record_call(&mut self, succeeded: bool) {
+        self.since = if succeeded { None } else { self.since.or(Some(Instant::now())) };
+    }
+
+    /// Whether the task should give up its lease.
+    pub fn is_long(&self) -> bool {
+        self.since.is_some_and(|since| since.elapsed() >= LONG_OUTAGE)
+    }
+}
+
 impl Ledger {
     /// Runs `work` in one replica at a time until `stop`. The work is cancelled when another
     /// replica takes the lease, and starts again when this replica gets it back. The work must
-    /// return soon after `stop`.
+    /// return soon after `stop`. If it returns earlier, the other replicas get the next turn.
     ///
     /// A replica that loses its database connection continues, so two replicas can overlap for a
     /// moment. Use this only for work that may safely run twice.
@@ -47,21 +72,27 @@ impl Ledger {
     {
         let mut stop = pin!(stop);
         loop {
+            // Add jitter, so that replicas that started together do not poll together.
+            let mut pause = PROBE.mul_f64(0.75 + rand::random::<f64>() / 2.0);
             match self.take_or_inherit_lease(name, holder, LASTS).await {
                 Ok(Some(lease)) => {
-                    tokio::select! {
-                        () = work(lease.clone()) => {}
-                        () = self.keep_lease(&lease) => {
-                            tracing::warn!(lease = name, "another replica took the lease and continues the work");
-                        }
-                    }
+                    let has_returned = tokio::select! {
+                        () = work(lease.clone()) => true,
+                        () = self.keep_lease(&lease) => false,
+                    };
                     self.release_or_let_expire(&lease).await;
+                    if (&mut stop).now_or_never().is_some() {
+                        return;
+                    } else if has_returned {
+                        tracing::info!(lease = name, "gave up a lease, so that another replica can try");
+                        pause = AFTER_GIVING_UP;
+                    } else {
+                        tracing::warn!(lease = name, "another replica took the lease and continues the work");
+                    }
                 }
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%error, lease = name, "cannot take a lease; trying again"),
             }
-            // Add jitter, so that replicas that started together do not poll together.
-            let pause = PROBE.mul_f64(0.75 + rand::random::<f64>() / 2.0);
             tokio::select! {
                 biased;
                 () = &mut stop => return,

@@ -91,7 +91,7 @@ pub use incident::{
 pub use inspection::AcceptedFinding;
 pub use inventory::{ClaimUser, InventoryFilter, KnownDigest, LabelFilter, WatchedCluster};
 pub use investigation::{Investigation, ModelUsage};
-pub use lease::Lease;
+pub use lease::{Lease, Outage};
 pub use limit::{ConcurrencyLimit, ConcurrencyScope, LimitReached};
 pub use listen::WakeListener;
 pub use log_memory::LogMemory;

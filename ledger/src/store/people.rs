@@ -1,6 +1,6 @@
 //! Identities that people link themselves. Petrel shows a one-time code to a known identity of a
-//! person. Another identity that types the code then belongs to the same person. The policy file
-//! takes precedence, which callers must check.
+//! person. The identity that the code was made for types it, and then belongs to the same person.
+//! The policy file takes precedence, which callers must check.
 
 use super::entry_body::body_text;
 use super::rows::check_each_row;
@@ -16,7 +16,7 @@ use sqlx::{PgConnection, PgExecutor};
 const ATTEMPTS: i32 = 5;
 const ATTEMPTS_WINDOW: SignedDuration = SignedDuration::from_hours(1);
 
-/// The SHA-256 hash of a code. The code itself is not stored.
+/// The SHA-256 hash of a code and of the identity that may use it. The code itself is not stored.
 pub type CodeHash = [u8; 32];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -188,8 +188,7 @@ impl Ledger {
         Ok(kept.is_some())
     }
 
-    /// Links the identity that typed a code. If several identities type the same code, only one
-    /// gets linked. Repeating the call is safe.
+    /// Links the identity that typed a code. Repeating the call is safe.
     pub async fn redeem_link(&self, code: &CodeHash, actor: &Actor, now: Timestamp) -> Result<RedeemOutcome> {
         let failed = sql("redeem a link");
         let mut tx = self.begin().await.map_err(failed)?;
@@ -286,30 +285,6 @@ impl Ledger {
 
     fn is_signed_offer(&self, row: &OfferRow) -> bool {
         self.is_signed("code", format_args!("for {}", row.person), &row.signed(), &row.signature)
-    }
-
-    /// Invalidates codes that were typed without linking anybody, because others may have seen
-    /// them.
-    pub async fn invalidate_link_codes(
-        &self,
-        codes: &[CodeHash],
-        actor: &Actor,
-        now: Timestamp,
-    ) -> Result<()> {
-        if codes.is_empty() {
-            return Ok(());
-        }
-        let codes: Vec<&[u8]> = codes.iter().map(|code| &code[..]).collect();
-        let query = sqlx::query!(
-            "/* people.spoil */ with spoilt as (
-                 update link_offer set used_by = $2, used_at = $3 where code = any ($1) and used_at is null returning person)
-             insert into entry (at, kind, actor, body)
-             select $3, 'people.refused', $2, json_build_object('because', 'exposed', 'offered_to', person) from spoilt",
-            &codes as _,
-            actor.as_str(),
-            utc(now)
-        );
-        query.execute(&self.pool).await.map(drop).map_err(sql("invalidate link codes"))
     }
 
     /// Removes a linked identity from a person. Returns `false` if it was not linked to this

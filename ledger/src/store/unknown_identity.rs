@@ -41,7 +41,7 @@ impl Ledger {
     }
 
     /// Whether this identity has sent so many messages within a minute that Petrel ignores it.
-    pub fn is_ignored(&self, actor: &Actor) -> bool {
+    pub(super) fn is_ignored(&self, actor: &Actor) -> bool {
         !self.unknown_identities.admit(actor.as_str(), 0, PER_MINUTE, Instant::now())
     }
 

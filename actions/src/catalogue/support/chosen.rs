@@ -2,7 +2,7 @@
 
 use crate::catalogue::PlanError;
 use crate::catalogue::definition::is_selector;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, may_be_shortened};
 use crate::json::has_condition;
 use crate::objects::text;
 use crate::query::selector;
@@ -27,6 +27,10 @@ pub(crate) async fn select_objects(cluster: &Cluster, target: &ObjectRef) -> Res
     };
     if objects.is_empty() {
         return Err(PlanError::Invalid(format!("no {kind} matches the selector {name}")));
+    }
+    if let Some(huge) = objects.iter().find(|object| may_be_shortened(object)) {
+        let name = text(huge, "/metadata/name");
+        return Err(PlanError::Invalid(format!("{kind} {name} is too large for Petrel; use kubectl")));
     }
     objects.sort_by_key(|object| text(object, "/metadata/name"));
     objects.dedup_by_key(|object| text(object, "/metadata/name"));

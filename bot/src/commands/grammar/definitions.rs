@@ -450,14 +450,14 @@ pub(super) const PEOPLE: OwnDefinition = OwnDefinition {
                 .value_name("link|unlink")
                 .value_parser(["link", "unlink"])
                 .hide_possible_values(true)
-                .help("link: show a code to type in the other chat. unlink: remove an identity"),
+                .help("link: add an identity from another chat. unlink: remove an identity"),
             Arg::new("code_or_identity")
                 .value_name("CODE|IDENTITY")
                 .requires("operation")
-                .help("For link: the code from your other chat. For unlink: the identity"),
+                .help("An identity from `whoami`, or a link code"),
         ]
     },
-    example: "people link",
+    example: "people link slack:T024BE7LD:U012AB3CD",
     is_private: true,
     ..ABOUT
 };

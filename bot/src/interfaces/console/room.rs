@@ -15,7 +15,7 @@ use crate::cards::ButtonAction;
 use crate::cards::{Card, draw::refusal};
 use crate::commands::{
     answer::{IncomingCommand, answer_command},
-    grammar, line, people,
+    grammar, line,
     reply::Reply,
 };
 use crate::interfaces::api::auth::admit;
@@ -310,7 +310,8 @@ pub(super) async fn send(
     let inbound = receive(app, viewer, &key, room, &event, now).await?;
     // Show the command before its answer. The key prevents a second message after a retry.
     let guard = json!(line::guard(app, room, text));
-    let shown = people::without_code(text);
+    // Omit the attached file, which can contain secrets.
+    let shown = grammar::attached(text).line;
     let line = app.ledger.store_room_line(&key, room, &viewer.actor, shown, &guard, now).await?;
     let request = inbound.as_ref().map(|inbound| RequestId(inbound.id.0));
     Ok(Sent { line, request, whisper: handle(app, viewer, inbound).await? })

@@ -25,7 +25,7 @@ pub(super) async fn link(
     let why = match people::redeem(&app, &holder.actor, typed.code.trim()).await? {
         Reply::Private(_) => return Ok(Redirect::to("/").into_response()),
         Reply::PrivateError(card) => card.text.unwrap_or(card.title),
-        _ => "This code is not valid. Type `people link` in your chat to get a new one.".into(),
+        _ => "This code is not valid.".into(),
     };
     let page = unknown_identity::page(&holder, Some(&why));
     Ok((StatusCode::FORBIDDEN, [(header::CACHE_CONTROL, "no-store")], page).into_response())

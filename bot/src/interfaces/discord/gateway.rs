@@ -8,6 +8,7 @@ use super::client::Discord;
 use super::rest::Failed;
 use super::session::{Disconnect, Reconnect, SessionState};
 use futures::{SinkExt, StreamExt};
+use ledger::Outage;
 use reqwest::Url;
 use secrecy::ExposeSecret;
 use serde::Deserialize;
@@ -56,23 +57,35 @@ struct GatewayPayload {
     t: Option<String>,
 }
 
-/// Listens until `stop`, and reconnects when necessary. Returns advice for the operator if
-/// reconnecting cannot help.
+/// Why [`listen`] has returned.
+pub enum ListeningEnd {
+    Stopped,
+    /// This replica cannot connect, but another one may have a working route.
+    Unreachable,
+    /// Reconnecting cannot help. Contains advice for the operator.
+    Refused(String),
+}
+
+/// Listens until `stop`, and reconnects when necessary.
 pub async fn listen(
     discord: &Discord,
     listener: &dyn Listener,
     mut session: SessionState,
     stop: impl Future<Output = ()> + Send,
-) -> Option<String> {
+) -> ListeningEnd {
     let mut stop: StopSignal<'_> = Box::pin(stop);
     listener.session_changed(&session);
     let mut identified: Option<Instant> = None;
+    let mut outage = Outage::default();
     loop {
-        let begun = Instant::now();
+        let (begun, has_resume_url) = (Instant::now(), session.resume_url().is_some());
         let ended = connection(discord, listener, &mut session, &mut identified, &mut stop).await;
         if matches!(ended, Disconnect::Stopped) {
-            return None;
+            return ListeningEnd::Stopped;
         }
+        // A failure at the resume URL does not count. The next holder would begin with that URL
+        // again, and might never get to the URL from the API.
+        outage.record_call(has_resume_url || !matches!(ended, Disconnect::Unreachable(_)));
         let has_failed = !session.is_ready()
             && matches!(
                 ended,
@@ -93,10 +106,11 @@ pub async fn listen(
             tracing::info!(?ended, ?next, resumes, "the connection to Discord's gateway ended");
         }
         match next {
-            Reconnect::Stop(advice) => return Some(advice),
+            Reconnect::Stop(advice) => return ListeningEnd::Refused(advice),
+            Reconnect::Again(_) if outage.is_long() => return ListeningEnd::Unreachable,
             Reconnect::Again(wait) => {
                 tokio::select! {
-                    () = &mut stop => return None,
+                    () = &mut stop => return ListeningEnd::Stopped,
                     () = tokio::time::sleep(wait) => {}
                 }
             }

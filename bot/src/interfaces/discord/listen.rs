@@ -2,6 +2,7 @@
 //! keeps the slash command registered.
 
 use super::client::Discord;
+use super::gateway::ListeningEnd;
 use super::interaction::{self, DiscordPayload};
 use super::message::{self, UserMessage};
 use super::pending::UnstoredEvents;
@@ -9,7 +10,7 @@ use super::receive::{self, InteractionOutcome};
 use super::rest::Failed;
 use super::session::SessionState;
 use super::{command, gateway, response, snowflake, thread};
-use crate::commands::{files, people};
+use crate::commands::files;
 use crate::{app::App, cards::draw, workers::inbox};
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -61,8 +62,8 @@ pub async fn listen(discord: Arc<Discord>) {
     }
 }
 
-/// Returns when the lease is lost or Petrel stops. After a permanent error, releases the lease and
-/// waits until Petrel stops.
+/// Returns when the lease is lost, Discord is unreachable, or Petrel stops. After a permanent
+/// error, releases the lease and waits until Petrel stops.
 async fn listen_with_lease(discord: &Arc<Discord>, lease: &Lease) {
     let (app, application) = (&discord.app, discord.api.application_id());
     let stored = app.ledger.gateway_session(application).await.unwrap_or_else(|error| {
@@ -81,18 +82,25 @@ async fn listen_with_lease(discord: &Arc<Discord>, lease: &Lease) {
         }
     };
     let session = stored.map(SessionState::stored).unwrap_or_default();
-    let advice = tokio::select! {
-        advice = gateway::listen(discord, &listener, session, lost) => advice,
+    let end = tokio::select! {
+        end = gateway::listen(discord, &listener, session, lost) => end,
         never = store_regularly(&listener, lease) => match never {},
     };
     store(&listener, lease).await;
     if let Err(error) = app.ledger.release_lease(lease).await {
         tracing::debug!(%error, "cannot return the lease of Discord's gateway");
     }
-    if let Some(advice) = advice {
+    match end {
+        ListeningEnd::Stopped => {}
+        ListeningEnd::Unreachable => {
+            tracing::info!(lease = LEASE, "gave up a lease, so that another replica can try");
+            wait(discord, 4 * TRY_EVERY).await;
+        }
         // Leave the gateway to other replicas, which may already have a new token.
-        tracing::error!("{advice}");
-        app.stop.cancelled().await;
+        ListeningEnd::Refused(advice) => {
+            tracing::error!("{advice}");
+            app.stop.cancelled().await;
+        }
     }
 }
 
@@ -207,10 +215,7 @@ impl gateway::Listener for GatewayListener {
                     drop(pending);
                 });
             }
-            // Discord also updates a message to add a preview. That must not invalidate the code of
-            // a link command.
-            "MESSAGE_UPDATE" if data["edited_timestamp"].is_null() => {}
-            "MESSAGE_CREATE" | "MESSAGE_UPDATE" => {
+            "MESSAGE_CREATE" => {
                 if let Some(written) = message::read(data, &self.bot()) {
                     let (discord, pending) = (self.discord.clone(), self.pending.begin(seq));
                     tokio::spawn(async move {
@@ -288,10 +293,8 @@ async fn on_message(discord: &Discord, written: UserMessage) {
         tokio::time::sleep(delay).await;
     }
     tracing::error!(message.id = written.id, "gave up on a message that could not be stored");
-    if written.is_command {
-        let text = "Petrel gave up. Its log says why. Check `requests --by me` before you try again.";
-        tell_author(app, &written, "lost", text).await;
-    }
+    let text = "Petrel gave up. Its log says why. Check `requests --by me` before you try again.";
+    tell_author(app, &written, "lost", text).await;
 }
 
 /// Returns the delay before the next attempt to store a message, or `None` to give up. `failed` is
@@ -315,25 +318,16 @@ async fn tell_author(app: &App, written: &UserMessage, state: &str, text: &str) 
     }
 }
 
-/// Stores a message in the inbox. Returns `None` if the inbox already contains it, if it is no
-/// command, or if its thread takes no commands.
+/// Stores a message in the inbox. Returns `None` if the inbox already contains it, or if its thread
+/// takes no commands.
 async fn store_message(discord: &Discord, written: &UserMessage) -> anyhow::Result<Option<ClaimedEvent>> {
     let UserMessage { id, from, text, .. } = written;
     let (app, key, room) = (&discord.app, format!("discord:{id}"), from.room_id());
-    if !written.is_command {
-        receive::invalidate_codes(app, from, text).await?;
-        return Ok(None);
-    }
     let actor = receive::actor(app, from).await?;
     // Check whether the thread takes commands only for known people, so that strangers cause no
     // calls to Discord. The inbox refuses their commands anyway.
     let is_known = app.gate.who(&actor).await?.is_some();
-    let is_closed = if is_known { thread::is_closed_for_message(discord, from).await } else { Ok(false) };
-    // Invalidate codes also if Discord fails, because the channel can read them during the retries.
-    if is_closed != Ok(false) {
-        people::invalidate_all_codes(app, &actor, text, Timestamp::now()).await?;
-    }
-    if is_closed? {
+    if is_known && thread::is_closed_for_message(discord, from).await? {
         app.ledger.post(&key, &room, None, &draw::json(&thread::refusal())).await?;
         return Ok(None);
     }

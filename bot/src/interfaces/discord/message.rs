@@ -2,7 +2,6 @@
 //! without the privileged intent.
 
 use super::interaction::Sender;
-use crate::commands::people;
 use crate::config::discord::is_id;
 use serde::Deserialize;
 use serde_json::Value;
@@ -17,8 +16,6 @@ pub struct UserMessage {
     pub text: String,
     /// The URLs of attached files.
     pub files: Vec<String>,
-    /// If false, Petrel only invalidates the link codes in the text.
-    pub is_command: bool,
 }
 
 #[derive(Deserialize)]
@@ -29,7 +26,6 @@ struct DiscordMessage {
     author: Author,
     #[serde(default)]
     content: String,
-    edited_timestamp: Option<String>,
     webhook_id: Option<String>,
     #[serde(default, rename = "type")]
     kind: u8,
@@ -51,8 +47,7 @@ struct Author {
     system: bool,
 }
 
-/// Parses a `MESSAGE_CREATE` event or an edited message. Returns `None` if its author is not a
-/// person, or if it contains neither a command nor a possible link code. An edit is no command.
+/// Parses a `MESSAGE_CREATE` event. Returns `None` unless a person has sent a command.
 pub fn read(value: Value, bot: &str) -> Option<UserMessage> {
     let message: DiscordMessage = serde_json::from_value(value).ok()?;
     let author = &message.author;
@@ -71,13 +66,12 @@ pub fn read(value: Value, bot: &str) -> Option<UserMessage> {
         .find_map(|mention| content.strip_prefix(mention.as_str()));
     let text = after_mention.unwrap_or(content);
     let is_for_bot = after_mention.is_some() || message.guild_id.is_none();
-    let is_command = is_for_bot && is_text && message.edited_timestamp.is_none();
-    if !is_command && !people::may_contain_code(text) {
+    if !is_for_bot || !is_text {
         return None;
     }
     let from = Sender { guild: message.guild_id, channel: message.channel_id, user: message.author.id };
     let files = message.attachments.into_iter().map(|file| file.url).collect();
-    Some(UserMessage { id: message.id, from, text: text.trim().to_string(), files, is_command })
+    Some(UserMessage { id: message.id, from, text: text.trim().to_string(), files })
 }
 
 #[cfg(test)]
@@ -101,17 +95,6 @@ mod tests {
         for talk in ["get pods", "ask <@9> to restart it", "<@99> get pods", ""] {
             assert_eq!(text(message(talk)), None, "{talk}");
         }
-    }
-
-    #[test]
-    fn link_codes_are_found_in_messages_that_are_no_commands() {
-        let is_command = |value: Value| read(value, "9").map(|written| written.is_command);
-        assert_eq!(is_command(message("hi <@9> people link K7QF-M2XD-9TRA")), Some(false));
-        assert_eq!(is_command(message("hi <@9> what does this mean")), None);
-        let mut link = message("<@9> people link K7QF-M2XD-9TRA");
-        assert_eq!(is_command(link.clone()), Some(true));
-        link["edited_timestamp"] = json!("2026-01-01T00:00:00Z");
-        assert_eq!(is_command(link), Some(false));
     }
 
     #[test]

@@ -12,7 +12,6 @@ use super::{choices, command, snowflake, thread};
 use crate::app::App;
 use crate::cards::Card;
 use crate::commands::line::{self, ExpectedAudience};
-use crate::commands::people;
 use crate::config::discord::DIRECT;
 use crate::workers::inbox::{self, InboxOutcome};
 use jiff::Timestamp;
@@ -68,15 +67,6 @@ pub async fn actor(app: &App, from: &Sender) -> Result<Actor, LedgerError> {
     }
     // The parser has checked the ids, so there is at least one identity.
     Ok(candidates.into_iter().next().unwrap_or_else(|| unreachable!("valid ids make an actor")))
-}
-
-/// Invalidates the link codes in a text that does not run as a command.
-pub async fn invalidate_codes(app: &App, from: &Sender, text: &str) -> Result<(), LedgerError> {
-    if people::may_contain_code(text) {
-        let actor = actor(app, from).await?;
-        people::invalidate_all_codes(app, &actor, text, Timestamp::now()).await?;
-    }
-    Ok(())
 }
 
 /// Stores an interaction and returns the response within [`RECEIVE_TIMEOUT`]. If the database is
@@ -146,9 +136,6 @@ async fn process(
     let Interaction { id, token, from, parent, used } = interaction;
     let address = |path: &str| app.config.address(path);
     if !matches!(used, InteractionSource::Completion(_)) && thread::is_closed(&app.config, &from, &parent) {
-        if let InteractionSource::Command(options) = &used {
-            invalidate_codes(app, &from, &command::line(options)).await?;
-        }
         return Ok(InteractionOutcome::only(response::private(&thread::refusal(), &address)));
     }
     let (room, actor) = (from.room_id(), actor(app, &from).await?);

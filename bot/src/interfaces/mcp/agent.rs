@@ -9,7 +9,6 @@ use crate::{
         answer::{IncomingCommand, answer_command},
         grammar::{AskLine, ParsedCommand, attached, parse},
         line::{ask_from_person, context},
-        people,
         reply::{Caller, CommandResult, Reply, Stop},
     },
     config::AgentLimits,
@@ -23,7 +22,7 @@ use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Ask, Decision, LedgerError, Phase, Refusal, Request, RequestFilter, RequestId, RequestOrigin,
-    RequestState, RequestView, Step, entry_kind,
+    RequestState, RequestView, Step, action_name, entry_kind,
 };
 use serde_json::{Map, Value, json};
 use std::time::Instant;
@@ -94,8 +93,6 @@ impl Agent {
             let why = format!("You may make {reads_per_minute} calls per minute. Try again later.");
             return Ok(error_reply(&why));
         }
-        let texts: Vec<&str> = arguments.values().filter_map(Value::as_str).collect();
-        people::invalidate_all_codes(&self.app, &self.actor, &texts.join("\n"), Timestamp::now()).await?;
         match tool {
             tools::PLAN => self.plan(text("command")?).await,
             tools::REQUEST => self.request(text("plan")?).await,
@@ -146,6 +143,10 @@ impl Agent {
         // which would bypass the limits for agents.
         if !line.parameters["then"].is_null() {
             return Ok(error_reply("Do not use --then. Ask for the change on each cluster separately."));
+        }
+        let is_given = |name: &str| !line.parameters[name].is_null();
+        if line.action == action_name::EXTERNAL && (is_given("callback") || is_given("started_by")) {
+            return Ok(error_reply("Do not use --callback or --started-by. They are for pipelines."));
         }
         if has_link(&line) {
             return Ok(error_reply(
@@ -325,8 +326,7 @@ fn was_denied(id: RequestId, note: &str) -> String {
 /// through a log.
 fn has_link(line: &AskLine) -> bool {
     // Check the parameters of the action `external` too, because approvers read them.
-    let details =
-        ["title", "details", "callback"].into_iter().filter_map(|name| line.parameters[name].as_str());
+    let details = ["title", "details"].into_iter().filter_map(|name| line.parameters[name].as_str());
     let texts = [&line.why, &line.ticket].into_iter().flatten().map(String::as_str);
     let labels = line.parameters["labels"].to_string();
     let mut all = texts.chain(details).chain([labels.as_str()]);

@@ -1,7 +1,7 @@
 //! Recognises repeated requests of an agent for the same change. Compares the changes of the plans,
 //! not the commands, the names of targets and clusters, or the reasons.
 
-use ledger::{ObjectRef, Quantity, Request, Step, changed_lines};
+use ledger::{ObjectRef, Quantity, Request, Step, action_name, changed_lines};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -22,8 +22,14 @@ pub fn repeats(new: &Request, earlier: &Request) -> bool {
 
 fn command(request: &Request) -> (&str, Value, String) {
     let mut parameters = request.plan.parameters.clone();
-    // Ignore the time limit of the approval, because it does not change what people approve.
-    parameters.as_object_mut().map(|parameters| parameters.remove("within_s"));
+    // Ignore the parameters that do not change what people approve.
+    let ignored: &[&str] = match request.plan.action.as_str() {
+        action_name::EXTERNAL => &["within_s", "callback", "started_by"],
+        _ => &["within_s"],
+    };
+    if let Some(parameters) = parameters.as_object_mut() {
+        parameters.retain(|name, _| !ignored.contains(&name.as_str()));
+    }
     (&request.plan.action, parameters, request.plan.target.key())
 }
 
@@ -141,6 +147,17 @@ mod tests {
         let value = Plan { parameters: json!({}), diff: "-  replicas: 3\n+  replicas: 5\n".into(), ..plan };
         assert!(!repeats(&request(value), &denied));
         assert!(!repeats(&request(testing::plan("cart")), &denied));
+    }
+
+    #[test]
+    fn the_callback_of_an_external_approval_makes_no_difference() {
+        let external = |parameters| {
+            let (action, steps) = (action_name::EXTERNAL.into(), Vec::new());
+            request(Plan { action, parameters, steps, ..testing::plan("checkout") })
+        };
+        let denied = external(json!({"title": "Deploy", "callback": "a", "started_by": "bob"}));
+        assert!(repeats(&external(json!({"title": "Deploy"})), &denied));
+        assert!(!repeats(&external(json!({"title": "Migrate"})), &denied));
     }
 
     #[test]

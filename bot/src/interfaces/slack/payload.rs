@@ -3,9 +3,9 @@
 //! The types here contain only the fields that Petrel needs. slack-morphism has types for whole
 //! payloads, but with them, a single field in an unexpected format would lose the event.
 
-use super::received::{InvalidPayload, ParsedPayload, actor, arrival, room_id};
+use super::received::{InvalidPayload, ParsedPayload, arrival, room_id};
 use super::text;
-use crate::commands::{files, people};
+use crate::commands::files;
 use jiff::Timestamp;
 use ledger::ChatEvent;
 use serde::Deserialize;
@@ -67,11 +67,7 @@ pub fn event(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
         _ => return Ok(ParsedPayload::Ignored("not an event")),
     }
     let event_id = outer.event_id.ok_or(InvalidPayload::new("no event_id"))?;
-    let mut inner = outer.event.ok_or(InvalidPayload::new("no event"))?;
-    // Slack also changes a message to add a preview. Only an edit has a new text.
-    if inner["subtype"] == "message_changed" && inner["message"]["edited"].is_object() {
-        inner = inner["message"].take();
-    }
+    let inner = outer.event.ok_or(InvalidPayload::new("no event"))?;
     let message: MessageEvent = serde_json::from_value(inner).map_err(InvalidPayload::new)?;
     if message.bot_id.is_some() {
         return Ok(ParsedPayload::Ignored("a message from an app"));
@@ -82,17 +78,12 @@ pub fn event(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
     let is_said = message.subtype.as_deref().is_none_or(|subtype| subtype == "file_share");
     let is_new = message.edited.is_none();
     let is_command = is_said && is_new && (is_mention || message.kind == "message" && is_direct);
+    if !is_command {
+        return Ok(ParsedPayload::Ignored("neither a new mention nor a new direct message"));
+    }
     let bot = outer.authorizations.iter().find(|authorization| authorization.is_bot);
     let app = bot.and_then(|bot| bot.user_id.as_deref());
     let written = message.text.unwrap_or_default();
-    if !is_command && !people::may_contain_code(&written) {
-        return Ok(ParsedPayload::Ignored("neither a new mention nor a new direct message"));
-    }
-    // Slack can send a mention twice, also as an event of type `message`. That copy must not
-    // invalidate the code of a link command.
-    if is_new && !is_mention && !is_direct && written.contains(&format!("<@{}", app.unwrap_or_default())) {
-        return Ok(ParsedPayload::Ignored("a copy of a mention"));
-    }
     let user = message.user.ok_or(InvalidPayload::new("no user"))?;
     if app == Some(user.as_str()) {
         return Ok(ParsedPayload::Ignored("Petrel's own message"));
@@ -100,9 +91,6 @@ pub fn event(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
     let home = outer.context_team_id.or(outer.team_id).ok_or(InvalidPayload::new("no team_id"))?;
     // In a channel that workspaces share, identify people by their own workspace.
     let team = message.user_team.or(message.source_team).or(message.team).unwrap_or_else(|| home.clone());
-    if !is_command {
-        return Ok(ParsedPayload::ExposedCodes { actor: actor(&team, &user)?, text: written });
-    }
     // Keep files without a URL, so that the command does not run without them.
     let urls = message.files.into_iter().map(|file| file.url_private_download.unwrap_or_default()).collect();
     // If Slack has not sent the app's user id, assume that a mention at the beginning of a direct
@@ -229,24 +217,6 @@ mod tests {
         );
         assert!(is_ignored(json!({ "type": "member_joined_channel", "user": "U1", "channel": "C1" })));
         assert!(is_ignored(json!({ "type": "channel_rename", "channel": { "id": "C1" } })));
-    }
-
-    #[test]
-    fn link_codes_are_found_in_edits_but_not_in_copies_of_a_command() {
-        let is_exposed =
-            |sent: Value| matches!(event(callback(sent)), Ok(ParsedPayload::ExposedCodes { .. }));
-        let changed =
-            |message: &Value| json!({ "type": "message", "subtype": "message_changed", "message": message });
-        let text = "<@U0> people link K7QF-M2XD-9TRA";
-        let mut message = json!({ "type": "message", "user": "U1", "text": text, "channel": "C1" });
-        assert!(is_ignored(message.clone()), "a copy of a mention");
-        assert!(is_ignored(changed(&message)), "a preview");
-        message["edited"] = json!({ "user": "U1" });
-        assert!(is_exposed(changed(&message)));
-        message["type"] = json!("app_mention");
-        assert!(is_exposed(message.clone()));
-        message["user"] = json!("U0");
-        assert!(is_ignored(changed(&message)), "Petrel shows a new code");
     }
 
     #[test]

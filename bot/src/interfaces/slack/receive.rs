@@ -8,7 +8,7 @@ use super::interaction::{INPUT, interaction};
 use super::payload::{self, SlashCommand};
 use super::received::{ConfirmationForm, ParsedPayload};
 use super::reply::SlackReplyTarget;
-use crate::{app::App, commands::people, interfaces::button::ButtonPayload, workers::inbox};
+use crate::{app::App, interfaces::button::ButtonPayload, workers::inbox};
 use jiff::Timestamp;
 use ledger::{Arrival, ChatEvent};
 use serde_json::{Value, json};
@@ -104,15 +104,6 @@ impl Receiver {
             Ok(ParsedPayload::Rejected { url, why }) => {
                 self.tell(url, why);
                 Acknowledgement::Ack
-            }
-            Ok(ParsedPayload::ExposedCodes { actor, text }) => {
-                let invalidate = people::invalidate_all_codes(&self.app, &actor, &text, Timestamp::now());
-                let outcome = tokio::time::timeout(STORE_TIMEOUT, invalidate).await;
-                if matches!(outcome, Ok(Ok(()))) {
-                    return Acknowledgement::Ack;
-                }
-                tracing::warn!(%actor, ?outcome, "cannot invalidate the link codes in a message from Slack");
-                Acknowledgement::SendAgain
             }
             Ok(ParsedPayload::Ignored(why)) => {
                 tracing::debug!(slack.kind = kind, why, "ignored an event from Slack");

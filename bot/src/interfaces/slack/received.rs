@@ -15,8 +15,6 @@ pub enum ParsedPayload {
     Challenge(String),
     /// The click is invalid. The receiver tells the person the reason at the `response_url`.
     Rejected { url: Option<String>, why: String },
-    /// The text is no command, but may contain link codes. The receiver invalidates them.
-    ExposedCodes { actor: Actor, text: String },
     /// Petrel ignores the payload for this reason.
     Ignored(&'static str),
 }
@@ -61,7 +59,7 @@ pub fn room_id(team: &str, channel: &str) -> Result<RoomId, InvalidPayload> {
     Ok(RoomId(format!("slack:{}:{}", id(team)?, id(channel)?)))
 }
 
-pub fn actor(team: &str, user: &str) -> Result<Actor, InvalidPayload> {
+fn actor(team: &str, user: &str) -> Result<Actor, InvalidPayload> {
     format!("slack:{}:{}", id(team)?, id(user)?).parse().map_err(InvalidPayload::new)
 }
 

@@ -35,6 +35,9 @@ pub async fn call(app: &App, pager: Option<&Pager>, now: Timestamp) -> Result<()
     let due = app.ledger.due_calls().await?;
     let silences = if due.is_empty() { Vec::new() } else { app.ledger.silences(now).await? };
     for due in &due {
+        if pager.is_some_and(Pager::has_long_outage) {
+            break;
+        }
         let again = page_if_needed(app, pager, due, &silences, now).await.unwrap_or_else(|error| {
             tracing::warn!(incident.id = %due.incident, %error, "cannot page people about an incident; trying again");
             Some(RETRY)

@@ -8,7 +8,9 @@ mod pager;
 use crate::app::App;
 use jiff::Timestamp;
 use ledger::Ticker;
+use pager::Pager;
 use std::time::Duration;
+use tokio_util::sync::CancellationToken;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between checks for approvers. Each check reads the rooms of all undecided requests.
@@ -18,13 +20,14 @@ pub async fn work(app: App) {
     // Send direct messages and pages concurrently, so that a slow paging service does not delay the
     // messages.
     let call = |_| async {
-        tokio::join!(call_approvers(&app), call_about_incidents(&app));
+        let stop = app.stop.child_token();
+        tokio::join!(call_approvers(&app, &stop), call_about_incidents(&app, &stop));
     };
     app.ledger.alone("call", &app.worker, app.stop.cancelled(), call).await;
 }
 
-async fn call_approvers(app: &App) {
-    let mut ticker = Ticker::new(APPROVERS_EVERY, &app.stop);
+async fn call_approvers(app: &App, stop: &CancellationToken) {
+    let mut ticker = Ticker::new(APPROVERS_EVERY, stop);
     while ticker.next().await {
         if let Err(error) = approvers::call(app, Timestamp::now()).await {
             tracing::warn!(%error, "cannot send direct messages to approvers; trying again");
@@ -32,12 +35,16 @@ async fn call_approvers(app: &App) {
     }
 }
 
-async fn call_about_incidents(app: &App) {
-    let pager = pager::Pager::new(app);
-    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
+/// Cancels `stop` after a long outage of the paging service, which gives up the lease.
+async fn call_about_incidents(app: &App, stop: &CancellationToken) {
+    let pager = Pager::new(app);
+    let mut ticker = Ticker::new(POLL_INTERVAL, stop);
     while ticker.next().await {
         if let Err(error) = incidents::call(app, pager.as_ref(), Timestamp::now()).await {
             tracing::warn!(%error, "cannot read incidents that need people; trying again");
+        }
+        if pager.as_ref().is_some_and(Pager::has_long_outage) {
+            stop.cancel();
         }
     }
 }

@@ -4,8 +4,10 @@
 
 use crate::{app::App, config::call};
 use actions::webhook;
+use ledger::Outage;
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
+use std::sync::{Mutex, PoisonError};
 
 /// PagerDuty's maximum length of a summary, in characters.
 const SUMMARY: usize = 1_024;
@@ -13,6 +15,7 @@ const SUMMARY: usize = 1_024;
 pub struct Pager {
     http: reqwest::Client,
     to: call::PagerSettings,
+    outage: Mutex<Outage>,
 }
 
 pub struct PagerMessage<'a> {
@@ -30,7 +33,7 @@ impl Pager {
     pub fn new(app: &App) -> Option<Pager> {
         let to = app.config.call.pager.clone()?;
         match reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build() {
-            Ok(http) => Some(Pager { http, to }),
+            Ok(http) => Some(Pager { http, to, outage: Mutex::default() }),
             Err(error) => {
                 tracing::error!(%error, "cannot page anybody");
                 None
@@ -65,11 +68,18 @@ impl Pager {
         .await
     }
 
+    /// Whether another replica should try, because it may have a working route to the service.
+    pub fn has_long_outage(&self) -> bool {
+        self.outage.lock().unwrap_or_else(PoisonError::into_inner).is_long()
+    }
+
     async fn send(&self, event: Value) -> Result<(), String> {
         let (address, secret) = match &self.to {
             call::PagerSettings::PagerDuty { url, key } => (format!("{url}/v2/enqueue"), key.expose_secret()),
             call::PagerSettings::Webhook(address) => (address.expose_secret().to_string(), ""),
         };
-        webhook::send(self.http.post(address).json(&event), secret).await.map(drop)
+        let sent = webhook::send(self.http.post(address).json(&event), secret).await;
+        self.outage.lock().unwrap_or_else(PoisonError::into_inner).record_call(sent.is_ok());
+        sent.map(drop)
     }
 }

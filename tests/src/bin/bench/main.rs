@@ -1,6 +1,7 @@
 //! Runs the benchmarks that docs/BENCHMARKS.md describes: `./dev bench NAME`.
 
 mod chat;
+mod clusters;
 mod drill;
 mod events;
 mod fleet;
@@ -24,6 +25,7 @@ async fn main() -> Result<()> {
     drop(PrivatePostgres::start(&test_dir()).await?);
     match name.as_str() {
         "chat" => chat::measure().await,
+        "clusters" => clusters::measure(more.first()).await,
         "drill" => drill::measure().await,
         "events" => events::measure(more).await,
         "fleet" => fleet::measure(more.first()).await,

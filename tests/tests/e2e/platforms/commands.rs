@@ -12,26 +12,14 @@ async fn a_discord_thread_does_not_bypass_the_commands_of_its_channel() {
     let env = start_environment(options).await;
     let (discord, ann) = (env.discord(), discord::account("ann"));
     let thread = discord.add_thread("talk", &discord::channel_id("ops"));
-    assert!(discord.direct(&ann, "people link").await);
-    let link = wait::until("a link code", || async {
-        let messages = discord.messages(&discord.direct_channel(&ann));
-        let offer = messages.iter().rfind(|message| message.author == discord::APP)?.content.read();
-        let code = offer.split_once("people link ")?.1.get(.."K7QF-M2XD-9TRA".len())?;
-        Some(format!("people link {code}"))
-    })
-    .await;
-
     discord.command(&ann, &thread, "petrel", json!([text_option("command", "clusters")])).await;
-    assert!(discord.mention(&ann, &thread, &link).await);
+    assert!(discord.mention(&ann, &thread, "clusters").await);
 
     wait::until_true("two refusals", || {
         let texts = discord.seen_by(&ann, &thread).into_iter().map(|message| message.content.read());
         texts.filter(|text| text.contains("Commands are not allowed in this thread")).count() == 2
     })
     .await;
-    for late in direct_answers(&env, STRANGER, &link).await {
-        assert!(late.contains("The code is not valid"), "the thread has seen the code: {late}");
-    }
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@
 use super::slack_sockets::InboxLock;
 use super::{assert_answers, over_connections, start_environment, text_option};
 use serde_json::json;
-use std::time::Duration;
+use std::{fs, time::Duration};
 use tests::discord::{self, Discord, account, channel_id};
 use tests::environment::Environment;
 use tests::fault::PlatformFault;
@@ -153,6 +153,20 @@ async fn a_replica_whose_token_discord_rejects_leaves_the_gateway_to_another() {
     };
     wait::until_true("the standby to connect", has_connected).await;
     assert_a_mention_is_answered(&env, "after-rejection").await;
+}
+
+#[tokio::test]
+async fn a_replica_that_cannot_reach_discord_leaves_the_gateway_to_another() {
+    let mut env = Environment::without_replicas(over_connections()).await.expect("an environment");
+    let config = fs::read_to_string(env.config()).expect("the config");
+    fs::write(env.config(), config.replace(&env.discord().url().to_string(), "http://127.0.0.1:9"))
+        .expect("the config");
+    let cut_off = env.spawn().expect("a replica");
+    let has_failed = || env.replicas[cut_off].process.tail().contains("cannot connect to Discord's gateway");
+    wait::until_true("a failed connection", has_failed).await;
+    fs::write(env.config(), config).expect("the config");
+    env.start().await.expect("a second replica");
+    assert_eq!(env.discord().connections(), 1);
 }
 
 /// Asks for the history of `marker`, a unique name that Petrel repeats in its answer.

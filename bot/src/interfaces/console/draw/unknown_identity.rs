@@ -1,7 +1,8 @@
 //! The page for a person who is signed in but not in the policy file.
 
-use super::{icon, layout};
+use super::{icon, layout, prose::prose};
 use crate::{cards::visible, interfaces::console::viewer::SessionUser};
+use actions::identity::link_command;
 use maud::{Markup, html};
 
 /// Draws the page. `error` is the reason why a code was refused.
@@ -15,10 +16,10 @@ pub fn page(holder: &SessionUser, error: Option<&str>) -> Markup {
                 p {
                     "The policy file does not contain your identity " code { (visible::line(holder.actor.as_str())) }
                     ". Ask an administrator to add it. If you already use Petrel in Slack or Discord, type "
-                    code { "people link" } " there and enter the code here."
+                    code { (visible::line(&link_command(&holder.actor))) } " there and enter the code here."
                 }
             }
-            @if let Some(error) = error { p.error role="alert" { (visible::line(error)) } }
+            @if let Some(error) = error { p.error role="alert" { (prose(error)) } }
             form method="post" action="/people/link" {
                 input type="hidden" name="csrf" value=(holder.csrf);
                 label {

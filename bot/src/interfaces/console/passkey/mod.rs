@@ -142,7 +142,7 @@ pub(super) async fn add(
     check_rate(&app, &viewer, "")?;
     let (person, console) = (viewer.who().person, console(&app, &headers)?);
     let count = app.ledger.count_passkeys(&person).await?;
-    // The passkey of a thief with a stolen link code would outlast `people unlink` (G4).
+    // The passkey of a thief's linked identity would outlast `people unlink` (G4).
     if count == 0 && app.policy.current().who(&viewer.actor).is_none() {
         return Err(ErrorPage::Bad(format!(
             "A linked identity cannot add your first passkey. Ask an administrator to add {} to the policy file.",
