@@ -36,7 +36,7 @@ impl App {
         since: Timestamp,
         now: Timestamp,
     ) -> Result<Vec<TimelineLine>, LedgerError> {
-        let impersonates = self.clusters.get(&subject.cluster).is_ok_and(|cluster| cluster.impersonates());
+        let impersonates = self.may_impersonate(&subject.cluster);
         // Lines about the nodes of a hidden workload would reveal where it runs.
         let with_dependencies = match (subject.namespace.as_deref(), &subject.object) {
             (namespace @ Some(_), Some(TimelineObject { kind, name })) => {

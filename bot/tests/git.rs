@@ -303,7 +303,8 @@ async fn the_policy_sends_people_to_the_manifests() {
 
     let mut request = env.app.ledger.view(card.subject.unwrap().as_request()).await.unwrap().unwrap().request;
     request.decision = ledger::Decision::refuse("never".into(), "not here".into());
-    for state in [ledger::RequestState::Refused, ledger::RequestState::Denied] {
+    use ledger::RequestState::{Cancelled, Denied, Expired, Planned, Refused};
+    for state in [Refused, Denied, Cancelled, Expired, Planned] {
         request.state = state;
         let refusal = env.app.gate.refuses_pull_request(&request, &request.ask.actor, request.created_at);
         let said = refusal.await.unwrap().expect("a refusal").to_string();

@@ -2,7 +2,7 @@
 //! sees.
 
 use crate::browser::Browser;
-use crate::environment::{Environment, ROOM, actor};
+use crate::environment::{self, Environment, POLICY, ROOM, actor};
 use actions::policy::{Access, Principal, Scope};
 use bot::access::Guard;
 use bot::cards::{Card, Tone};
@@ -84,7 +84,8 @@ async fn only_the_person_for_whom_a_model_has_read_a_cluster_sees_its_answer() {
     let text = Some("The disk is full.".into());
     let card = json!(Card { text, guard, ..Card::titled(Tone::Neutral, "The model") });
     app.ledger.end_investigation(&asked, &card, &card, None, &json!({}), now).await.unwrap();
-    for (person, sees) in [("ann", true), ("bob", false)] {
+    let without_cluster = environment::app(app.ledger.clone(), &people.concat(), POLICY);
+    for (app, person, sees) in [(app, "ann", true), (app, "bob", false), (&without_cluster, "bob", false)] {
         let browser = Browser::sign_in(serve::router(app.clone()), person).await;
         let page = browser.get(&format!("/incidents/{incident}")).await.text;
         assert_eq!((page.contains("Sick"), page.contains("The disk is full.")), (true, sees), "{person}");

@@ -169,3 +169,17 @@ async fn a_scheduled_inspection_tells_the_room_only_what_has_changed() {
     assert_eq!(titles(&third), ["Solved"]);
     assert_eq!(env.cards("ops", "ann").await.len(), 3, "it also ran between the changes");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missed_inspection_runs_late_even_if_one_of_its_checks_is_new() {
+    let folder = tempfile::tempdir().unwrap();
+    let rules = "inspection \"hourly\" {\n  in \"prod-*\"\n  every \"0 0 * * * *\"\n  check images\n  check probes\n}\n";
+    std::fs::write(folder.path().join("a.heal"), rules).unwrap();
+    let env =
+        Environment::with("inspect_missed", &format!("{ROOM}[heal]\nrules = {:?}\n", folder.path())).await;
+    env.app.healer.rules.reload().unwrap();
+    env.said("ann", "inspect prod-eu --only images").await;
+    let after_restart = chrono::Utc::now() + chrono::TimeDelta::hours(1);
+    let due = bot::workers::inspect::claim_due(&env.app, &mut Default::default(), after_restart).await;
+    assert_eq!(due.len(), 1);
+}

@@ -180,6 +180,19 @@ async fn a_metric_is_an_event_while_a_rule_asks_for_its_value() {
 }
 
 #[tokio::test]
+async fn a_recovery_counts_before_the_problem_has_reached_its_incident() {
+    let (app, _folder) = with_rules("otlp_quick_recovery").await;
+    for value in [2_000.0, 0.0] {
+        let metrics = json!([{"name": "queue.size", "gauge": {"dataPoints": [{"asDouble": value}]}}]);
+        let body =
+            json!({"resourceMetrics": [{"resource": resource(&[]), "scopeMetrics": [{"metrics": metrics}]}]});
+        send(&app, "metrics", &body).await;
+    }
+    let states: Vec<_> = waiting(&app).await.into_iter().map(|event| event.state).collect();
+    assert_eq!(states, [EventState::Firing, EventState::Resolved]);
+}
+
+#[tokio::test]
 async fn a_program_cannot_name_another_workload_with_the_labels_of_its_metric() {
     let (app, _folder) = with_rules("otlp_foreign").await;
     let body = |of_resource: &[(&str, &str)], of_point: &[(&str, &str)]| {

@@ -1,13 +1,15 @@
 //! Tests the scheduled commands of `[[schedule]]`.
 
-use crate::environment::{Environment, actor, ops};
+use crate::environment::{Environment, POLICY, actor, ops};
 use bot::{
     cards::{Card, Tone, draw},
+    commands::grammar::{ParseContext, ParsedCommand, parse},
+    commands::line::ask_without_room,
     workers::schedule,
 };
 use chrono::{DateTime, TimeDelta, Utc};
 use jiff::Timestamp;
-use ledger::{RequestFilter, RequestState, testing::eventually};
+use ledger::{RequestFilter, RequestOrigin, RequestState, testing::eventually};
 
 /// A schedule that never starts automatically, and a room that gets notices about approvals.
 const NIGHTLY: &str = "[[room]]\nid = \"console:ops\"\ncluster = \"prod-eu\"\nnamespace = \"shop\"\n\
@@ -54,6 +56,21 @@ async fn a_schedule_that_cannot_run_says_so_once_a_day() {
     let card = env.titled("ops", "ann", "The schedule nightly could not run").await;
     assert!(card.text.is_some_and(|why| why.contains("does not exist")));
     assert_eq!(env.cards("ops", "ann").await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_schedule_says_so_after_a_crash() {
+    let refusal = r#"{ name = "never", action = "scale", when = 'plan.pods > 0', decide = "refuse" },"#;
+    let policy = POLICY.replace("rule = [", &format!("rule = [\n{refusal}"));
+    let env = Environment::under(&policy, "schedule_refused", NIGHTLY).await;
+    let (app, scheduled, tick) = (&env.app, &env.app.config.schedules[0], Utc::now());
+    // Simulate a replica that has died just after the refusal.
+    let context = ParseContext { clusters: &app.clusters.names(), ..ParseContext::default() };
+    let Ok(ParsedCommand::Ask(line)) = parse(&scheduled.line, &context) else { panic!("no change") };
+    let ask = ask_without_room(&scheduled.actor, format!("schedule/nightly/{}", tick.timestamp()), line);
+    app.gate.submit(ask, &RequestOrigin::Other, Timestamp::now()).await.unwrap();
+    schedule::run(app, scheduled, tick, Timestamp::now()).await.unwrap();
+    env.titled("ops", "ann", "The schedule nightly could not run").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

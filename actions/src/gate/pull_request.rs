@@ -25,7 +25,7 @@ impl Gate {
         }
         if !request.allows_pull_request() {
             let state = request.state.word();
-            let reason = format!("This request was {state}, so Petrel opens no pull request for it.");
+            let reason = format!("Petrel opens no pull request for a request in the state '{state}'.");
             return Ok(Some(Refusal::Policy { reason }));
         }
         let Err(refusal) = self.may_cancel(&policy, &who, actor, request, now) else { return Ok(None) };

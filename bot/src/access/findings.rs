@@ -78,7 +78,7 @@ impl App {
         found: &StoredFinding,
         now: Timestamp,
     ) -> bool {
-        if !self.clusters.get(cluster).is_ok_and(|cluster| cluster.impersonates()) {
+        if !self.may_impersonate(cluster) {
             return true;
         }
         let kind = if OF_CLUSTER.contains(&found.kind.as_str()) { "Node" } else { &found.kind };

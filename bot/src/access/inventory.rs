@@ -81,8 +81,7 @@ impl App {
     pub fn sees_all(&self, who: &Principal, cluster: &str, now: Timestamp) -> bool {
         let access =
             Access { query: permission::GET.into(), cluster: cluster.into(), scope: Scope::AllNamespaces };
-        self.may_query(who, &access, now).is_ok()
-            && self.clusters.get(cluster).is_ok_and(|cluster| !cluster.impersonates())
+        self.may_query(who, &access, now).is_ok() && !self.may_impersonate(cluster)
     }
 
     /// Whether `who` may see an object in lists.

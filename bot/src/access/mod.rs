@@ -90,12 +90,18 @@ impl App {
         self.all_may_read(self.config.room(room).and_then(|settings| settings.groups.as_ref()), guard, now)
     }
 
+    /// Whether people may need their own rights in a cluster. True for a removed cluster, whose
+    /// setting is unknown.
+    pub fn may_impersonate(&self, cluster: &str) -> bool {
+        self.clusters.get(cluster).map_or(true, |cluster| cluster.impersonates())
+    }
+
     /// Whether everybody in a chat room may know the names of all clusters and their objects.
     /// With impersonation, Kubernetes can hide some names from some people.
     pub fn room_may_read_all_names(&self, room: &RoomId, now: Timestamp) -> bool {
         let mut guard = Guard::everything();
         for name in self.clusters.names() {
-            if self.clusters.get(&name).is_ok_and(|cluster| cluster.impersonates()) {
+            if self.may_impersonate(&name) {
                 return false;
             }
             guard.needs.push(guard::cluster(&name));

@@ -185,9 +185,7 @@ pub fn request(app: &App, view: &RequestView, now: Timestamp) -> Card {
 /// Whether the manifests in Git lack the change, and no pull request adds it.
 fn belongs_into_manifests(view: &RequestView) -> bool {
     let request = &view.request;
-    let is_unwanted = matches!(request.state, RequestState::Expired | RequestState::Cancelled);
     view.pull_request.is_none()
         && request.allows_pull_request()
-        && !is_unwanted
         && (request.plan.blast.in_manifests || request.decision.needs_pull_request())
 }

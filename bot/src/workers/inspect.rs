@@ -65,13 +65,7 @@ async fn run_when_due(app: &App) {
     let mut done = LastRuns::new();
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
-        let due = match claim_due(app, &mut done, Utc::now()).await {
-            Ok(due) => due,
-            Err(error) => {
-                tracing::warn!(%error, "cannot check which inspections are due; trying again");
-                continue;
-            }
-        };
+        let due = claim_due(app, &mut done, Utc::now()).await;
         let running = futures::stream::iter(due).for_each_concurrent(AT_ONCE, |(cluster, selection)| async move {
             if let Err(error) = run(app, &cluster, &selection, Timestamp::now()).await {
                 let cluster = cluster.name();
@@ -86,11 +80,7 @@ async fn run_when_due(app: &App) {
 }
 
 /// Returns the inspections that are due, and marks them as done in `done`.
-async fn claim_due(
-    app: &App,
-    done: &mut LastRuns,
-    now: DateTime<Utc>,
-) -> Result<Vec<(Cluster, Selection)>, LedgerError> {
+pub async fn claim_due(app: &App, done: &mut LastRuns, now: DateTime<Utc>) -> Vec<(Cluster, Selection)> {
     let mut due = Vec::new();
     for inspection in &app.healer.rules.current().inspections {
         let every = inspection.every.as_ref().and_then(|every| every.value.value.parse::<Schedule>().ok());
@@ -100,14 +90,13 @@ async fn claim_due(
             let key = (inspection.name.value.clone(), cluster.name().to_string());
             let last = match done.get(&key) {
                 Some(last) => *last,
-                None => {
-                    let results = latest(&app.healer, cluster.name()).await?;
-                    let times = selection.names().into_iter().map(|name| Some(results.get(&name)?.at));
-                    // If a check has never run, its time is `None`, which is smaller than all other
-                    // times.
-                    let oldest = times.min().flatten().map(|at| at.as_second());
-                    oldest.and_then(|at| DateTime::from_timestamp(at, 0)).unwrap_or(now)
-                }
+                None => match oldest_result(app, cluster.name(), &selection).await {
+                    Ok(oldest) => oldest.unwrap_or(now),
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot check which inspections are due; trying again");
+                        return due;
+                    }
+                },
             };
             let is_due = every.after(&last.max(now - GRACE)).next().is_some_and(|next| next <= now);
             done.insert(key, if is_due { now } else { last });
@@ -116,7 +105,18 @@ async fn claim_due(
             }
         }
     }
-    Ok(due)
+    due
+}
+
+/// Returns the time of the oldest result of these checks. Ignores checks that have never run.
+async fn oldest_result(
+    app: &App,
+    cluster: &str,
+    selection: &Selection,
+) -> Result<Option<DateTime<Utc>>, LedgerError> {
+    let results = latest(&app.healer, cluster).await?;
+    let oldest = selection.names().into_iter().filter_map(|name| Some(results.get(&name)?.at)).min();
+    Ok(oldest.and_then(|at| DateTime::from_timestamp(at.as_second(), 0)))
 }
 
 fn scheduled_checks(app: &App, cluster: &str) -> Vec<String> {

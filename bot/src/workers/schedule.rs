@@ -163,10 +163,10 @@ async fn run_line(
     // If the request already exists, show its card again. The replica that made the request may
     // have died before showing it.
     if let Some(request) = earlier.iter().find(|request| request.ask.key == key) {
-        if request.state != RequestState::Refused {
-            show(app, scheduled, request, &earlier, now).await?;
-        }
-        return Ok(());
+        return match request.state {
+            RequestState::Refused => report_refusal(app, scheduled, request, now).await,
+            _ => show(app, scheduled, request, &earlier, now).await,
+        };
     }
     let mut ask = ask_without_room(&scheduled.actor, key, line);
     ask.why = ask.why.or_else(|| Some(format!("schedule {}", scheduled.name)));
@@ -190,8 +190,7 @@ async fn run_line(
     let origin = renewed.map_or(RequestOrigin::Other, |old| RequestOrigin::Renewal(old.id));
     match app.gate.submit(ask, &origin, now).await? {
         SubmitOutcome::Request { request, .. } if request.state == RequestState::Refused => {
-            let why = request.note.unwrap_or_default();
-            report_not_run(app, scheduled, &format!("{why} Change the policy or the schedule."), now).await
+            report_refusal(app, scheduled, &request, now).await
         }
         SubmitOutcome::Request { request, .. } => {
             show(app, scheduled, &request, &earlier, now).await?;
@@ -221,6 +220,16 @@ async fn run_line(
 /// minute.
 fn daily_key(scheduled: &ScheduledCommand, kind: &str, now: Timestamp) -> String {
     format!("schedule/{}/{kind}/{}", scheduled.name, now.strftime("%F"))
+}
+
+async fn report_refusal(
+    app: &App,
+    scheduled: &ScheduledCommand,
+    request: &Request,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
+    let why = request.note.as_deref().unwrap_or_default();
+    report_not_run(app, scheduled, &format!("{why} Change the policy or the schedule."), now).await
 }
 
 /// Posts the reason why a command did not run.

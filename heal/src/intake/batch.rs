@@ -11,6 +11,8 @@ pub struct Batch {
     pub refused: Vec<RefusedEvent>,
     /// Number of alerts that the sender left out because the message was too long.
     pub truncated: u64,
+    /// The name under which the events wait for their incidents. By default, that of the intake.
+    pub source: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -76,11 +76,15 @@ impl Request {
         request.apply_decision(now)
     }
 
-    /// Returns false if an approver or the policy has rejected the change. A refusal that demands a
-    /// pull request allows one.
+    /// Returns false for a change that was rejected, withdrawn or only planned. A refusal that
+    /// demands a pull request allows one.
     pub fn allows_pull_request(&self) -> bool {
         match self.state {
-            RequestState::Denied => false,
+            // A dry run skips some checks, so it could stand in for a refused request.
+            RequestState::Planned
+            | RequestState::Denied
+            | RequestState::Cancelled
+            | RequestState::Expired => false,
             RequestState::Refused => self.decision.needs_pull_request(),
             _ => true,
         }

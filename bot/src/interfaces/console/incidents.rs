@@ -226,7 +226,7 @@ pub(super) async fn read(
     let answers = app.ledger.investigation_answers(id).await?.into_iter();
     // Show an investigation of a cluster with impersonation only to the person who requested it.
     // The language model read the cluster with that person's rights.
-    let decides = |access: &Access| app.clusters.get(&access.cluster).is_ok_and(|one| one.impersonates());
+    let decides = |access: &Access| app.may_impersonate(&access.cluster);
     let is_for_reader = |answer: &Card| {
         answer.guard.requester.as_ref() == Some(&who.person) || !answer.guard.needs.iter().any(decides)
     };

@@ -135,8 +135,16 @@ pub(super) async fn receive(
             }
         }
     }
-    let batch = Batch { events: news.events.into_values().collect(), ..Batch::default() };
-    store_events(healer, intake, Deduplicate::ById, batch, context.received).await?;
+    // Store each event under its own source. Otherwise the next message would not find it until it
+    // has been applied, and could miss a recovery.
+    let mut by_source: BTreeMap<String, Vec<Event>> = BTreeMap::new();
+    for event in news.events.into_values() {
+        by_source.entry(event.source.clone()).or_default().push(event);
+    }
+    for (source, events) in by_source {
+        let batch = Batch { events, source: Some(source), ..Batch::default() };
+        store_events(healer, intake, Deduplicate::ById, batch, context.received).await?;
+    }
     Ok(news.rejected)
 }
 
