@@ -240,7 +240,7 @@ async fn a_failed_page_about_an_alert_storm_is_reported_once() {
     }
     let now = Timestamp::now();
     let begin = |state: StormState| {
-        (Some(StormChange { storm: state.storm.update(state.load, now).0, entry: None }), ())
+        Some(StormChange { storm: state.storm.update(state.load, now).0, entry: None, messages: Vec::new() })
     };
     app.ledger.change_storm("dead", now, begin).await.unwrap();
     tokio::spawn(call::work(app.clone()));

@@ -272,6 +272,12 @@ async fn flux_stays_paused_until_it_has_fetched_the_merge() {
     repository.lock().unwrap().is_merged = true;
     eventually("a second look at the merge", async || repository.lock().unwrap().looks >= 2).await;
     assert_eq!(env.object(kustomize, "Kustomization", "apps")["spec"]["suspend"], true);
+    env.faults().fail_only("/gitrepositories/apps");
+    env.faults().fail_share(1.0, 503);
+    let looks = repository.lock().unwrap().looks;
+    eventually("two looks during an outage", async || repository.lock().unwrap().looks >= looks + 2).await;
+    env.faults().fail_share(0.0, 503);
+    assert_eq!(env.object(kustomize, "Kustomization", "apps")["spec"]["suspend"], true);
     fetch("main", "2026-12-24T00:01:00Z");
     env.card("ops", "Succeeded").await;
     assert_eq!(env.replicas(), 6);
@@ -302,9 +308,14 @@ async fn the_policy_sends_people_to_the_manifests() {
     assert_eq!(env.replicas(), before);
 
     let mut request = env.app.ledger.view(card.subject.unwrap().as_request()).await.unwrap().unwrap().request;
+    let mut dry_run = request.clone();
+    dry_run.ask.dry_run = true;
+    for state in [ledger::RequestState::Planned, ledger::RequestState::Refused] {
+        assert!(!ledger::Request { state, ..dry_run.clone() }.allows_pull_request());
+    }
     request.decision = ledger::Decision::refuse("never".into(), "not here".into());
-    use ledger::RequestState::{Cancelled, Denied, Expired, Planned, Refused};
-    for state in [Refused, Denied, Cancelled, Expired, Planned] {
+    use ledger::RequestState::{Cancelled, Denied, Expired, Refused};
+    for state in [Refused, Denied, Cancelled, Expired] {
         request.state = state;
         let refusal = env.app.gate.refuses_pull_request(&request, &request.ask.actor, request.created_at);
         let said = refusal.await.unwrap().expect("a refusal").to_string();

@@ -134,7 +134,10 @@ async fn forged_silences_and_storms_are_ignored_and_forged_limits_call_for_a_per
         HealingChange { ended: Some((id, HealingResult::Effective, ended.clone())), ..noted(&incident, "") };
     decide(&ledger, incident.id, Some(change)).await.unwrap();
     let storm = Storm::Rages { since: NOW, quiet: None };
-    ledger.change_storm("prod", NOW, |_| (Some(StormChange { storm, entry: None }), ())).await.unwrap();
+    ledger
+        .change_storm("prod", NOW, |_| Some(StormChange { storm, entry: None, messages: Vec::new() }))
+        .await
+        .unwrap();
     let state = decide(&ledger, incident.id, None).await.unwrap();
     assert_eq!((state.silences.len(), state.attempts.as_slice()), (1, &[ended][..]));
     assert_eq!((state.storm.storm, state.limits_forged, ledger.forged_rows()), (storm, false, 0));

@@ -24,7 +24,7 @@ impl Gate {
             return Ok(Some(Refusal::Policy { reason: "Only people can open pull requests.".into() }));
         }
         if !request.allows_pull_request() {
-            let state = request.state.word();
+            let state = if request.ask.dry_run { "dry run" } else { request.state.word() };
             let reason = format!("Petrel opens no pull request for a request in the state '{state}'.");
             return Ok(Some(Refusal::Policy { reason }));
         }

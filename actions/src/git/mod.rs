@@ -83,7 +83,8 @@ pub async fn refresh_pull_request(
 }
 
 /// Returns true if a request has paused Flux, and Flux has not yet fetched the merged commit.
-/// If Flux resumed now, it would apply the old manifests. Returns false if Petrel cannot tell.
+/// If Flux resumed now, it would apply the old manifests. Also returns true while the cluster
+/// does not answer, and false if Petrel cannot tell for another reason.
 pub async fn is_flux_behind(
     configs: &[GitConfig],
     cluster: &Cluster,
@@ -93,7 +94,11 @@ pub async fn is_flux_behind(
 ) -> bool {
     let first = request.plan.steps.first().map(|step| step.for_display());
     let Some(Step::Suspend { owner }) = first else { return false };
-    let Some(source) = gitops::paused_source(cluster, owner).await else { return false };
+    let source = match gitops::paused_source(cluster, owner).await {
+        Ok(Some(source)) => source,
+        Ok(None) => return false,
+        Err(error) => return error.is_unavailable() || error.is_unauthenticated(),
+    };
     let gets_the_merge = configs.iter().any(|config| {
         config.repository == pull.repository
             && pull.base.as_ref().is_none_or(|base| *base == config.branch)

@@ -93,9 +93,9 @@ pub struct ManifestSource {
 
 /// Returns the places from which Argo CD or Flux take the manifest of an object.
 pub async fn sources(cluster: &Cluster, object: &ObjectRef) -> Vec<ManifestSource> {
-    let Some(found) = settings(cluster, object).await else { return Vec::new() };
+    let Ok(Some(found)) = settings(cluster, object).await else { return Vec::new() };
     if found["kind"] == "Kustomization" || found["kind"] == "HelmRelease" {
-        return flux_source(cluster, &found).await.into_iter().collect();
+        return flux_source(cluster, &found).await.into_iter().flatten().collect();
     }
     argo_sources(&found["spec"])
 }
@@ -115,38 +115,47 @@ fn argo_sources(spec: &Value) -> Vec<ManifestSource> {
 
 /// Returns the location of the manifests that a paused Flux Kustomization or HelmRelease will
 /// apply. For a HelmRelease, this is the source of the Kustomization that manages it.
-pub async fn paused_source(cluster: &Cluster, paused: &ObjectRef) -> Option<ManifestSource> {
+pub async fn paused_source(
+    cluster: &Cluster,
+    paused: &ObjectRef,
+) -> Result<Option<ManifestSource>, ClusterError> {
     let kustomization = match paused.kind.as_str() {
-        "Kustomization" => cluster.get(paused).await.ok()?,
+        "Kustomization" => Some(cluster.get(paused).await?),
         "HelmRelease" => settings(cluster, paused).await?,
-        _ => return None,
+        _ => None,
     };
+    let Some(kustomization) = kustomization else { return Ok(None) };
     flux_source(cluster, &kustomization).await
 }
 
 /// Reads the Application, Kustomization or HelmRelease that manages an object.
-async fn settings(cluster: &Cluster, object: &ObjectRef) -> Option<Value> {
-    let seen = cluster.get(object).await.ok()?;
-    let owner = Owner::of(&seen)?;
-    owner.source(cluster, object, &seen).await.ok()?
+async fn settings(cluster: &Cluster, object: &ObjectRef) -> Result<Option<Value>, ClusterError> {
+    let seen = cluster.get(object).await?;
+    let Some(owner) = Owner::of(&seen) else { return Ok(None) };
+    owner.source(cluster, object, &seen).await
 }
 
 /// Reads the GitRepository of a Kustomization.
-async fn flux_source(cluster: &Cluster, kustomization: &Value) -> Option<ManifestSource> {
+async fn flux_source(
+    cluster: &Cluster,
+    kustomization: &Value,
+) -> Result<Option<ManifestSource>, ClusterError> {
     let reference = &kustomization["spec"]["sourceRef"];
     let namespace = reference["namespace"].as_str().or(kustomization["metadata"]["namespace"].as_str());
-    let (kind, name) = (reference["kind"].as_str()?, reference["name"].as_str()?);
-    let repository = ObjectRef::new("source.toolkit.fluxcd.io/v1", kind, namespace, name);
-    let repository = cluster.get(&repository).await.ok()?;
+    let Some((kind, name)) = reference["kind"].as_str().zip(reference["name"].as_str()) else {
+        return Ok(None);
+    };
+    let repository =
+        cluster.get(&ObjectRef::new("source.toolkit.fluxcd.io/v1", kind, namespace, name)).await?;
     // Flux uses the first of these fields that is set, and otherwise the branch `master`.
     let fields = ["commit", "name", "semver", "tag", "branch"];
     let mut revisions = fields.into_iter().map(|field| text(&repository["spec"]["ref"][field]));
-    Some(ManifestSource {
+    Ok(Some(ManifestSource {
         address: text(&repository["spec"]["url"]),
         revision: revisions.find(|revision| !revision.is_empty()).unwrap_or_else(|| "master".into()),
         path: text(&kustomization["spec"]["path"]),
         fetched_at: text(&repository["status"]["artifact"]["lastUpdateTime"]).parse().ok(),
-    })
+    }))
 }
 
 fn text(value: &Value) -> String {

@@ -195,6 +195,13 @@ impl<'a> Attempt<'a> {
         Ok(())
     }
 
+    /// Pauses after a failed call, unless a better connection can take over. Each loop that retries
+    /// calls needs this, [`Attempt::report_retry`] or [`Attempt::yield_to_better_connection`].
+    pub async fn pause_before_retry(&self, pause: Duration) -> Result<()> {
+        Box::pin(self.yield_to_better_connection()).await?;
+        self.lease.pause(pause).await
+    }
+
     /// Reports in the log and on the request's card that a call failed and will be retried.
     pub async fn report_retry(
         &self,

@@ -151,7 +151,7 @@ impl Attempt<'_> {
                 Ok(false) => return Ok(RestoreCheck::AsLeftByRun(seen)),
                 Ok(true) => why_adopting_workload_stays(object),
                 Err(error) if self.may_retry(&error, began) && began.elapsed() < self.cluster_timeout() => {
-                    self.lease.pause(backoff.next()).await?;
+                    self.pause_before_retry(backoff.next()).await?;
                     continue;
                 }
                 Err(error) => format!("{} ({error})", why_adopting_workload_stays(object)),

@@ -130,7 +130,10 @@ impl Attempt<'_> {
                 Ok(Round::Evicted { left, refused }) => in_words(left, refused),
                 Ok(Round::Delayed(why)) => why,
                 Ok(Round::Blocked(why)) => return Ok(StepResult::Failed(why)),
-                Err(error) if is_transient(&error) => error.to_string(),
+                Err(error) if is_transient(&error) => {
+                    Box::pin(self.yield_to_better_connection()).await?;
+                    error.to_string()
+                }
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };
             if Timestamp::now() >= until {

@@ -196,6 +196,10 @@ impl<'a> Attempt<'a> {
                 Phase::Undo => self.report_retry(&why, &mut reported).await?,
                 _ => tracing::info!(step = index, why, "the call to a service failed; retrying"),
             }
+            // The next worker could not tell whether another kind of call has happened.
+            if can_repeat {
+                Box::pin(self.yield_to_better_connection()).await?;
+            }
             self.lease.pause(backoff.next()).await?;
         }
     }

@@ -125,7 +125,10 @@ impl Attempt<'_> {
                     (why_pods_remain(&name, &workload, count), matches!(state, ConditionState::Waiting(_)))
                 }
                 Err(_) if reports_all_updated(&workload) => return Ok(None),
-                Err(error) => (cannot_tell(&error.to_string()), true),
+                Err(error) => {
+                    Box::pin(self.yield_to_better_connection()).await?;
+                    (cannot_tell(&error.to_string()), true)
+                }
             };
             if !may_improve || progressed.elapsed() >= patience {
                 return Ok(Some(why));

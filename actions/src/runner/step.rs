@@ -162,7 +162,7 @@ impl Attempt<'_> {
             let step = match self.fill_placeholders(context.step, context.call).await {
                 Ok(step) => step,
                 Err(FillError::Transient(_)) if Instant::now() < give_up_at => {
-                    self.lease.pause(backoff.next()).await?;
+                    self.pause_before_retry(backoff.next()).await?;
                     continue;
                 }
                 Err(FillError::Transient(why) | FillError::Permanent(why)) => return Ok(context.give_up(why)),

@@ -142,7 +142,7 @@ impl Attempt<'_> {
             if Instant::now() >= give_up {
                 return Ok(IsCleanupNeeded::Unclear(why));
             }
-            self.lease.pause(backoff.next()).await?;
+            self.pause_before_retry(backoff.next()).await?;
         }
     }
 
@@ -213,9 +213,8 @@ impl Attempt<'_> {
                 ConditionState::Waiting(why) | ConditionState::Inconclusive(why) if is_over => {
                     break StepResult::Failed(format!("time is up: {why}"));
                 }
-                ConditionState::Waiting(_) | ConditionState::Inconclusive(_) => {
-                    self.lease.pause(backoff.next()).await?
-                }
+                ConditionState::Waiting(_) => self.lease.pause(backoff.next()).await?,
+                ConditionState::Inconclusive(_) => self.pause_before_retry(backoff.next()).await?,
             }
         };
         self.store_result(Phase::Stop, index, &result, StepOutcome::default()).await?;

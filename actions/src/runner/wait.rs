@@ -115,7 +115,11 @@ impl Attempt<'_> {
                 return Ok(StepResult::Cancelled(by));
             }
             let over = Timestamp::now() >= until;
-            let line = match live::check_conditions(cluster, conditions, over).await {
+            let state = live::check_conditions(cluster, conditions, over).await;
+            if matches!(state, ConditionState::Inconclusive(_)) {
+                Box::pin(self.yield_to_better_connection()).await?;
+            }
+            let line = match state {
                 ConditionState::Holds => return Ok(StepResult::Done),
                 ConditionState::Fails(why) => return Ok(StepResult::Failed(why)),
                 ConditionState::Waiting(why) if over => {

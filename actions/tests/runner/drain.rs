@@ -168,14 +168,14 @@ async fn cordoned(name: &str, deployment: Value) -> Environment {
 }
 
 /// Creates the disruption budget `keep`, which keeps this many pods of `checkout`.
-async fn keep_pods(env: &Environment, pods: u32) {
+pub async fn keep_pods(env: &Environment, pods: u32) {
     env.practice.apply(json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
         "metadata": {"name": "keep", "namespace": NAMESPACE},
         "spec": {"minAvailable": pods, "selector": {"matchLabels": {"app": "checkout"}}}}));
     env.practice.settled().await;
 }
 
-async fn blocked_by_budget(env: &Environment, id: RequestId) {
+pub async fn blocked_by_budget(env: &Environment, id: RequestId) {
     let progress = async || env.view(id).await.run?.progress.filter(|line| line.contains("budgets"));
     eventually("the budget", progress).await;
 }

@@ -23,6 +23,7 @@ mod fault;
 mod first_change;
 mod freeze;
 mod gitops;
+mod handover;
 mod helm;
 pub mod hpa;
 mod impersonate;

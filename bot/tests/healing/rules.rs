@@ -115,6 +115,21 @@ async fn a_takeover_ends_the_retries_of_a_step() {
     assert_eq!((incident.healings[0].result, incident.escalated), (Some(HealingResult::NotDone), None));
 }
 
+#[tokio::test]
+async fn a_step_that_was_planned_during_a_crash_is_not_requested_after_a_takeover() {
+    let mut sim = Simulation::with_firing_alert("healing_crash_taken").await;
+    let silent = environment::served(Router::new().fallback(std::future::pending::<()>)).await;
+    sim.use_cluster(cluster_config("dead", &silent));
+    let has_started = async || !sim.open_incident().await.healings.is_empty();
+    // Simulate a crash while the first step waits for its plan.
+    tokio::select! {
+        () = sim.reconcile() => {}
+        () = eventually("the start of the rule", has_started) => {}
+    }
+    sim.intervene(&actor("bob"), Intervention::TakeOver).await;
+    assert_eq!(sim.reconciled_incident().await.0.healings[0].result, Some(HealingResult::NotDone));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_step_is_requested_after_an_outage_and_cancelled_if_the_alert_resolves_before_its_start() {
     let (mut sim, shop) = (Simulation::new("healing_outage_ends").await, Shop::start().await);
@@ -286,7 +301,13 @@ async fn a_rule_runs_its_else_if_the_runner_cancels_its_request_and_the_alert_st
     let mut sim = with_overtaken_request("healing_overtaken", &shop).await;
     assert_eq!(sim.reconciled_incident().await.0.escalated, None, "the other change may still help");
     sim.advance_minutes(6);
-    assert!(sim.reconciled_incident().await.0.escalated.is_some());
+    assert_eq!(
+        sim.reconciled_incident().await.0.escalated,
+        None,
+        "after an outage, the alert may be outdated"
+    );
+    sim.advance_minutes(6);
+    assert!(sim.reconciled_incident().await.0.escalated.is_some(), "the time starts again only once");
     let card = format!("{:?}", sim.incident_card().await);
     assert!(card.contains("cancelled, and the problem remained"), "{card}");
 }

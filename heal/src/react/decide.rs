@@ -246,6 +246,7 @@ impl Decider<'_> {
             acted: false,
             rolled_back: false,
             retrying_since: None,
+            checked_at: None,
         }
     }
 

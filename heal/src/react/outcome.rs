@@ -107,11 +107,13 @@ pub enum NextMove {
     Wait,
 }
 
-/// Postpones the incident, unless another replica has already advanced it.
+/// Postpones the incident and stores `next` as its execution, unless another replica has already
+/// advanced it.
 pub async fn pause(
     healer: &Healer,
     id: IncidentId,
     execution: &RuleExecution,
+    next: RuleExecution,
     until: Timestamp,
     now: Timestamp,
 ) -> Result<NextMove> {
@@ -120,6 +122,7 @@ pub async fn pause(
         .ledger
         .change_incident(id, &none, now, |HealingState { incident, handling, .. }| {
             let is_current = handling.execution.as_ref() == Some(execution);
+            let handling = Handling { execution: Some(next), ..handling };
             (is_current.then(|| HealingChange::new(incident, handling, until)), ())
         })
         .await?;

@@ -38,7 +38,7 @@ pub async fn run(
     match execution.task {
         Task::Ask { request } => {
             let view = if is_new { None } else { healer.ledger.view(request).await? };
-            match (view, why_stop_retrying(incident, execution)) {
+            match (view, why_not_submit(incident, execution)) {
                 (Some(view), _) => follow(healer, incident, execution, view, now).await,
                 (None, Some(why)) => {
                     let abandoned = StepEvent::Abandoned { note: Some(why), about: None };
@@ -48,25 +48,30 @@ pub async fn run(
             }
         }
         Task::Tell => record(healer, incident, execution, StepEvent::Notify, now).await,
-        Task::Wait { until } if now < until => pause(healer, incident.id, execution, until, now).await,
+        Task::Wait { until } if now < until => {
+            pause(healer, incident.id, execution, execution.clone(), until, now).await
+        }
         Task::Wait { .. } => record(healer, incident, execution, done(StepEnd::Done), now).await,
-        Task::Verify { until } => {
+        Task::Verify { .. } => {
             let failed = verify(healer, execution).await?;
-            if failed.is_empty() || now >= until {
-                return record(healer, incident, execution, StepEvent::Verified { failed }, now).await;
+            let next = execution.clone().after_failed_check(now);
+            match next.task {
+                Task::Verify { until } if !failed.is_empty() && now < until => {
+                    pause(healer, incident.id, execution, next, (now + VERIFY_EVERY).min(until), now).await
+                }
+                _ => record(healer, incident, execution, StepEvent::Verified { failed }, now).await,
             }
-            pause(healer, incident.id, execution, (now + VERIFY_EVERY).min(until), now).await
         }
     }
 }
 
-/// Returns why Petrel must stop retrying a step, or `None` if the retries can continue.
-fn why_stop_retrying(incident: &Incident, execution: &RuleExecution) -> Option<String> {
-    execution.retrying_since?;
-    match incident.attended_by() {
-        Some(by) => Some(Reason::TakenOver { by: by.to_string() }.to_string()),
-        None => (incident.active == 0 && !execution.failed).then(|| "the alert has resolved".to_string()),
+/// Returns why Petrel must not submit a step's request, for example after a crash or a retry.
+fn why_not_submit(incident: &Incident, execution: &RuleExecution) -> Option<String> {
+    if let Some(by) = incident.attended_by() {
+        return Some(Reason::TakenOver { by: by.to_string() }.to_string());
     }
+    let has_resolved = execution.retrying_since.is_some() && incident.active == 0 && !execution.failed;
+    has_resolved.then(|| "the alert has resolved".to_string())
 }
 
 /// Submits the request of a step. Its id is already stored.

@@ -33,33 +33,29 @@ pub async fn work(healer: Healer) {
 }
 
 async fn check(healer: &Healer, cluster: &str, now: Timestamp) -> Result<()> {
-    let turn = healer
-        .ledger
-        .change_storm(cluster, now, |StormState { storm, load }| {
-            let (after, turn) = storm.update(load, now);
-            let kind = match turn {
-                StormTransition::None => None,
-                StormTransition::Begins => Some(entry_kind::STORM_BEGAN),
-                StormTransition::Ends => Some(entry_kind::STORM_ENDED),
-            };
-            let entry = kind.map(|kind| HealingEntry {
-                kind,
-                actor: "petrel".into(),
-                request: None,
-                body: json!({ "cluster": cluster, "open": load.unhealthy, "arrivals": load.arrivals }),
-            });
-            ((after != storm).then_some(StormChange { storm: after, entry }), turn)
+    let decide = |StormState { storm: before, load }| {
+        let (storm, transition) = before.update(load, now);
+        let (kind, notice) = match transition {
+            StormTransition::None => {
+                return (storm != before).then(|| StormChange { storm, entry: None, messages: Vec::new() });
+            }
+            StormTransition::Begins => {
+                (entry_kind::STORM_BEGAN, HealingNotice::StormBegan { cluster: cluster.into() })
+            }
+            StormTransition::Ends => {
+                (entry_kind::STORM_ENDED, HealingNotice::StormEnded { cluster: cluster.into() })
+            }
+        };
+        let body = json!({ "cluster": cluster, "open": load.unhealthy, "arrivals": load.arrivals });
+        let entry = Some(HealingEntry { kind, actor: "petrel".into(), request: None, body });
+        let message = |room| {
+            (format!("storm:{cluster}:{transition:?}:{}:{room}", now.as_microsecond()), room, json!(notice))
+        };
+        Some(StormChange {
+            storm,
+            entry,
+            messages: healer.rooms.of(Some(cluster)).into_iter().map(message).collect(),
         })
-        .await?;
-    let name = cluster.to_string();
-    let notice = match turn {
-        StormTransition::None => return Ok(()),
-        StormTransition::Begins => HealingNotice::StormBegan { cluster: name },
-        StormTransition::Ends => HealingNotice::StormEnded { cluster: name },
     };
-    for room in healer.rooms.of(Some(cluster)) {
-        let key = format!("storm:{cluster}:{turn:?}:{}:{room}", now.as_microsecond());
-        healer.ledger.post(&key, &room, None, &json!(notice)).await?;
-    }
-    Ok(())
+    healer.ledger.change_storm(cluster, now, decide).await
 }

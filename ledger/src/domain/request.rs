@@ -81,10 +81,8 @@ impl Request {
     pub fn allows_pull_request(&self) -> bool {
         match self.state {
             // A dry run skips some checks, so it could stand in for a refused request.
-            RequestState::Planned
-            | RequestState::Denied
-            | RequestState::Cancelled
-            | RequestState::Expired => false,
+            _ if self.ask.dry_run => false,
+            RequestState::Denied | RequestState::Cancelled | RequestState::Expired => false,
             RequestState::Refused => self.decision.needs_pull_request(),
             _ => true,
         }

@@ -8,7 +8,7 @@ use std::{
     fs::{self, File, Metadata},
     hash::{DefaultHasher, Hasher},
     io::{self, Read},
-    os::unix::fs::{FileExt, MetadataExt},
+    os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -132,7 +132,7 @@ impl GzipReader {
 
 impl FileContent {
     pub fn open(path: &Path) -> io::Result<FileContent> {
-        let file = File::open(path)?;
+        let file = open_without_foreign_link(path)?;
         if !is_compressed(path) {
             return Ok(FileContent::Plain(file));
         }
@@ -168,6 +168,25 @@ impl FileContent {
     pub fn begins_with(&mut self, beginning: &FileFingerprint) -> bool {
         beginning.is_empty() || self.beginning(beginning.length).is_ok_and(|own| own == *beginning)
     }
+}
+
+/// Opens a file. Follows a symbolic link only if it belongs to root or to the owner of the file.
+/// Otherwise a user who can write the folder of a log could read all files of the agent.
+fn open_without_foreign_link(path: &Path) -> io::Result<File> {
+    // Without `O_NONBLOCK`, opening a named pipe would wait for its writer.
+    let open = |flags| File::options().read(true).custom_flags(libc::O_NONBLOCK | flags).open(path);
+    let link = fs::symlink_metadata(path)?;
+    if !link.is_symlink() {
+        return open(libc::O_NOFOLLOW);
+    }
+    let file = open(0)?;
+    if link.uid() != 0 && link.uid() != file.metadata()?.uid() {
+        return Err(io::Error::new(
+            io::ErrorKind::PermissionDenied,
+            "it is a link to the file of another user",
+        ));
+    }
+    Ok(file)
 }
 
 impl FileFingerprint {
@@ -213,5 +232,18 @@ mod tests {
         }
         let parts = parts(&folder.path().join("access_log"), Framing::Lines).unwrap();
         assert!(parts.len() == 3 && parts.iter().all(|part| !part.path.ends_with("access_log_ssl")));
+    }
+
+    #[test]
+    fn a_link_cannot_reveal_the_file_of_another_user() {
+        let folder = tempfile::tempdir().unwrap();
+        let (private, link) = (folder.path().join("private"), folder.path().join("app.log"));
+        fs::write(&private, "secret").unwrap();
+        std::os::unix::fs::symlink(&private, &link).unwrap();
+        assert!(FileContent::open(&link).is_ok());
+        if std::os::unix::fs::lchown(&link, Some(12_345), None).is_err() {
+            return println!("skipped: only root can change the owner of a link");
+        }
+        assert!(FileContent::open(&link).is_err());
     }
 }

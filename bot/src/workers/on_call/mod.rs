@@ -32,6 +32,7 @@ pub async fn work(app: App) {
     let mut known_since: BTreeMap<&str, Instant> =
         rotations.iter().map(|name| (*name, Instant::now())).collect();
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
+    let mut are_cards_outdated = false;
     while ticker.next().await {
         let mut unreadable = 0;
         for name in &rotations {
@@ -50,8 +51,14 @@ pub async fn work(app: App) {
                     None
                 }
             };
-            if let Err(error) = store(&app, name, on_call).await {
-                tracing::warn!(%error, "cannot redraw cards that name who is on call");
+            are_cards_outdated |= set_on_call(&app, name, on_call);
+        }
+        if are_cards_outdated {
+            match redraw_undecided(&app).await {
+                Ok(()) => are_cards_outdated = false,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot redraw cards that name who is on call; trying again")
+                }
             }
         }
         app.metrics.set_unreadable_schedules(unreadable);
@@ -89,9 +96,10 @@ fn named(people: &[(Person, String)], texts: &[String]) -> BTreeSet<Person> {
     named.map(|(person, _)| person.clone()).collect()
 }
 
-async fn store(app: &App, name: &str, on_call: Option<BTreeSet<Person>>) -> Result<(), LedgerError> {
+/// Tells the policy who is on call. Returns whether that has changed.
+fn set_on_call(app: &App, name: &str, on_call: Option<BTreeSet<Person>>) -> bool {
     if !app.policy.set_on_call(name, on_call.clone()) {
-        return Ok(());
+        return false;
     }
     match on_call {
         Some(people) if !people.is_empty() => {
@@ -103,6 +111,10 @@ async fn store(app: &App, name: &str, on_call: Option<BTreeSet<Person>>) -> Resu
             "no known person is on call now, so everybody listed in the policy's [[on_call]] may approve"
         ),
     }
+    true
+}
+
+async fn redraw_undecided(app: &App) -> Result<(), LedgerError> {
     let waiting: Vec<_> = app.ledger.undecided().await?.iter().map(|view| view.request.id).collect();
     app.ledger.redraw(&waiting).await
 }

@@ -14,6 +14,11 @@ use std::{fmt, time::Duration};
 /// Steps that notify people instead of submitting a request.
 pub const TO_PEOPLE: [&str; 2] = ["notify", "escalate"];
 
+/// A longer gap between two checks of `verify` means that Petrel or its database was down.
+const MAX_CHECK_GAP: SignedDuration = SignedDuration::from_secs(30);
+/// Maximum time for `verify` after an outage. Alertmanager repeats a message within this time.
+const MAX_TIME_AFTER_OUTAGE: Duration = Duration::from_secs(300);
+
 /// One execution of a rule for an incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RuleExecution {
@@ -52,6 +57,9 @@ pub struct RuleExecution {
     /// a request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retrying_since: Option<Timestamp>,
+    /// When `verify` began, or last checked its conditions. `None` after its deadline was extended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checked_at: Option<Timestamp>,
 }
 
 /// A step of a rule with its actual target and numbers.
@@ -177,6 +185,22 @@ impl RuleExecution {
         }
     }
 
+    /// Records a failed check of `verify`. After an outage, the time limit starts again, once.
+    /// Otherwise `else` would run before the sender of the alert could report its end again.
+    pub fn after_failed_check(mut self, now: Timestamp) -> RuleExecution {
+        let (Task::Verify { until }, Some(verify), Some(checked_at)) =
+            (&mut self.task, &self.verify, self.checked_at)
+        else {
+            return self;
+        };
+        let had_outage = now.duration_since(checked_at) > MAX_CHECK_GAP;
+        if had_outage {
+            *until = (*until).max(now + verify.within.min(MAX_TIME_AFTER_OUTAGE));
+        }
+        self.checked_at = (!had_outage).then_some(now);
+        self
+    }
+
     /// Decides what follows a check of the rule's `verify` conditions. Pass `holds = false` if a
     /// condition is false or cannot be evaluated.
     pub fn after_verification(self, holds: bool, fresh: RequestId, now: Timestamp) -> Next {
@@ -249,6 +273,7 @@ impl RuleExecution {
             (None, None) if self.heals() && !self.acted => return Next::Over(HealingResult::NotDone),
             (None, None) => return Next::Over(HealingResult::Effective),
         };
+        self.checked_at = matches!(self.task, Task::Verify { .. }).then_some(now);
         Next::Go(self)
     }
 }
@@ -334,6 +359,7 @@ mod tests {
             acted: false,
             rolled_back: false,
             retrying_since: None,
+            checked_at: None,
         };
         running(running(execution.begin(NOW)).after_step(end, RequestId::new(), NOW))
     }

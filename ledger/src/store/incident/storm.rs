@@ -3,9 +3,11 @@
 use super::signed::StormRow;
 use super::{HealingEntry, document, record_all, signed};
 use crate::incident::{Storm, StormCounts};
+use crate::store::outbox::{FixedCard, post_card};
 use crate::store::time::utc;
-use crate::{Ledger, Result, sql};
+use crate::{Ledger, Result, RoomId, Wake, sql};
 use jiff::{SignedDuration, Timestamp};
+use serde_json::Value;
 use sqlx::PgConnection;
 use std::collections::BTreeSet;
 
@@ -22,24 +24,25 @@ pub struct StormState {
 pub struct StormChange {
     pub storm: Storm,
     pub entry: Option<HealingEntry>,
+    /// Messages for chat rooms: idempotency key, room and content.
+    pub messages: Vec<(String, RoomId, Value)>,
 }
 
 impl Ledger {
     /// Updates the storm state of a cluster. `decide` computes the change. `None` writes nothing.
-    pub async fn change_storm<T>(
+    pub async fn change_storm(
         &self,
         cluster: &str,
         now: Timestamp,
-        decide: impl FnOnce(StormState) -> (Option<StormChange>, T),
-    ) -> Result<T> {
+        decide: impl FnOnce(StormState) -> Option<StormChange>,
+    ) -> Result<()> {
         let db_error = sql("check for an alert storm");
         let mut tx = self.begin().await.map_err(db_error)?;
         let query =
             sqlx::query!("select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext($1))", cluster);
         query.execute(&mut *tx).await.map_err(db_error)?;
         let state = self.storm_state(&mut tx, Some(cluster), now).await?;
-        let (change, outcome) = decide(state);
-        if let Some(StormChange { storm, entry }) = change {
+        if let Some(StormChange { storm, entry, messages }) = decide(state) {
             let (doc, is_active) = (document(&storm), storm != Storm::Calm);
             let query = sqlx::query!(
                 "/* incident.storm */ insert into storm (cluster, doc, rages, signature) values ($1, $2::text::json, $3, $4)
@@ -51,9 +54,15 @@ impl Ledger {
             );
             query.execute(&mut *tx).await.map_err(db_error)?;
             record_all(&mut tx, entry.as_slice(), now).await?;
+            for (key, room, content) in &messages {
+                post_card(&mut *tx, &self.keys, FixedCard { key, room, only_for: None, content }).await?;
+            }
             tx.commit().await.map_err(db_error)?;
+            if !messages.is_empty() {
+                self.wake(Wake::Card);
+            }
         }
-        Ok(outcome)
+        Ok(())
     }
 
     pub(super) async fn storm_state(
