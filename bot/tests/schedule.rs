@@ -176,3 +176,34 @@ async fn a_schedule_does_not_repeat_an_open_request_of_a_person() {
     nightly.next().await;
     assert_eq!(nightly.states().await, [RequestState::Awaiting]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_denial_at_an_approve_step_pauses_a_schedule() {
+    let runbook = r#"runbook "web-ask" {
+      about "Ask before the change"
+      target web: "Deployment"
+      then [ approve within 1h, set(web.spec.replicas: web.spec.replicas + 1) ]
+    }"#;
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("ask.heal"), runbook).unwrap();
+    let env =
+        Environment::with("schedule_step", &format!("{NIGHTLY}[heal]\nrules = {:?}\n", folder.path())).await;
+    let (app, bob) = (&env.app, actor("bob"));
+    let mut scheduled = app.config.schedules[0].clone();
+    scheduled.line = "web-ask deploy/checkout -n shop -c prod-eu".into();
+    schedule::run(app, &scheduled, Utc::now(), Timestamp::now()).await.unwrap();
+    let card = eventually("the card", async || {
+        env.cards("ops", "bob").await.into_iter().find(|card| card.subject.is_some())
+    })
+    .await;
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    let id = card.subject.unwrap().as_request();
+    let view = async || app.ledger.view(id).await.unwrap().unwrap();
+    eventually("the question", async || view().await.asks().is_some()).await;
+    let denial = actions::gate::RunAnswer::new(id, &bob, ledger::RunChoice::Deny);
+    app.gate.answer(denial, Timestamp::now()).await.unwrap();
+    eventually("the end", async || view().await.request.state.is_final()).await;
+    schedule::run(app, &scheduled, Utc::now() + TimeDelta::hours(1), Timestamp::now()).await.unwrap();
+    let all = app.ledger.requests(&RequestFilter { limit: 9, ..RequestFilter::default() }).await.unwrap();
+    assert_eq!(all.len(), 1);
+}

@@ -8,7 +8,7 @@ use crate::objects::KindAndName;
 use crate::policy::Access;
 use crate::runbook::Runbook;
 use futures::future::BoxFuture;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{BlastRadius, Flow, Ledger, LedgerError, Person, Plan, RequestId, Risk, Target, Verify};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -39,6 +39,11 @@ pub trait Action: Send + Sync {
     /// request instead of planning it again.
     fn is_relative(&self, _parameters: &Value) -> bool {
         false
+    }
+
+    /// Returns how long after its request a change may start, if its plan depends on the time.
+    fn plan_lasts(&self, _parameters: &Value) -> Option<SignedDuration> {
+        None
     }
 
     /// Returns a plan with all steps of the action.

@@ -70,6 +70,10 @@ impl Action for Hpa {
         }
     }
 
+    fn plan_lasts(&self, parameters: &Value) -> Option<jiff::SignedDuration> {
+        (parameters["do"] != "rollback").then(|| half_horizon(parameters))
+    }
+
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
         match context.parameters["do"].as_str() {
             Some("rollback") => Box::pin(retry_on_conflict(move || rollback(context))),
@@ -96,7 +100,7 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     } else if let (Some(hpa), Some(current)) = (&found.hpa, &current) {
         let name = text(hpa, "/metadata/name");
         let needs_schedule = match Floors::of(hpa) {
-            Some(old) => old.end() - half_horizon(&context) <= context.at,
+            Some(old) => old.end() - half_horizon(context.parameters) <= context.at,
             None => floors.is_some(),
         };
         if let Some(why) = why_unchanged(&found.proposal, current).filter(|_| !needs_schedule) {
@@ -175,10 +179,9 @@ fn impact(replicas: u32, wanted: &Autoscaler, is_new: bool) -> BlastRadius {
 }
 
 pub(super) fn wish(context: &PlanContext<'_>) -> ProposalOptions {
-    let hours = context.parameters["hours"].as_u64().unwrap_or(24);
     ProposalOptions {
         load: context.parameters["load"].as_str().map(str::to_string),
-        horizon: Duration::from_secs(hours * 3600),
+        horizon: horizon(context.parameters),
         least: context.parameters["min"].as_u64().and_then(|least| u32::try_from(least).ok()),
         at: context.at,
     }
@@ -218,8 +221,12 @@ fn floors(found: &ExplainedProposal, context: &PlanContext<'_>) -> Option<Floors
 }
 
 /// Returns half the forecast horizon. Petrel renews a schedule that ends within this time.
-fn half_horizon(context: &PlanContext<'_>) -> jiff::SignedDuration {
-    jiff::SignedDuration::from_secs(wish(context).horizon.as_secs() as i64 / 2)
+fn half_horizon(parameters: &Value) -> jiff::SignedDuration {
+    jiff::SignedDuration::from_secs(horizon(parameters).as_secs() as i64 / 2)
+}
+
+fn horizon(parameters: &Value) -> Duration {
+    Duration::from_secs(parameters["hours"].as_u64().unwrap_or(24) * 3600)
 }
 
 /// Changes an existing HPA. Undo restores each field and the annotations.

@@ -248,7 +248,7 @@ pub fn may_be_shortened(object: &Value) -> bool {
 }
 
 /// Adds the kind and the version, which the API server omits in lists. Removes `managedFields` from
-/// the most numerous kinds. Refuses a huge object in the list of a namespace, and marks it in others.
+/// the most numerous kinds. Refuses a huge object in the list of a namespace, or else marks it.
 fn normalized(mut item: Value, api_version: &str, kind: &str, namespace: Option<&str>) -> Result<Value> {
     if item.is_object() && is_huge(&item) {
         if namespace.is_some() {

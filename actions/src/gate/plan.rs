@@ -49,6 +49,13 @@ impl Submission<'_> {
         };
         let cluster = gate.clusters.get(&ask.target.cluster).map_err(Unplanned::no_plan)?;
         self.check_names(action.definition()).map_err(Unplanned::no_plan)?;
+        if let Some((start, lasts)) = ask.not_before.zip(action.plan_lasts(full_parameters))
+            && start.duration_since(now) > lasts
+        {
+            let why =
+                format!("at: this plan is valid only for {lasts:#}; request the change closer to its start");
+            return Err(Unplanned::no_plan(why));
+        }
         let activity =
             gate.ledger.activity(&ask.person, &ask.action, &ask.target, policy.needed_counts(), now).await?;
         let asked = RequestFacts { who, ask, cluster_labels: cluster.labels(), activity: &activity, now };

@@ -84,8 +84,11 @@ impl Gate {
             Ok(planned) => planned,
             Err(unplanned) => return self.reject(&submission.ask, unplanned, now).await,
         };
-        let temporary = Box::pin(submission.make_temporary_if_reverted(&planned)).await;
-        let PlannedRequest { cluster, plan, masked, activity } = temporary.unwrap_or(planned);
+        let PlannedRequest { cluster, plan, masked, activity } =
+            match Box::pin(submission.make_temporary_if_reverted(planned)).await {
+                Ok(planned) => planned,
+                Err(unplanned) => return self.reject(&submission.ask, unplanned, now).await,
+            };
         let ask = submission.ask;
         let asked =
             RequestFacts { who: &who, ask: &ask, cluster_labels: cluster.labels(), activity: &activity, now };

@@ -12,7 +12,7 @@ use fields::overrides;
 use futures::future::join_all;
 use jiff::Timestamp;
 use ledger::{ObjectRef, PatchKind, Plan, Step, has_placeholder};
-use owner::{Owner, RevertPrediction, Tool};
+use owner::{MAX_WAIT_S, Owner, RevertPrediction, Tool, is_outage};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -209,8 +209,15 @@ async fn predict_revert(cluster: &Cluster, object: &ObjectRef, change: &Value) -
         return Some(RevertPrediction { warning, in_manifests: false, within_s: None });
     }
     let owner = Owner::of(&seen)?;
-    let source = owner.source(cluster, object, &seen).await.ok().flatten();
-    owner.predict_revert(source.as_ref(), &seen, change)
+    match owner.source(cluster, object, &seen).await {
+        // Assume the worst. Otherwise one failed call would skip the check after the next sync.
+        Err(error) if is_outage(&error) => {
+            owner.reverts(&seen, change)?;
+            let unknown = unknown_revert(&format!("Petrel cannot read the settings of {owner}"));
+            Some(RevertPrediction { in_manifests: owner.is_certain, within_s: Some(MAX_WAIT_S), ..unknown })
+        }
+        source => owner.predict_revert(source.ok().flatten().as_ref(), &seen, change),
+    }
 }
 
 fn unknown_revert(why: &str) -> RevertPrediction {

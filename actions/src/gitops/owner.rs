@@ -81,7 +81,7 @@ pub fn is_outage(error: &ClusterError) -> bool {
 
 /// Maximum of [`RevertPrediction::within_s`].
 /// Petrel does not wait longer for a tool to revert a change.
-const MAX_WAIT_S: u32 = 600;
+pub const MAX_WAIT_S: u32 = 600;
 
 /// Prints `Argo CD (application shop)`.
 impl fmt::Display for Owner {

@@ -202,13 +202,22 @@ impl<'a> Attempt<'a> {
         self.lease.pause(pause).await
     }
 
-    /// Reports in the log and on the request's card that a call failed and will be retried.
+    /// Like [`Attempt::show_retry`], unless a better connection can take over.
     pub async fn report_retry(
         &self,
         error: &(impl Display + Sync),
         reported: &mut ReportedError,
     ) -> Result<()> {
         Box::pin(self.yield_to_better_connection()).await?;
+        self.show_retry(error, reported).await
+    }
+
+    /// Reports in the log and on the request's card that a call failed and will be retried.
+    pub async fn show_retry(
+        &self,
+        error: &(impl Display + Sync),
+        reported: &mut ReportedError,
+    ) -> Result<()> {
         if !reported.update(error) {
             return Ok(());
         }

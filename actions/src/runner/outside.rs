@@ -192,13 +192,13 @@ impl<'a> Attempt<'a> {
             {
                 return Ok((StepResult::Cancelled(by), None));
             }
-            match phase {
-                Phase::Undo => self.report_retry(&why, &mut reported).await?,
-                _ => tracing::info!(step = index, why, "the call to a service failed; retrying"),
-            }
-            // The next worker could not tell whether another kind of call has happened.
+            // Hand over only GET and PUT. The next worker must not repeat other methods.
             if can_repeat {
                 Box::pin(self.yield_to_better_connection()).await?;
+            }
+            match phase {
+                Phase::Undo => self.show_retry(&why, &mut reported).await?,
+                _ => tracing::info!(step = index, why, "the call to a service failed; retrying"),
             }
             self.lease.pause(backoff.next()).await?;
         }

@@ -189,6 +189,12 @@ impl Attempt<'_> {
     /// if the step's object has not, for example if more pods read a ConfigMap.
     async fn check_plan(&mut self, step: &Step) -> Result<Recheck, PlanError> {
         let (request, plan) = (self.request(), self.plan());
+        if let Some(lasts) =
+            catalogue::action(&plan.action).and_then(|action| action.plan_lasts(&plan.parameters))
+            && Timestamp::now().duration_since(request.created_at) > lasts
+        {
+            return Err(PlanError::Invalid(format!("it is older than {lasts:#}")));
+        }
         let seen = match (step, step.object()) {
             (Step::Create { .. }, _) | (_, None) => None,
             (_, Some(object)) => Some(self.cluster.get(object).await?),

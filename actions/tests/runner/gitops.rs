@@ -227,6 +227,27 @@ async fn healing_makes_a_temporary_change_where_a_tool_would_revert_it() {
 }
 
 #[tokio::test]
+async fn an_outage_does_not_make_a_healing_lasting() {
+    let healer = "[[machine]]\nname = \"healer\"\nidentities = [\"alert:*\"]\ngroups = [\"machines\"]\n";
+    let env = Environment::new("runner_healing_outage").await.with_rules(healer);
+    application(&env, json!({})).await;
+    let ask = env.planned("scale deploy/checkout 4", |_| {}).await.ask;
+    let ask = Ask { actor: "alert:Busy".parse().unwrap(), ..ask };
+    env.practice.faults().fail_only("/applications");
+    env.practice.faults().fail_next(1, 503);
+    let once = Ask { key: RequestId::new().to_string(), dry_run: true, ..ask.clone() };
+    let outcome = env.gate().submit(once, &RequestOrigin::Other, Timestamp::now()).await.unwrap();
+    let SubmitOutcome::Request { request, .. } = outcome else { panic!("no request: {outcome:?}") };
+    assert_eq!(request.ask.parameters["for_s"], 7200);
+    env.practice.faults().fail_share(1.0, 503);
+    let outcome = env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.unwrap();
+    assert!(
+        matches!(outcome, SubmitOutcome::Rejected(actions::gate::Rejection::Unavailable(_))),
+        "{outcome:?}"
+    );
+}
+
+#[tokio::test]
 async fn healing_joins_the_pause_of_another_temporary_change() {
     let healer = "[[machine]]\nname = \"healer\"\nidentities = [\"alert:*\"]\ngroups = [\"machines\"]\n";
     let env = Environment::new("runner_healing_paused").await.with_rules(healer);

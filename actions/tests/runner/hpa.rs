@@ -413,6 +413,23 @@ async fn a_part_of_the_measurements_does_not_count_against_a_proposal() {
 }
 
 #[tokio::test]
+async fn a_proposal_does_not_start_after_half_of_its_forecast() {
+    let env = Environment::with_prometheus("runner_hpa_late", &prometheus(0.02).await.url).await;
+    shop(&env, Some(generous())).await;
+    let (line, now) = ("hpa propose deploy/checkout", jiff::Timestamp::now());
+    let not_before = Some(now + jiff::SignedDuration::from_hours(13));
+    let ask = ledger::Ask { not_before, ..env.planned(line, |_| {}).await.ask };
+    let outcome = env.gate().submit(ask, &ledger::RequestOrigin::Other, now).await.unwrap();
+    assert!(format!("{outcome:?}").contains("this plan is valid only for 12h"), "{outcome:?}");
+
+    // Simulate a long wait with a forecast that ends at once.
+    let id = env.ask_with(line, |plan| plan.parameters["hours"] = 0.into()).await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("it is older than"), "{note}");
+}
+
+#[tokio::test]
 async fn there_is_no_proposal_without_recent_samples() {
     let last: jiff::Timestamp = "2026-11-20T11:00:00Z".parse().unwrap();
     let prometheus = multiplied(0.02, move |at| if at > last.as_second() { f64::NAN } else { 1.0 }).await;

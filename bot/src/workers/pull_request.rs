@@ -10,8 +10,11 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Checks pull requests until Petrel stops. All replicas share this work.
+/// The identity that ends a temporary change after the merge of its pull request.
+pub const MERGE: &str = "git:merge";
+
 pub async fn work(app: App) {
-    let Ok(merge) = "git:merge".parse::<Actor>() else { return };
+    let Ok(merge) = MERGE.parse::<Actor>() else { return };
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         if let Err(error) = poll_pull_requests(&app, &merge, Timestamp::now()).await {

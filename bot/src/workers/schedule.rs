@@ -5,6 +5,7 @@
 //! the next one replaces it on its card, but only if the plan differs. The room also gets the
 //! answers to commands that change nothing, such as `cost`, and the reasons for refused commands.
 
+use super::pull_request::MERGE;
 use crate::app::App;
 use crate::cards::{Card, Tone, code_span, draw, visible::without_backticks};
 use crate::commands::answer::{IncomingCommand, answer_command};
@@ -13,6 +14,7 @@ use crate::commands::line::{ask_without_room, guard};
 use crate::commands::reply::Reply;
 use crate::config::ScheduledCommand;
 use actions::gate::{Explanation, Rejection, SubmitOutcome};
+use actions::runner::denial;
 use actions::secret::hide_typed;
 use chrono::{DateTime, TimeDelta, Utc};
 use jiff::{SignedDuration, Timestamp};
@@ -106,10 +108,10 @@ fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAc
     let Some(last) = last.filter(|last| now.duration_since(last.updated_at) < REPEAT_COOLDOWN) else {
         return ScheduleAction::Ask;
     };
+    // The runner cancels a request without an identity, for example if it has nothing to do.
+    let is_cancelled = last.cancel.as_ref().is_some_and(|by| by.as_str() != MERGE);
     match last.state {
-        // The runner has cancelled the request, for example because it had nothing to do.
-        RequestState::Cancelled if last.cancel.is_none() => ScheduleAction::Ask,
-        RequestState::Denied | RequestState::Cancelled => {
+        state if is_cancelled || state == RequestState::Denied => {
             ScheduleAction::Skip("somebody denied or cancelled the same request within the last day")
         }
         RequestState::Expired => ScheduleAction::Renew(last),
@@ -168,6 +170,11 @@ async fn run_line(
             _ => show(app, scheduled, request, &earlier, now).await,
         };
     }
+    if has_denied_step(app, &earlier, &scheduled.actor, now).await? {
+        let why = "somebody denied a step of the same request within the last day";
+        tracing::info!(schedule = scheduled.name, why, "skipped a scheduled command");
+        return Ok(());
+    }
     let mut ask = ask_without_room(&scheduled.actor, key, line);
     ask.why = ask.why.or_else(|| Some(format!("schedule {}", scheduled.name)));
     let renewed = match next(&earlier, &scheduled.actor, now) {
@@ -214,6 +221,18 @@ async fn run_line(
             report_not_run(app, scheduled, &refusal.to_string(), now).await
         }
     }
+}
+
+/// Whether people have recently denied an `approve` step of the schedule's last request.
+async fn has_denied_step(
+    app: &App,
+    earlier: &[Request],
+    actor: &Actor,
+    now: Timestamp,
+) -> Result<bool, LedgerError> {
+    let Some(last) = earlier.iter().find(|request| request.ask.actor == *actor) else { return Ok(false) };
+    let steps = app.ledger.view(last.id).await?.map(|view| view.steps).unwrap_or_default();
+    Ok(steps.iter().filter_map(denial).any(|(_, at)| now.duration_since(at) < REPEAT_COOLDOWN))
 }
 
 /// Returns the key of a message that Petrel posts once a day, because a schedule can run every
@@ -360,6 +379,10 @@ mod tests {
         assert_eq!(next(&earlier, &actor, now), ScheduleAction::Ask);
         earlier[0].cancel = Some(actor.clone());
         assert!(matches!(next(&earlier, &actor, now), ScheduleAction::Skip(_)));
+        earlier[0].state = RequestState::RolledBack;
+        assert!(matches!(next(&earlier, &actor, now), ScheduleAction::Skip(_)), "cancelled after its change");
+        earlier[0].cancel = MERGE.parse().ok();
+        assert_eq!(next(&earlier, &actor, now), ScheduleAction::Ask);
     }
 
     #[test]

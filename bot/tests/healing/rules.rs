@@ -153,6 +153,40 @@ async fn a_step_is_requested_after_an_outage_and_cancelled_if_the_alert_resolves
     assert_eq!(state().await, Some(RequestState::Cancelled));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fix_that_became_due_during_an_outage_needs_approval() {
+    let shop = Shop::start().await;
+    let waits = r#"on alert "Sick" { then [ wait 30m, restart(workload) ] }"#;
+    let cases = [(31, false), (120, false), (120, true)];
+    for (number, (minutes, is_repeated)) in cases.into_iter().chain(cases).enumerate() {
+        let has_wait = number < cases.len();
+        let mut sim = Simulation::new(&format!("healing_overdue_{number}")).await;
+        if has_wait {
+            sim.rules = folder_with_rule(waits);
+        }
+        sim.use_cluster(shop.config());
+        report_in_shop(&sim, "firing").await;
+        if !has_wait {
+            let silence =
+                Intervention::Silence { lasts: jiff::SignedDuration::from_mins(30), why: "known".into() };
+            sim.intervene(&actor("bob"), silence).await;
+        }
+        sim.reconcile().await;
+        sim.advance_minutes(minutes);
+        if is_repeated {
+            report_in_shop(&sim, "firing").await;
+        }
+        // The policy has no approvers, so it refuses a fix that needs approval.
+        let (_, handling) = sim.reconciled_incident().await;
+        let is_refused = handling.stop_reason.is_some_and(|why| why.contains("the fix is overdue"));
+        assert_eq!(
+            (is_refused, handling.execution.is_none()),
+            (minutes > 31 && !is_repeated, is_refused),
+            "{number}"
+        );
+    }
+}
+
 /// Starts a rule that restarts a workload of `shop`. Returns the rule's request, which is approved.
 async fn start_restart(sim: &mut Simulation, shop: &Shop) -> Request {
     sim.use_cluster(shop.config());

@@ -2,6 +2,7 @@
 
 use super::caps::ExceededCap;
 use crate::rules::{ProposedSteps, RuleVerdict, UnresolvedStep};
+use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{BreakerRefusal, Incident, Silence, Storm};
 use std::fmt;
 
@@ -63,6 +64,14 @@ pub enum Reason {
     /// A condition could not be evaluated, for example because a metric is missing.
     Unknown,
     LimitsForged,
+    /// The step is [overdue](is_overdue).
+    Overdue,
+}
+
+/// Whether work is so late that Petrel was probably down. Stored alerts may then
+/// have resolved long ago.
+pub fn is_overdue(due: Timestamp, now: Timestamp) -> bool {
+    now.duration_since(due) > SignedDuration::from_mins(2)
 }
 
 /// Decides how Petrel reacts. It checks first whether to wait or to notify people,
@@ -122,6 +131,9 @@ impl fmt::Display for Reason {
             Reason::Flapping => f.write_str("the alert keeps changing between firing and resolved"),
             Reason::Storm => f.write_str("the cluster is in an alert storm"),
             Reason::Unknown => f.write_str("a condition could not be evaluated"),
+            Reason::Overdue => f.write_str(
+                "the fix is overdue, for example after an outage of Petrel, so the alert may have resolved",
+            ),
             Reason::LimitsForged => f.write_str(
                 "the rule's limits were changed in the database, but not by Petrel; see Petrel's log",
             ),

@@ -2,6 +2,7 @@
 //!
 //! Alertmanager reports no end while it silences an alert. Restoring a backup loses ends too.
 
+use super::grace_period::GracePeriod;
 use super::kubernetes::watcher_event;
 use crate::healer::Healer;
 use jiff::{SignedDuration, Timestamp};
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 /// The time allows a `repeat_interval` of one day.
 const EXPIRES_AFTER: SignedDuration = SignedDuration::from_hours(26);
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
-/// No alert expires this soon after a start, so that senders can repeat what Petrel has missed.
+/// No alert expires this soon after an outage, so that senders can repeat what Petrel has missed.
 const GRACE_PERIOD: Duration = Duration::from_secs(1800);
 /// The sources that Petrel checks itself, each followed by a cluster's name. They always report the
 /// end of an alert, but never repeat its beginning.
@@ -23,9 +24,9 @@ const OWN_SOURCES: [&str; 4] = ["kubernetes/", "inspection/", "objectives/", "ot
 /// Ends expired alerts until the process stops.
 pub async fn work(healer: Healer) {
     let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
-    let started = Instant::now();
+    let mut grace = GracePeriod::begin(GRACE_PERIOD);
     while ticker.next().await {
-        if started.elapsed() < GRACE_PERIOD {
+        if !grace.is_over(healer.ledger.ping().await.is_ok(), Instant::now()) {
             continue;
         }
         if let Err(error) = end_expired(&healer, Timestamp::now()).await {

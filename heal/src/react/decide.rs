@@ -6,7 +6,7 @@
 use super::audit::{actor, matched_name};
 use super::update::{await_next_request, escalate, escalate_block};
 use crate::healer::Rooms;
-use crate::incident::{Caps, Reaction, Reason, Situation, hides, react, rule_history};
+use crate::incident::{Caps, Reaction, Reason, Situation, hides, is_overdue, react, rule_history};
 use crate::rules::{ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, RuleVerdict, Rules, Truth};
 use jiff::{SignedDuration, Timestamp};
 use ledger::event::{Event, Fingerprint};
@@ -17,6 +17,7 @@ use ledger::incident::{
 use ledger::{HealingChange, HealingEntry, HealingState, RequestId, entry_kind};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 /// Why a fix needs approval if the workload of an alert was unknown when its incident began.
 const UNKNOWN_HISTORY: &str = "Petrel found the workload only after the incident began, so it cannot tell \
@@ -36,6 +37,8 @@ pub struct HealingFacts {
     pub replicas: HashMap<Fingerprint, u32>,
     /// Alerts and rule titles whose `exec` conditions were skipped, because healing was stopped.
     pub skipped: HashSet<(Fingerprint, String)>,
+    /// How long Petrel needed to evaluate the conditions.
+    pub took: Duration,
 }
 
 pub enum HealingDecision {
@@ -172,6 +175,11 @@ impl Decider<'_> {
                 if matches!(incident.group, Group::Name { .. }) && event.subject.workload.is_some() {
                     reasons.push(UNKNOWN_HISTORY.into());
                 }
+                if handling.next_decision.is_some_and(|due| {
+                    is_overdue(due, now - self.facts.took) && alert.reported_at < Some(due)
+                }) {
+                    reasons.push(Reason::Overdue.to_string());
+                }
                 let approval_reason = (!reasons.is_empty()).then(|| reasons.join("; "));
                 // A rule that only notifies may run, unless its commands were skipped.
                 let must_wait = |execution: &RuleExecution| is_skipped || execution.heals();
@@ -270,7 +278,12 @@ impl Decider<'_> {
         });
         let actor = actor(matched_name(incident, &execution)).to_string();
         let entry = HealingEntry { kind: entry_kind::INCIDENT_PROPOSED, actor, request: None, body };
-        let handling = Handling { note: None, execution: Some(execution), ..self.state.handling.clone() };
+        let handling = Handling {
+            note: None,
+            next_decision: None,
+            execution: Some(execution),
+            ..self.state.handling.clone()
+        };
         let mut change = HealingChange::new(incident.clone(), handling, now);
         change.entries.push(entry);
         if heals {

@@ -7,6 +7,7 @@ use super::notice::HealingNotice;
 use super::since::history_window;
 use super::update::{await_next_request, escalate, escalate_block};
 use crate::healer::{Healer, Rooms};
+use crate::incident::{Reason, is_overdue};
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{
     Handling, HealingAttempt, HealingResult, Incident, Next, ProposedStep, RuleExecution, StepEnd, Task,
@@ -41,7 +42,7 @@ pub enum StepEvent {
     },
     /// Planning failed with a temporary error, so the rule tries the step again later.
     Retry,
-    /// The rule stops retrying the step. The step never ran, so it does not count as failed.
+    /// The rule gives up the step before submitting it, so it does not count as failed.
     Abandoned {
         note: Option<String>,
         about: Option<(String, Target)>,
@@ -171,6 +172,12 @@ fn follow_up(
         handling.request = Some(view.request.id);
     }
     let mut ending = execution.clone();
+    if let Task::Wait { until } = execution.task
+        && is_overdue(until, now)
+        && state.alerts.iter().all(|(alert, _)| alert.reported_at < Some(until))
+    {
+        ending.approval_reason.get_or_insert_with(|| Reason::Overdue.to_string());
+    }
     match &event {
         StepEvent::RequestPending(view) => {
             let waits_for = Some((view.request.id, Some(view.request.state)));

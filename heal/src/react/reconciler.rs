@@ -154,10 +154,11 @@ async fn try_rules(
     alerts.retain(|(_, event)| !handling.notified.contains_key(&event.name));
     let rules = healer.rules.current();
     let began = Instant::now();
-    let (facts, titles) =
+    let (mut facts, titles) =
         evaluate_conditions(healer, &rules, &incident.group, &alerts, is_stopped, now).await?;
     // Conditions can be slow, and a silence that began meanwhile must count.
-    let now = now + Duration::from_secs(began.elapsed().as_secs());
+    facts.took = Duration::from_secs(began.elapsed().as_secs());
+    let now = now + facts.took;
     let started = healer
         .ledger
         .change_incident(id, &history_window(&rules, titles, now), now, |mut state| {
@@ -172,7 +173,10 @@ async fn try_rules(
             };
             match decider.decide() {
                 HealingDecision::Nothing => (None, None),
-                HealingDecision::Wait(change) => (Some(change), None),
+                HealingDecision::Wait(mut change) => {
+                    change.handling.next_decision = Some(change.due_at);
+                    (Some(change), None)
+                }
                 HealingDecision::Start(change) => {
                     let started = (change.incident.clone(), change.handling.clone());
                     (Some(change), Some(started))

@@ -76,7 +76,7 @@ impl Request {
         request.apply_decision(now)
     }
 
-    /// Returns false for a change that was rejected, withdrawn or only planned. A refusal that
+    /// Returns false for a dry run, and for a change that was rejected or withdrawn. A refusal that
     /// demands a pull request allows one.
     pub fn allows_pull_request(&self) -> bool {
         match self.state {

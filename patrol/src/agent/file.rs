@@ -58,6 +58,12 @@ pub fn parts(newest: &Path, framing: Framing) -> io::Result<Vec<LogPart>> {
             matches!(suffix, Some([] | [b'.' | b'-' | b'0'..=b'9', ..] | [b'_', b'0'..=b'9', ..]))
         }
     });
+    // Skip a rotated file whose link Petrel does not follow, so that it blocks no newer file.
+    let is_foreign_link = |path: &Path| match (fs::symlink_metadata(path), fs::metadata(path)) {
+        (Ok(entry), Ok(file)) => is_foreign(&entry, &file),
+        _ => false,
+    };
+    paths.retain(|path| path == newest || !is_foreign_link(path));
     let is_readable = |path: &&PathBuf| {
         // Skip a compressed copy while the original file exists, because the copy may be
         // incomplete.
@@ -171,7 +177,7 @@ impl FileContent {
 }
 
 /// Opens a file. Follows a symbolic link only if it belongs to root or to the owner of the file.
-/// Otherwise a user who can write the folder of a log could read all files of the agent.
+/// Otherwise a user who can write a log's folder could read every file that the agent can read.
 fn open_without_foreign_link(path: &Path) -> io::Result<File> {
     // Without `O_NONBLOCK`, opening a named pipe would wait for its writer.
     let open = |flags| File::options().read(true).custom_flags(libc::O_NONBLOCK | flags).open(path);
@@ -180,13 +186,18 @@ fn open_without_foreign_link(path: &Path) -> io::Result<File> {
         return open(libc::O_NOFOLLOW);
     }
     let file = open(0)?;
-    if link.uid() != 0 && link.uid() != file.metadata()?.uid() {
+    if is_foreign(&link, &file.metadata()?) {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
             "it is a link to the file of another user",
         ));
     }
     Ok(file)
+}
+
+/// Whether an entry of a folder belongs neither to root nor to the owner of the file behind it.
+fn is_foreign(entry: &Metadata, file: &Metadata) -> bool {
+    entry.uid() != 0 && entry.uid() != file.uid()
 }
 
 impl FileFingerprint {
@@ -245,5 +256,7 @@ mod tests {
             return println!("skipped: only root can change the owner of a link");
         }
         assert!(FileContent::open(&link).is_err());
+        fs::rename(&link, folder.path().join("app.log.1")).unwrap();
+        assert!(parts(&link, Framing::Lines).unwrap().is_empty(), "a rotated link blocks nothing");
     }
 }

@@ -14,8 +14,9 @@ use std::{fmt, time::Duration};
 /// Steps that notify people instead of submitting a request.
 pub const TO_PEOPLE: [&str; 2] = ["notify", "escalate"];
 
-/// A longer gap between two checks of `verify` means that Petrel or its database was down.
-const MAX_CHECK_GAP: SignedDuration = SignedDuration::from_secs(30);
+/// A longer gap between two checks of `verify` means that Petrel or its database was down, or
+/// that several checks timed out.
+const MAX_CHECK_GAP: SignedDuration = SignedDuration::from_secs(50);
 /// Maximum time for `verify` after an outage. Alertmanager repeats a message within this time.
 const MAX_TIME_AFTER_OUTAGE: Duration = Duration::from_secs(300);
 
@@ -57,7 +58,8 @@ pub struct RuleExecution {
     /// a request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retrying_since: Option<Timestamp>,
-    /// When `verify` began, or last checked its conditions. `None` after its deadline was extended.
+    /// When `verify` began, or last checked its conditions. `None` outside of `verify`, after an
+    /// extension of its deadline, and if an earlier version of Petrel stored the execution.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checked_at: Option<Timestamp>,
 }
@@ -193,11 +195,12 @@ impl RuleExecution {
         else {
             return self;
         };
-        let had_outage = now.duration_since(checked_at) > MAX_CHECK_GAP;
-        if had_outage {
-            *until = (*until).max(now + verify.within.min(MAX_TIME_AFTER_OUTAGE));
+        let later = now + verify.within.min(MAX_TIME_AFTER_OUTAGE);
+        let extends = now.duration_since(checked_at) > MAX_CHECK_GAP && later > *until;
+        if extends {
+            *until = later;
         }
-        self.checked_at = (!had_outage).then_some(now);
+        self.checked_at = (!extends).then_some(now);
         self
     }
 
@@ -324,6 +327,21 @@ mod tests {
     }
 
     const NOW: Timestamp = Timestamp::UNIX_EPOCH;
+
+    #[test]
+    fn an_outage_extends_a_verification_once_and_by_at_most_five_minutes() {
+        let at = |minutes| NOW + SignedDuration::from_mins(minutes);
+        let mut execution = RuleExecution {
+            verify: Some(VerifyClause { within: Duration::from_secs(900), checks: Value::Null }),
+            task: Task::Verify { until: at(15) },
+            checked_at: Some(NOW),
+            ..after_first_step(&["restart"], StepEnd::Done)
+        };
+        for (checked, until) in [(1, 15), (20, 25), (40, 25)] {
+            execution = execution.after_failed_check(at(checked));
+            assert_eq!(execution.task, Task::Verify { until: at(until) }, "{checked}");
+        }
+    }
 
     fn running(next: Next) -> RuleExecution {
         match next {

@@ -14,6 +14,9 @@ pub struct Handling {
     /// The rule that is handling the incident.
     #[serde(rename = "course")]
     pub execution: Option<RuleExecution>,
+    /// When Petrel planned to try the rules again. `None` once a rule has started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_decision: Option<Timestamp>,
     /// Why Petrel is doing nothing at the moment, for people to read.
     pub note: Option<String>,
     /// Why no rule handles this incident any more. For example, an approver denied the request.
