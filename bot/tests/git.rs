@@ -272,7 +272,7 @@ async fn flux_stays_paused_until_it_has_fetched_the_merge() {
     repository.lock().unwrap().is_merged = true;
     eventually("a second look at the merge", async || repository.lock().unwrap().looks >= 2).await;
     assert_eq!(env.object(kustomize, "Kustomization", "apps")["spec"]["suspend"], true);
-    env.faults().fail_only("/gitrepositories/apps");
+    env.faults().fail_only("/apps");
     env.faults().fail_share(1.0, 503);
     let looks = repository.lock().unwrap().looks;
     eventually("two looks during an outage", async || repository.lock().unwrap().looks >= looks + 2).await;

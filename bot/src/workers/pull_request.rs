@@ -8,11 +8,10 @@ use ledger::{Actor, LedgerError, PullRequest, PullState, Ticker};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Checks pull requests until Petrel stops. All replicas share this work.
 /// The identity that ends a temporary change after the merge of its pull request.
 pub const MERGE: &str = "git:merge";
 
+/// Checks pull requests until Petrel stops. All replicas share this work.
 pub async fn work(app: App) {
     let Ok(merge) = MERGE.parse::<Actor>() else { return };
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
