@@ -87,7 +87,7 @@ async fn a_code_links_a_console_identity_to_a_person() {
     assert_eq!(code("K7QF-M2XD-9TRA", "forged").await.status, StatusCode::FORBIDDEN);
     let wrong = code("K7QF-M2XD-9TRB", &csrf).await;
     assert!(wrong.status == StatusCode::FORBIDDEN && wrong.text.contains("is not valid"), "{}", wrong.text);
-    assert_eq!(code("k7qf-m2xd-9tra", &csrf).await.status, StatusCode::SEE_OTHER);
+    assert_eq!(code("people link k7qf-m2xd-9tra", &csrf).await.status, StatusCode::SEE_OTHER);
     assert_eq!(eve.get("/").await.status, StatusCode::OK);
     let who = console.app.gate.who(&"console:eve".parse().unwrap()).await.unwrap().unwrap();
     assert_eq!(who.person, Person("bob".into()));

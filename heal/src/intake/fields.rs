@@ -1,5 +1,6 @@
 //! Sanitises the texts in received events, and limits their size.
 
+use actions::compute::run_cpu_bound;
 use actions::secret::{hide, is_secret_name};
 use ledger::event::Evidence;
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ pub(super) fn truncate_bytes(text: &str, longest: usize) -> String {
     if text.len() <= longest {
         return text.to_string();
     }
-    let text = hide(&text[..text.floor_char_boundary(longest + LONGEST_VALUE)]);
+    let text = run_cpu_bound(text.len(), || hide(text));
     format!("{}…", &text[..text.floor_char_boundary(longest.saturating_sub('…'.len_utf8()))])
 }
 
@@ -80,6 +81,9 @@ mod tests {
 
     #[test]
     fn a_truncated_text_keeps_no_part_of_a_secret() {
+        let manifest =
+            format!(r#"{{"data":{{"dsn":"hunter2","crt":"{}"}},"kind":"Secret"}}"#, "a".repeat(9_000));
+        assert!(!truncate_bytes(&manifest, LONGEST_VALUE).contains("hunter2"));
         let short = truncate_bytes("cannot reach postgres://app:hunter2hunter2@db/shop", 40);
         assert!(short.starts_with("cannot reach") && !short.contains("hunter"), "{short}");
     }

@@ -9,6 +9,8 @@ const MAX_LINES: usize = 5;
 const MAX_LINE_BYTES: usize = 500;
 /// Maximum number of records of one log that are kept for later findings.
 const MAX_SAMPLES: usize = 50;
+/// Maximum size of these records together, in bytes. The newest one always stays.
+const MAX_SAMPLE_BYTES: usize = 128 * 1024;
 /// Maximum length of a field value in a finding, in bytes.
 const MAX_VALUE_BYTES: usize = 200;
 
@@ -18,7 +20,7 @@ pub(super) struct Samples(VecDeque<ExcerptSample>);
 
 struct ExcerptSample {
     counter_key: String,
-    unmasked_text: String,
+    unmasked_text: Vec<u8>,
 }
 
 impl Samples {
@@ -33,8 +35,15 @@ impl Samples {
         } else if self.0.len() == MAX_SAMPLES {
             self.0.pop_front();
         }
-        let unmasked_text = String::from_utf8_lossy(&text[..text.len().min(2 * MAX_LINE_BYTES)]).into_owned();
-        self.0.push_back(ExcerptSample { counter_key: counter_key.to_string(), unmasked_text });
+        // Keep the whole record, because its end can show that its beginning is a secret.
+        let mut bytes = text.len() + self.0.iter().map(|sample| sample.unmasked_text.len()).sum::<usize>();
+        while bytes > MAX_SAMPLE_BYTES
+            && let Some(oldest) = self.0.pop_front()
+        {
+            bytes -= oldest.unmasked_text.len();
+        }
+        self.0
+            .push_back(ExcerptSample { counter_key: counter_key.to_string(), unmasked_text: text.to_vec() });
     }
 
     /// Removes all samples of a counter. Returns the masked texts of the newest `limit` of them.
@@ -43,7 +52,7 @@ impl Samples {
             std::mem::take(&mut self.0).into_iter().partition(|sample| sample.counter_key == counter_key);
         self.0 = others;
         let newest = taken.iter().skip(taken.len().saturating_sub(limit));
-        newest.map(|sample| mask(hide, sample.unmasked_text.as_bytes(), MAX_LINE_BYTES)).collect()
+        newest.map(|sample| mask(hide, &sample.unmasked_text, MAX_LINE_BYTES)).collect()
     }
 }
 
@@ -55,13 +64,22 @@ pub(super) fn mask_value(hide: fn(&str) -> String, value: &[u8]) -> String {
 /// Masks secrets and personal data, then truncates the text. Masking comes first, because it would
 /// not recognise a truncated secret.
 fn mask(hide: fn(&str) -> String, text: &[u8], max_bytes: usize) -> String {
-    let mut end = text.len().min(2 * max_bytes);
-    // If the text is cut at `end`, drop the last word, because it may be incomplete.
-    if end == 2 * max_bytes {
-        let is_separator = |byte: &u8| b" \t\n\"',;".contains(byte);
-        end = text[..end].iter().rposition(is_separator).unwrap_or(end);
-    }
-    let mut text = mask_personal_data(&hide(&String::from_utf8_lossy(&text[..end])));
+    let mut text = mask_personal_data(&hide(&String::from_utf8_lossy(text)));
     text.truncate(text.floor_char_boundary(max_bytes));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_is_masked_before_it_is_truncated() {
+        let hide = |text: &str| if text.ends_with("kind: Secret") { "(hidden)".into() } else { text.into() };
+        let mut samples = Samples::default();
+        for _ in 0..MAX_LINES {
+            samples.store("", format!("{} kind: Secret", "data ".repeat(12_000)).as_bytes());
+        }
+        assert_eq!(samples.take_newest("", MAX_LINES, hide), ["(hidden)"; 2], "only two such records fit");
+    }
 }

@@ -22,7 +22,9 @@ pub(super) async fn link(
     if app.gate.who(&holder.actor).await?.is_some() {
         return Ok(Redirect::to("/").into_response());
     }
-    let why = match people::redeem(&app, &holder.actor, typed.code.trim()).await? {
+    // Accept the whole command too, because the other chat shows the code in that form.
+    let code = people::typed_code(&typed.code).unwrap_or(&typed.code);
+    let why = match people::redeem(&app, &holder.actor, code).await? {
         Reply::Private(_) => return Ok(Redirect::to("/").into_response()),
         Reply::PrivateError(card) => card.text.unwrap_or(card.title),
         _ => "This code is not valid.".into(),
