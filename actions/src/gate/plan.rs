@@ -16,6 +16,9 @@ use ledger::{
 };
 use serde_json::Value;
 
+/// How long a run may need to begin after its planned start.
+const START_DELAY: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
+
 /// The warning for a break-glass request, which does not wait for runs with another target.
 const OVERLAP: &str = "another request is changing this object; find it with `requests`. If it has another target, \
     both run at the same time, and can prevent or reverse each other's undo";
@@ -50,7 +53,7 @@ impl Submission<'_> {
         let cluster = gate.clusters.get(&ask.target.cluster).map_err(Unplanned::no_plan)?;
         self.check_names(action.definition()).map_err(Unplanned::no_plan)?;
         if let Some((start, lasts)) = ask.not_before.zip(action.plan_lasts(full_parameters))
-            && start.duration_since(now) > lasts
+            && start.duration_since(now) + START_DELAY > lasts
         {
             let why =
                 format!("at: this plan is valid only for {lasts:#}; request the change closer to its start");

@@ -92,12 +92,11 @@ async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblo
 #[tokio::test]
 async fn a_rule_that_cannot_reach_its_cluster_retries_and_then_calls_people_without_failing() {
     let mut sim = Simulation::with_firing_alert("healing_outage").await;
-    for minutes in [0, 14] {
-        sim.advance_minutes(minutes);
+    for minutes in 0..15 {
         let (_, handling) = sim.reconciled_incident().await;
         assert!(handling.execution.is_some_and(|execution| !execution.failed), "after {minutes} minutes");
+        sim.advance_minutes(1);
     }
-    sim.advance_minutes(1);
     let (incident, _) = sim.reconciled_incident().await;
     assert_eq!(incident.healings[0].result, Some(HealingResult::NotDone));
     assert_eq!(escalations(&sim).await, 1);
@@ -184,6 +183,23 @@ async fn a_fix_that_became_due_during_an_outage_needs_approval() {
             (minutes > 31 && !is_repeated, is_refused),
             "{number}"
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_decision_and_a_retry_need_approval_after_an_outage() {
+    let shop = Shop::start().await;
+    for has_tried in [false, true] {
+        let mut sim = Simulation::new(&format!("healing_late_{has_tried}")).await;
+        sim.use_cluster(cluster_config("prod-eu", NO_SERVER));
+        report_in_shop(&sim, "firing").await;
+        if has_tried {
+            sim.reconcile().await;
+        }
+        sim.use_cluster(shop.config());
+        sim.advance_minutes(5);
+        let why = sim.reconciled_incident().await.1.stop_reason.unwrap_or_default();
+        assert!(why.contains("the fix is overdue"), "{has_tried}: {why}");
     }
 }
 

@@ -3,7 +3,7 @@
 use super::caps::ExceededCap;
 use crate::rules::{ProposedSteps, RuleVerdict, UnresolvedStep};
 use jiff::{SignedDuration, Timestamp};
-use ledger::incident::{BreakerRefusal, Incident, Silence, Storm};
+use ledger::incident::{Alert, BreakerRefusal, Incident, Silence, Storm};
 use std::fmt;
 
 /// All facts on which the decision about an incident depends.
@@ -68,10 +68,11 @@ pub enum Reason {
     Overdue,
 }
 
-/// Whether work is so late that Petrel was probably down. Stored alerts may then
-/// have resolved long ago.
-pub fn is_overdue(due: Timestamp, now: Timestamp) -> bool {
-    now.duration_since(due) > SignedDuration::from_mins(2)
+/// Whether a check is so late that Petrel was probably down, and the alert has no recent report. It
+/// may then have resolved long ago.
+pub fn is_overdue(due: Timestamp, alert: &Alert, now: Timestamp) -> bool {
+    let is_old = |at| now.duration_since(at) > SignedDuration::from_mins(2);
+    is_old(due) && alert.reported_at.is_none_or(is_old)
 }
 
 /// Decides how Petrel reacts. It checks first whether to wait or to notify people,

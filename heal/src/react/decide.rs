@@ -175,9 +175,10 @@ impl Decider<'_> {
                 if matches!(incident.group, Group::Name { .. }) && event.subject.workload.is_some() {
                     reasons.push(UNKNOWN_HISTORY.into());
                 }
-                if handling.next_decision.is_some_and(|due| {
-                    is_overdue(due, now - self.facts.took) && alert.reported_at < Some(due)
-                }) {
+                // An earlier version stores no `next_check`. A note or a healing shows its checks.
+                let is_first = handling.note.is_none() && incident.healings.is_empty();
+                let due = handling.next_check.or(is_first.then_some(incident.times.detected));
+                if due.is_some_and(|due| is_overdue(due, alert, now - self.facts.took)) {
                     reasons.push(Reason::Overdue.to_string());
                 }
                 let approval_reason = (!reasons.is_empty()).then(|| reasons.join("; "));
@@ -278,12 +279,7 @@ impl Decider<'_> {
         });
         let actor = actor(matched_name(incident, &execution)).to_string();
         let entry = HealingEntry { kind: entry_kind::INCIDENT_PROPOSED, actor, request: None, body };
-        let handling = Handling {
-            note: None,
-            next_decision: None,
-            execution: Some(execution),
-            ..self.state.handling.clone()
-        };
+        let handling = Handling { note: None, execution: Some(execution), ..self.state.handling.clone() };
         let mut change = HealingChange::new(incident.clone(), handling, now);
         change.entries.push(entry);
         if heals {

@@ -7,7 +7,6 @@ use super::notice::HealingNotice;
 use super::since::history_window;
 use super::update::{await_next_request, escalate, escalate_block};
 use crate::healer::{Healer, Rooms};
-use crate::incident::{Reason, is_overdue};
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{
     Handling, HealingAttempt, HealingResult, Incident, Next, ProposedStep, RuleExecution, StepEnd, Task,
@@ -123,7 +122,7 @@ pub async fn pause(
         .ledger
         .change_incident(id, &none, now, |HealingState { incident, handling, .. }| {
             let is_current = handling.execution.as_ref() == Some(execution);
-            let handling = Handling { execution: Some(next), ..handling };
+            let handling = Handling { execution: Some(next), next_check: Some(until), ..handling };
             (is_current.then(|| HealingChange::new(incident, handling, until)), ())
         })
         .await?;
@@ -149,7 +148,8 @@ pub async fn record(
             if state.handling.execution.as_ref() != Some(execution) || state.incident.end.is_some() {
                 return (None, NextMove::Wait);
             }
-            let change = follow_up(&healer.rooms, state, execution, event, by_drill, now);
+            let mut change = follow_up(&healer.rooms, state, execution, event, by_drill, now);
+            change.handling.next_check = Some(change.due_at);
             (Some(change), NextMove::Continue)
         })
         .await?;
@@ -172,12 +172,6 @@ fn follow_up(
         handling.request = Some(view.request.id);
     }
     let mut ending = execution.clone();
-    if let Task::Wait { until } = execution.task
-        && is_overdue(until, now)
-        && state.alerts.iter().all(|(alert, _)| alert.reported_at < Some(until))
-    {
-        ending.approval_reason.get_or_insert_with(|| Reason::Overdue.to_string());
-    }
     match &event {
         StepEvent::RequestPending(view) => {
             let waits_for = Some((view.request.id, Some(view.request.state)));

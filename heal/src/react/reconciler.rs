@@ -125,7 +125,14 @@ pub async fn reconcile(
                 Box::pin(try_rules(healer, &incident, &handling, now)).await?
             }
             Some(execution) => {
-                let step = step::run(healer, &incident, execution, std::mem::take(&mut is_new), now);
+                let step = step::run(
+                    healer,
+                    &incident,
+                    execution,
+                    handling.next_check,
+                    std::mem::take(&mut is_new),
+                    now,
+                );
                 match Box::pin(step).await? {
                     NextMove::Wait => None,
                     NextMove::Continue => healer.ledger.incident(incident.id).await?,
@@ -174,10 +181,11 @@ async fn try_rules(
             match decider.decide() {
                 HealingDecision::Nothing => (None, None),
                 HealingDecision::Wait(mut change) => {
-                    change.handling.next_decision = Some(change.due_at);
+                    change.handling.next_check = Some(change.due_at);
                     (Some(change), None)
                 }
-                HealingDecision::Start(change) => {
+                HealingDecision::Start(mut change) => {
+                    change.handling.next_check = Some(change.due_at);
                     let started = (change.incident.clone(), change.handling.clone());
                     (Some(change), Some(started))
                 }

@@ -6,7 +6,7 @@ use super::condition;
 use super::outcome::{NextMove, REQUEST_POLL, RETRY_FOR, StepEvent, pause, record};
 use super::request::{StepRequest, build_step_request, rollback_approval_reason};
 use crate::healer::Healer;
-use crate::incident::Reason;
+use crate::incident::{Reason, is_overdue};
 use crate::language::ast::{List, VerifyCheck};
 use crate::rules::Truth;
 use actions::catalogue::PlanError;
@@ -25,12 +25,13 @@ const VERIFY_EVERY: SignedDuration = SignedDuration::from_secs(2);
 /// request is waiting, usually for a busy target.
 const USUAL_CLAIM_DELAY: SignedDuration = SignedDuration::from_secs(5);
 
-/// Runs the current step.
+/// Runs the current step, which Petrel had planned to check at `due`.
 /// `is_new` means that the rule has just started, so its request cannot exist yet.
 pub async fn run(
     healer: &Healer,
     incident: &Incident,
     execution: &RuleExecution,
+    due: Option<Timestamp>,
     is_new: bool,
     now: Timestamp,
 ) -> Result<NextMove> {
@@ -44,12 +45,18 @@ pub async fn run(
                     let abandoned = StepEvent::Abandoned { note: Some(why), about: None };
                     record(healer, incident, execution, abandoned, now).await
                 }
+                (None, None) if mark_if_overdue(healer, incident, execution, due, now).await? => {
+                    Ok(NextMove::Continue)
+                }
                 (None, None) => Box::pin(submit(healer, incident, execution, request, is_new, now)).await,
             }
         }
         Task::Tell => record(healer, incident, execution, StepEvent::Notify, now).await,
         Task::Wait { until } if now < until => {
             pause(healer, incident.id, execution, execution.clone(), until, now).await
+        }
+        Task::Wait { until } if mark_if_overdue(healer, incident, execution, Some(until), now).await? => {
+            Ok(NextMove::Continue)
         }
         Task::Wait { .. } => record(healer, incident, execution, done(StepEnd::Done), now).await,
         Task::Verify { .. } => {
@@ -63,6 +70,25 @@ pub async fn run(
             }
         }
     }
+}
+
+/// If the step is overdue, stores that the rule's further requests need approval, and returns true.
+async fn mark_if_overdue(
+    healer: &Healer,
+    incident: &Incident,
+    execution: &RuleExecution,
+    due: Option<Timestamp>,
+    now: Timestamp,
+) -> Result<bool> {
+    let Some(due) = due.filter(|due| *due < now && execution.approval_reason.is_none()) else {
+        return Ok(false);
+    };
+    let alert = healer.ledger.alert(execution.fingerprint).await?;
+    if !alert.is_some_and(|alert| is_overdue(due, &alert, now)) {
+        return Ok(false);
+    }
+    let marked = RuleExecution { approval_reason: Some(Reason::Overdue.to_string()), ..execution.clone() };
+    pause(healer, incident.id, execution, marked, now, now).await.map(|_| true)
 }
 
 /// Returns why Petrel must not submit a step's request, for example after a crash or a retry.

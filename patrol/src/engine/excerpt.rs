@@ -10,7 +10,7 @@ const MAX_LINE_BYTES: usize = 500;
 /// Maximum number of records of one log that are kept for later findings.
 const MAX_SAMPLES: usize = 50;
 /// Maximum size of these records together, in bytes. The newest one always stays.
-const MAX_SAMPLE_BYTES: usize = 128 * 1024;
+const MAX_SAMPLE_BYTES: usize = 64 * 1024;
 /// Maximum length of a field value in a finding, in bytes.
 const MAX_VALUE_BYTES: usize = 200;
 
@@ -61,6 +61,11 @@ pub(super) fn mask_value(hide: fn(&str) -> String, value: &[u8]) -> String {
     mask(hide, value, MAX_VALUE_BYTES)
 }
 
+/// Like [`mask_value`], but reads only the beginning. Never show the result.
+pub(super) fn mask_beginning(hide: fn(&str) -> String, value: &[u8]) -> String {
+    mask_value(hide, &value[..value.len().min(2 * MAX_VALUE_BYTES)])
+}
+
 /// Masks secrets and personal data, then truncates the text. Masking comes first, because it would
 /// not recognise a truncated secret.
 fn mask(hide: fn(&str) -> String, text: &[u8], max_bytes: usize) -> String {
@@ -80,6 +85,6 @@ mod tests {
         for _ in 0..MAX_LINES {
             samples.store("", format!("{} kind: Secret", "data ".repeat(12_000)).as_bytes());
         }
-        assert_eq!(samples.take_newest("", MAX_LINES, hide), ["(hidden)"; 2], "only two such records fit");
+        assert_eq!(samples.take_newest("", MAX_LINES, hide), ["(hidden)"], "only one such record fits");
     }
 }

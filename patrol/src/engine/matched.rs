@@ -1,6 +1,10 @@
 //! Matches one record against one rule, and reads the fields of the match.
 
-use super::{excerpt::mask_value, record::Record, rules::CompiledRule};
+use super::{
+    excerpt::{mask_beginning, mask_value},
+    record::Record,
+    rules::CompiledRule,
+};
 use jiff::Timestamp;
 use memchr::memmem;
 use regex_automata::{PatternID, nfa::thompson::pikevm::Cache, util::captures::Captures};
@@ -33,13 +37,13 @@ impl<'a> DecodedRecord<'a> {
 }
 
 impl<'a> MatchedRecord<'a> {
-    /// Returns the named fields. This is fast, but misses secrets that only their context reveals.
+    /// Returns the named fields, for finding their counter. This is fast, but can miss secrets.
     pub fn fields_masked_alone(
         &self,
         names: &[String],
         hide: fn(&str) -> String,
     ) -> BTreeMap<String, String> {
-        names.iter().map(|name| (name.clone(), mask_value(hide, &self.field(name)))).collect()
+        names.iter().map(|name| (name.clone(), mask_beginning(hide, &self.field(name)))).collect()
     }
 
     /// Returns the named fields. This is slow, because it masks the whole record for each field.
