@@ -44,7 +44,7 @@ impl Cluster {
     /// Pods, nodes and events lack their `managedFields`, which are half of their size.
     ///
     /// A list of one namespace fails if an object is huge. In a list of the whole cluster, such an
-    /// object [`may_be_shortened`] instead, so that one tenant cannot fail the list for everybody.
+    /// object may be shortened instead, so that one tenant cannot fail the list for everybody.
     pub async fn list(
         &self,
         api_version: &str,

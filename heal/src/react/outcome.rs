@@ -107,8 +107,7 @@ pub enum NextMove {
     Wait,
 }
 
-/// Postpones the incident and stores `next` as its execution, unless another replica has already
-/// advanced it.
+/// Postpones the incident with the execution `next`, unless another replica has advanced it.
 pub async fn pause(
     healer: &Healer,
     id: IncidentId,

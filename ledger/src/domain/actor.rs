@@ -30,8 +30,7 @@ impl Actor {
         matches!(self.kind(), "oidc" | "email")
     }
 
-    /// Whether this is a person in a chat or in the console. Only such identities can be linked, or
-    /// link others.
+    /// Whether this is a person in a chat or the console. Only such identities take part in links.
     pub fn is_in_chat(&self) -> bool {
         self.is_from_provider() || matches!(self.kind(), "console" | "slack" | "discord")
     }
