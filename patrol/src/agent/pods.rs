@@ -19,8 +19,12 @@ const AGAIN: Duration = Duration::from_secs(300);
 const AFTER_FAILURE: Duration = Duration::from_secs(5);
 /// Minimum delay between two requests.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Maximum number of pods in one response, to save memory.
-const PAGE: &str = "50";
+/// Maximum number of pods in one response, to save memory. One pod can have 1 MB of labels.
+const PAGE: &str = "10";
+/// Maximum size of all labels of a pod. Each finding of its logs has a copy of them.
+const LABEL_BYTES: usize = 4 << 10;
+/// Maximum length of an object's name. Kubernetes does not check this in owner references.
+const LONGEST_NAME: usize = 253;
 /// Labels that identify the release of a workload.
 const RELEASE: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
 
@@ -133,13 +137,20 @@ async fn keep_current(shared: &AgentState, list: impl AsyncFn() -> Result<Pods, 
 fn source(pod: PodMeta) -> (String, LogSource) {
     let mut source = LogSource::new();
     let release = RELEASE.iter().find_map(|label| pod.labels.get(*label)).cloned();
-    if let Some(owner) = pod.owner_references.first() {
+    let is_valid = |owner: &&OwnerReference| owner.kind.len().max(owner.name.len()) <= LONGEST_NAME;
+    if let Some(owner) = pod.owner_references.first().filter(is_valid) {
         let (kind, name) = workload(&pod.name, owner, release.as_deref());
         source.extend([("kind".to_string(), kind.to_string()), ("workload".to_string(), name.to_string())]);
     }
     source.extend(release.map(|release| ("release".to_string(), release)));
-    let labels = pod.labels.into_iter().filter(|(name, _)| !RELEASE.contains(&name.as_str()));
-    source.extend(labels.map(|(name, value)| (format!("labels.{name}"), value)));
+    let mut room = LABEL_BYTES;
+    for (name, value) in pod.labels.into_iter().filter(|(name, _)| !RELEASE.contains(&name.as_str())) {
+        let name = format!("labels.{name}");
+        if let Some(left) = room.checked_sub(name.len() + value.len()) {
+            room = left;
+            source.insert(name, value);
+        }
+    }
     (format!("{}/{}", pod.namespace, pod.name), source)
 }
 
@@ -193,6 +204,18 @@ mod tests {
             let owner = OwnerReference { kind: kind.into(), name: name.into() };
             assert_eq!(workload(pod, &owner, None), expected);
         }
+    }
+
+    #[test]
+    fn findings_keep_at_most_4_kib_of_a_pods_metadata() {
+        let (_, source) = source(PodMeta {
+            name: "web".into(),
+            namespace: "shop".into(),
+            labels: (0..10_000).map(|number| (format!("label-{number}"), "x".repeat(60))).collect(),
+            owner_references: vec![OwnerReference { kind: "Shop".into(), name: "x".repeat(1 << 20) }],
+        });
+        let bytes: usize = source.iter().map(|(name, value)| name.len() + value.len()).sum();
+        assert!((1..=LABEL_BYTES).contains(&bytes), "{bytes}");
     }
 
     #[test]

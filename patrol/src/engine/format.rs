@@ -101,17 +101,23 @@ impl Format {
             Format::Klog => {
                 let year = now.to_zoned(TimeZone::UTC).year();
                 let at = ascii(record.get(1..14)?)?;
-                let time = DateTime::strptime("%Y%m%d %H:%M:%S", format!("{year:04}{at}")).ok()?;
-                let time = time.to_zoned(TimeZone::UTC).ok()?.timestamp();
-                // Klog times have no year, so the current year is assumed. Discard a time in the
-                // future, which happens when a line from December is read in January.
-                (time <= now + jiff::SignedDuration::from_hours(24)).then_some(time)
+                let in_year = |year: i16| {
+                    let time = DateTime::strptime("%Y%m%d %H:%M:%S", format!("{year:04}{at}")).ok()?;
+                    Some(time.to_zoned(TimeZone::UTC).ok()?.timestamp())
+                };
+                // Klog times have no year. East of UTC, the next year begins early. Discard a time
+                // in the future, which happens when a line from December is read in January.
+                let latest = now + jiff::SignedDuration::from_hours(24);
+                [year + 1, year].into_iter().filter_map(in_year).find(|time| *time <= latest)
             }
             Format::Dated => {
                 let record = record.strip_prefix(b"[").unwrap_or(record);
                 let end = record.iter().skip(19).position(|byte| !b"0123456789.,:+-Z".contains(byte));
-                let text = ascii(&record[..end.map_or(record.len(), |end| end + 19)])?;
-                moment(&text.replace('/', "-").replace(',', "."))
+                let (text, rest) = record.split_at(end.map_or(record.len(), |end| end + 19));
+                let text = ascii(text)?.replace('/', "-").replace(',', ".");
+                separate_offset(rest)
+                    .and_then(|offset| moment(&format!("{text}{offset}")))
+                    .or_else(|| moment(&text))
             }
             Format::Plain => None,
         }
@@ -173,6 +179,15 @@ fn moment(text: &str) -> Option<Timestamp> {
     }
     let zoned = text.parse::<Timestamp>().ok();
     zoned.or_else(|| Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp()))
+}
+
+/// Returns the offset from UTC if it follows a time after a space, as in `12:00:00 -0800`.
+fn separate_offset(after_time: &[u8]) -> Option<&str> {
+    let examples: [&[u8]; 4] = [b" +0000", b" -0000", b" +00:00", b" -00:00"];
+    let length = examples.into_iter().find(|example| like(after_time, example))?.len();
+    let offset = std::str::from_utf8(&after_time[1..length]).ok()?;
+    let is_whole_word = !after_time.get(length).is_some_and(u8::is_ascii_alphanumeric);
+    (is_whole_word && ["00", "30", "45"].iter().any(|minutes| offset.ends_with(minutes))).then_some(offset)
 }
 
 /// Returns true if the text starts like the example, in which `0` stands for any digit.
@@ -341,6 +356,20 @@ mod tests {
         assert_eq!(text(LINES[0].0), "lost \"db\"");
         assert_eq!(text(LINES[1].0), LINES[1].0, "there is no message");
         assert_eq!(text(LINES[2].0), LINES[2].0);
+    }
+
+    #[test]
+    fn log_times_respect_a_utc_offset_and_an_early_new_year() {
+        let now = "2026-12-31T23:30:00Z".parse().unwrap();
+        for (line, time) in [
+            ("2026-12-31 15:30:00 -0800 [error]: lost", "2026-12-31T23:30:00Z"),
+            ("[2027-01-01 05:00:00.5 +05:30] lost", "2026-12-31T23:30:00.5Z"),
+            ("2026-12-31 23:30:00 -1000000 is no balance", "2026-12-31T23:30:00Z"),
+            ("E0101 00:30:00.123456      17 file.go:9] lost", "2027-01-01T00:30:00Z"),
+        ] {
+            let line = line.as_bytes();
+            assert_eq!(Format::of(line).time(line, now), time.parse().ok());
+        }
     }
 
     #[test]
