@@ -23,6 +23,7 @@ machine = [
 rule = [
     { name = "live needs one of sre", action = "external", decide = "approve", from = ["sre"],
       when = 'has(params.labels) && params.labels.environment == "live"' },
+    { name = "emergency", action = "break-glass", decide = "approve", from = ["sre"] },
     { name = "the rest is allowed", action = "external", decide = "allow" },
 ]
 "#;
@@ -103,6 +104,19 @@ async fn a_person_cannot_exclude_an_approver_by_naming_them_as_the_starter() {
     let typed = json!({"line": "external ns/shop Deploy --started-by bob -c prod-eu"});
     let (_, answer) = env.call("ann", Method::POST, "/ask", typed).await;
     assert!(answer.to_string().contains("only a machine, such as a pipeline, may set this"), "{answer}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_break_glass_request_gets_no_proof() {
+    let env = Environment::new("approvals_break_glass").await;
+    let typed = json!({"line": "break-glass external ns/shop Deploy -c prod-eu --why outage"});
+    let (_, answer) = env.call("ann", Method::POST, "/ask", typed).await;
+    let filter = ledger::RequestFilter { limit: 1, ..Default::default() };
+    let requests = env.app.ledger.requests(&filter).await.unwrap();
+    let id = requests.first().unwrap_or_else(|| panic!("{answer}")).id.to_string();
+    assert!(env.vote("bob", &id, "approve").await.is_success());
+    let (_, decision) = env.call("ann", Method::GET, &format!("/approvals/{id}?wait=50"), Value::Null).await;
+    assert_eq!((&decision["state"], &decision["proof"]), (&json!("approved"), &Value::Null), "{decision}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

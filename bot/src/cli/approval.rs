@@ -28,6 +28,9 @@ struct ApprovalSubject {
     /// A label for policy rules, such as environment=live; can be repeated
     #[arg(long = "label", value_name = "NAME=VALUE")]
     labels: Vec<String>,
+    /// The person who started the pipeline, who may not approve it
+    #[arg(long)]
+    started_by: Option<String>,
 }
 
 impl ApprovalSubject {
@@ -47,9 +50,6 @@ pub struct GateArgs {
     /// The approval expires after this time [default: 1h]
     #[arg(long)]
     within: Option<String>,
-    /// The person who started the pipeline, who may not approve it
-    #[arg(long)]
-    started_by: Option<String>,
     /// The address of Petrel
     #[arg(long, env = "PETREL_URL", default_value = "http://127.0.0.1:8420")]
     url: String,
@@ -70,6 +70,9 @@ pub struct VerifyProofArgs {
     /// The public key, 64 hex digits
     #[arg(long)]
     key: String,
+    /// The machine that must have asked, as in the policy file [default: any requester]
+    #[arg(long)]
+    requested_by: Option<String>,
     #[command(flatten)]
     subject: ApprovalSubject,
 }
@@ -116,7 +119,7 @@ impl GateArgs {
         Ok(json!({
             "title": subject.title, "details": details, "cluster": subject.cluster,
             "namespace": subject.namespace, "labels": subject.labels()?,
-            "within": self.within, "started_by": self.started_by,
+            "within": self.within, "started_by": subject.started_by,
         }))
     }
 }
@@ -144,15 +147,19 @@ impl ApprovalCommand {
         let subject = &verify.subject;
         let is_same = claims.digest == proof::digest(&subject.title, &subject.details)
             && (&claims.cluster, &claims.namespace) == (&subject.cluster, &subject.namespace)
-            && claims.labels == subject.labels()?;
+            && claims.labels == subject.labels()?
+            && claims.started_by == subject.started_by
+            && verify.requested_by.is_none_or(|name| name == claims.requested_by);
+        let started_by = claims.started_by.iter().map(|person| format!(" --started-by {person}"));
         let labels = claims.labels.iter().map(|(name, value)| format!(" --label {name}={value}"));
         ensure!(
             is_same,
-            "the proof is for another approval: {:?} -c {} -n {}{}",
+            "the proof is for another approval: {:?} -c {} -n {}{} --requested-by {}",
             claims.title,
             claims.cluster,
             claims.namespace,
-            labels.collect::<String>()
+            labels.chain(started_by).collect::<String>(),
+            claims.requested_by
         );
         println!("approved by {}", claims.approved_by.join(" and "));
         Ok(ExitCode::SUCCESS)

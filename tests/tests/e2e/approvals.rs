@@ -48,8 +48,12 @@ async fn a_pipeline_continues_when_people_approve() {
     let (_, key) = approval(&["key", "--config", &env.config().display().to_string()]).await;
     let verify = ["verify", &proof.display().to_string(), "--key", &key];
     assert_eq!(approval(&[&verify[..], &shown].concat()).await, (true, "approved by bob".into()));
+    let by = |option, person| [&place[..], &[option, person]].concat();
+    assert!(approval(&[&verify[..], &shown, &["--requested-by", "ann"]].concat()).await.0);
     for (place, details) in [
         (&place[..], "commit 4a1b"),
+        (&by("--started-by", "bob"), "commit 3f2a"),
+        (&by("--requested-by", "pipelines"), "commit 3f2a"),
         (&["-c", "prod", "-n", namespace, "--label", "environment=dev"], "commit 3f2a"),
         (&["-c", "test", "-n", "other", "--label", "environment=dev"], "commit 3f2a"),
         (&["-c", "test", "-n", namespace, "--label", "environment=live"], "commit 3f2a"),

@@ -157,7 +157,8 @@ impl Approval {
             _ => "waiting",
         };
         let proof = match &app.config.audit {
-            Some(audit) if state == "approved" => {
+            // Rules for break-glass requests can need fewer approvers than the pipeline expects.
+            Some(audit) if state == "approved" && !request.ask.break_glass => {
                 let key = checkpoint::signing_key(&audit.signing_key_file).map_err(|error| {
                     tracing::error!(error = format!("{error:#}"), "cannot sign an approval");
                     let status = StatusCode::INTERNAL_SERVER_ERROR;
@@ -196,6 +197,8 @@ fn claims(view: &RequestView) -> Claims {
         cluster: request.plan.target.cluster.clone(),
         namespace: request.plan.target.name.clone(),
         labels: labels.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.into()))).collect(),
+        requested_by: request.ask.person.to_string(),
+        started_by: parameters["started_by"].as_str().map(String::from),
         approved_by: approvals.map(|vote| vote.person.to_string()).collect(),
     }
 }

@@ -28,6 +28,10 @@ pub struct Claims {
     /// The labels, by which policy can choose the approvers.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
+    /// The machine or person that has asked. Policy can choose the approvers by it.
+    pub requested_by: String,
+    /// The person who started the pipeline. This person was not allowed to approve.
+    pub started_by: Option<String>,
     pub approved_by: Vec<String>,
 }
 
@@ -75,6 +79,8 @@ mod tests {
             cluster: "prod-eu".into(),
             namespace: "shop".into(),
             labels: BTreeMap::from([("environment".into(), "live".into())]),
+            requested_by: "pipelines".into(),
+            started_by: None,
             approved_by: vec!["bob".into()],
         };
         let proof = sign(&claims, &key);
