@@ -185,18 +185,28 @@ pub async fn end(app: &App, holder: &SessionUser) -> Result<String, LedgerError>
     Ok(cookie(app, "", 0))
 }
 
-/// Returns a short-lived proof that somebody has entered the token of this person. It is valid only
-/// in the `current` session, which ends when the proof is used.
-pub fn sign_switch_proof(app: &App, current: &SessionUser, person: &str, now: Timestamp) -> Option<String> {
-    let content =
-        CookieContent { nonce: current.csrf.clone(), ..CookieContent::new(person, now, QUESTION_LASTS) };
+/// Returns a short-lived proof that somebody has entered the token of this person. If there is a
+/// `current` session, the proof is valid only in that session, which ends when the proof is used.
+pub fn sign_token_proof(
+    app: &App,
+    current: Option<&SessionUser>,
+    person: &str,
+    now: Timestamp,
+) -> Option<String> {
+    let nonce = current.map(|current| current.csrf.clone()).unwrap_or_default();
+    let content = CookieContent { nonce, ..CookieContent::new(person, now, QUESTION_LASTS) };
     Some(content.sign(token_of(app, person)?, Purpose::Instead))
 }
 
-/// Returns the person of a proof from [`sign_switch_proof`].
-pub fn verify_switch_proof(app: &App, current: &SessionUser, proof: &str, now: Timestamp) -> Option<String> {
+/// Returns the person of a proof from [`sign_token_proof`].
+pub fn verify_token_proof(
+    app: &App,
+    current: Option<&SessionUser>,
+    proof: &str,
+    now: Timestamp,
+) -> Option<String> {
     let (content, _) = CookieContent::verify(proof, Purpose::Instead, now, |person| token_of(app, person))?;
-    (content.nonce == current.csrf).then_some(content.person)
+    (content.nonce == current.map_or("", |current| &current.csrf)).then_some(content.person)
 }
 
 fn token_of<'a>(app: &'a App, person: &str) -> Option<&'a SecretString> {
