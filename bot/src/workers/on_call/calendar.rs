@@ -7,7 +7,8 @@
 
 use super::zones;
 use chrono::{
-    DateTime, Datelike, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, TimeZone, Utc, Weekday,
+    DateTime, Datelike, Days, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, TimeZone, Timelike, Utc,
+    Weekday,
 };
 use chrono_tz::Tz;
 use jiff::Timestamp;
@@ -201,7 +202,7 @@ impl<'a> CalendarEvent<'a> {
             (None, None) => EventLength::exact(TimeDelta::zero()),
         };
         let rule = one("RRULE").map(|rule| rule.value);
-        let repeats = rule.and_then(|rule| Repeats::read(rule, default_zone));
+        let repeats = rule.and_then(|rule| Repeats::read(rule, zone, is_all_day));
         let range = one("RECURRENCE-ID").filter(|id| id.parameters.contains("THISANDFUTURE"));
         let range = range.map(|_| "RANGE=THISANDFUTURE");
         let title = one("SUMMARY").map(|title| title.value.replace("\\,", ",").replace("\\;", ";"));
@@ -235,7 +236,7 @@ impl<'a> CalendarEvent<'a> {
     fn check_rule(&self, now: DateTime<Utc>) -> Result<(), String> {
         let Some(rule) = self.unsupported_rule else { return Ok(()) };
         let until = rule.split(';').find_map(|part| part.strip_prefix("UNTIL="));
-        let last = until.and_then(|until| parse_time("", until, self.zone));
+        let last = until.and_then(|until| last_start(until, self.zone, self.is_all_day));
         if last.is_some_and(|last| !self.ends_after(last, now)) {
             return Ok(());
         }
@@ -288,7 +289,7 @@ impl EventLength {
 
 impl Repeats {
     /// Parses a repetition rule. Returns `None` if Petrel does not support it.
-    fn read(rule: &str, default_zone: Tz) -> Option<Repeats> {
+    fn read(rule: &str, zone: Tz, is_all_day: bool) -> Option<Repeats> {
         let mut weekdays: Option<Vec<Weekday>> = None;
         let mut interval: i64 = 1;
         let mut week_start = Weekday::Mon;
@@ -299,7 +300,7 @@ impl Repeats {
                 ("INTERVAL", text) => interval = text.parse::<i64>().ok().filter(|number| *number > 0)?,
                 ("BYDAY", days) => weekdays = Some(days.split(',').map(weekday).collect::<Option<_>>()?),
                 ("COUNT", text) => count = Some(text.parse::<usize>().ok()?),
-                ("UNTIL", text) => until = Some(parse_time("", text, default_zone)?),
+                ("UNTIL", text) => until = Some(last_start(text, zone, is_all_day)?),
                 ("WKST", day) => week_start = weekday(day)?,
                 _ => return None,
             }
@@ -329,6 +330,21 @@ impl Repeats {
             }
         }
     }
+}
+
+/// Parses the `UNTIL` of a rule, and returns the latest time at which an occurrence may start.
+fn last_start(until: &str, zone: Tz, is_all_day: bool) -> Option<DateTime<Utc>> {
+    let (time, second) = (parse_time("", until, zone)?, TimeDelta::seconds(1));
+    let local = time.with_timezone(&zone).naive_local();
+    let last_day = match (until.len() == DATE_LENGTH, is_all_day) {
+        (true, _) => local.date(),
+        (false, false) => return Some(time),
+        // For all-day events, `UNTIL` is 00:00:00 or 23:59:59 in a time zone that the file may not
+        // name. So round it to the nearest day.
+        (false, true) if local.second() == 59 => (local - TimeDelta::hours(12)).date(),
+        (false, true) => (local + TimeDelta::hours(12) - second).date(),
+    };
+    Some(to_utc(last_day.succ_opt()?.and_time(NaiveTime::MIN), zone)? - second)
 }
 
 fn weekday(name: &str) -> Option<Weekday> {

@@ -99,7 +99,7 @@ fn a_rule_needs_a_frequency_and_a_daily_rule_cannot_have_both_an_interval_and_we
         ("BYDAY=MO", false),
         ("", false),
     ] {
-        assert_eq!(Repeats::read(rule, Tz::UTC).is_some(), is_supported, "{rule}");
+        assert_eq!(Repeats::read(rule, Tz::UTC, false).is_some(), is_supported, "{rule}");
     }
 }
 
@@ -161,6 +161,22 @@ fn outlook_uses_the_zone_names_of_windows() {
     assert_eq!(at(&shift("\"W. Europe Standard Time\""), "2026-11-23T08:00:00Z"), ["Ann"]);
     let unknown = format!("BEGIN:VCALENDAR\n{}END:VCALENDAR\n", shift("Customized Time Zone"));
     assert!(shifts(&unknown, [Utc::now(); 2], Tz::UTC, |_| true).is_err(), "it could name the wrong person");
+}
+
+#[test]
+fn a_repetition_includes_its_last_day_however_the_calendar_writes_it() {
+    for (start, until) in [
+        (";VALUE=DATE:20261121", "20261123"),
+        (";VALUE=DATE:20261121", "20261122T130000Z"),
+        (";VALUE=DATE:20261121", "20261123T080000Z"),
+        (";VALUE=DATE:20261121", "20261124T075959Z"),
+        (":20261121T090000", "20261123"),
+    ] {
+        let shift =
+            event(&format!("SUMMARY:Eve\nDTSTART{start}\nDURATION:P1D\nRRULE:FREQ=DAILY;UNTIL={until}"));
+        assert_eq!(at(&shift, "2026-11-23T12:00:00Z"), ["Eve"], "{until}");
+        assert!(at(&shift, "2026-11-24T12:00:00Z").is_empty(), "{until}");
+    }
 }
 
 #[test]
