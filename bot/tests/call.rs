@@ -222,18 +222,17 @@ async fn people_are_paged_again_if_a_critical_alert_arrives_after_the_last_page(
     app.stop.cancel();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_page_about_an_alert_storm_is_reported_once() {
-    let (address, _) = server("").await;
+/// Creates an alert storm, and waits until Petrel has paged `webhook` about all of its incidents.
+async fn page_about_storm(name: &str, webhook: String) -> App {
     let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("pager"), format!("{address}/lost")).unwrap();
+    std::fs::write(folder.path().join("pager"), webhook).unwrap();
     let config = format!(
         "[[cluster]]\nname = \"dead\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n\
          [[room]]\nid = \"console:alerts\"\nnotices = [\"incidents\"]\n\
          [call]\nincidents_after = \"0s\"\nwebhook_file = \"{}/pager\"\n",
         folder.path().display()
     );
-    let app = app(ledger("call_storm").await, &config, POLICY);
+    let app = app(ledger(name).await, &config, POLICY);
     let began = Timestamp::now() - SignedDuration::from_mins(1);
     for number in 0..25 {
         report_about(&app, &format!("app-{number}"), "firing", began).await;
@@ -245,6 +244,20 @@ async fn a_failed_page_about_an_alert_storm_is_reported_once() {
     app.ledger.change_storm("dead", now, begin).await.unwrap();
     tokio::spawn(call::work(app.clone()));
     eventually("all calls", async || app.ledger.due_calls().await.unwrap().is_empty()).await;
+    app
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_page_about_an_alert_storm_is_not_repeated_for_each_incident() {
+    let (address, heard) = server("").await;
+    page_about_storm("call_storm_once", format!("{address}/page")).await.stop.cancel();
+    assert_eq!(heard.lock().unwrap().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_page_about_an_alert_storm_is_reported_once() {
+    let (address, _) = server("").await;
+    let app = page_about_storm("call_storm", format!("{address}/lost")).await;
     let sent =
         app.ledger.claim_deliveries("console", "w", Duration::ZERO, &DeliveryLimits::of(99)).await.unwrap();
     let says = "Alert storm in dead: paging failed";

@@ -77,7 +77,7 @@ impl Shop {
 
     async fn look(&mut self, hours: i64) {
         let now = self.begun + SignedDuration::from_hours(hours);
-        proposal_monitor::check_all(&self.watcher, &mut self.monitors, now).await.unwrap();
+        proposal_monitor::check_all(&self.watcher, "prod-eu", &mut self.monitors, now).await.unwrap();
     }
 
     fn hpa(&self) -> Value {
@@ -140,7 +140,9 @@ async fn approved_floors_are_set_when_they_are_due_and_restored_at_the_end() {
     assert!(format!("{impacts:?}").contains("the nodes have room"), "{impacts:?}");
     assert_eq!(shop.requests("floor").await[0].ask.actor.as_str(), "forecast:checkout");
     // The last floor of the schedule is due less than 24 hours after the change.
-    proposal_monitor::check_all(&shop.watcher, &mut shop.monitors, floors.last().unwrap().0).await.unwrap();
+    proposal_monitor::check_all(&shop.watcher, "prod-eu", &mut shop.monitors, floors.last().unwrap().0)
+        .await
+        .unwrap();
     shop.until_floor(2).await;
     shop.floors_succeeded().await;
     shop.env.titled("ops", "ann", "within all limits").await;

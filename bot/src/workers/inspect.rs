@@ -14,8 +14,9 @@ use heal::inspection::{
 };
 use jiff::Timestamp;
 use ledger::{LedgerError, Ticker};
-use std::{collections::HashMap, time::Duration};
-use tokio::sync::Semaphore;
+use std::{collections::HashMap, sync::Arc, time::Duration};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::task::{AbortHandle, JoinSet};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before Petrel repeats the checks of findings that rules are fixing.
@@ -64,18 +65,29 @@ async fn run_when_due(app: &App) {
     }
     let mut done = LastRuns::new();
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
+    // Dropping the tasks stops them. An inspection that still runs skips its next scheduled time.
+    let (mut tasks, mut running) = (JoinSet::new(), HashMap::<_, AbortHandle>::new());
+    let mut locks = HashMap::<String, Arc<Mutex<()>>>::new();
     while ticker.next().await {
-        let due = claim_due(app, &mut done, Utc::now()).await;
-        let running = futures::stream::iter(due).for_each_concurrent(AT_ONCE, |(cluster, selection)| async move {
-            if let Err(error) = run(app, &cluster, &selection, Timestamp::now()).await {
-                let cluster = cluster.name();
-                tracing::warn!(%error, cluster, "cannot inspect a cluster; trying again at the next scheduled time");
-            }
-        });
-        tokio::select! {
-            () = app.stop.cancelled() => return,
-            () = running => {}
+        while tasks.try_join_next().is_some() {}
+        running.retain(|_, task| !task.is_finished());
+        for (cluster, selection) in claim_due(app, &mut done, Utc::now()).await {
+            let key = (cluster.name().to_string(), selection.names());
+            let lock = locks.entry(key.0.clone()).or_default().clone();
+            running
+                .entry(key)
+                .or_insert_with(|| tasks.spawn(run_scheduled(app.clone(), cluster, selection, lock)));
         }
+    }
+}
+
+/// `lock` runs the inspections of a cluster one at a time, so that a slow cluster holds only one
+/// permit of [`TURNS`].
+async fn run_scheduled(app: App, cluster: Cluster, selection: Selection, lock: Arc<Mutex<()>>) {
+    let _locked = lock.lock().await;
+    if let Err(error) = run(&app, &cluster, &selection, Timestamp::now()).await {
+        let cluster = cluster.name();
+        tracing::warn!(%error, cluster, "cannot inspect a cluster; trying again at the next scheduled time");
     }
 }
 

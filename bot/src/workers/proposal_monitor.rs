@@ -15,6 +15,7 @@ use actions::cluster::Cluster;
 use actions::gate::{Rejection, SubmitOutcome};
 use follow_up::FollowUp;
 use forecast::capacity::watch::WatchRecord;
+use futures::stream::FuturesUnordered;
 use futures::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -29,8 +30,10 @@ use std::time::Duration;
 
 /// Maximum interval between checks. A short `[watch] after` makes checks more frequent.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Petrel checks several proposals at once, so that a slow Prometheus delays the others less.
-const CHECKS_AT_ONCE: usize = 8;
+/// How often to look for clusters that people have added.
+const FIND_CLUSTERS_INTERVAL: Duration = Duration::from_secs(10);
+/// How many proposals of one cluster Petrel checks at the same time.
+const CHECKS_AT_ONCE: usize = 4;
 /// Number of requests that Petrel reads at once.
 const PAGE_SIZE: u32 = 200;
 /// The maximum of `hpa propose --hours`.
@@ -116,24 +119,47 @@ enum CheckError {
 }
 
 pub async fn work(app: App) {
-    app.ledger.alone("watch", &app.worker, app.stop.cancelled(), |_| check_regularly(&app)).await;
+    app.ledger.alone("watch", &app.worker, app.stop.cancelled(), |_| check_clusters(&app)).await;
 }
 
-async fn check_regularly(app: &App) {
+/// Gives each cluster its own loop, so that a slow Prometheus delays no other cluster.
+async fn check_clusters(app: &App) {
+    let (mut loops, mut known) = (FuturesUnordered::new(), HashSet::new());
+    let mut ticker = Ticker::new(FIND_CLUSTERS_INTERVAL, &app.stop);
+    loop {
+        tokio::select! {
+            Some(()) = loops.next() => {}
+            goes_on = ticker.next() => if !goes_on { break },
+        }
+        for name in app.clusters.all().iter().map(|cluster| cluster.name().to_string()) {
+            if known.insert(name.clone()) {
+                loops.push(async move { check_regularly(app, &name).await });
+            }
+        }
+    }
+    loops.count().await;
+}
+
+async fn check_regularly(app: &App, cluster: &str) {
     let mut monitors = Monitors::default();
     let interval = (app.config.watch.after / 10).clamp(Duration::from_secs(1), MAX_CHECK_INTERVAL);
     let mut ticker = Ticker::new(interval, &app.stop);
     ticker.wait(interval);
     while ticker.next().await {
-        if let Err(error) = check_all(app, &mut monitors, Timestamp::now()).await {
-            tracing::warn!(%error, "cannot monitor applied autoscaler proposals; trying again");
+        if let Err(error) = check_all(app, cluster, &mut monitors, Timestamp::now()).await {
+            tracing::warn!(%error, cluster, "cannot monitor applied autoscaler proposals; trying again");
         }
     }
 }
 
-/// Checks every recently changed autoscaler once.
-pub async fn check_all(app: &App, monitors: &mut Monitors, now: Timestamp) -> Result<(), LedgerError> {
-    let changes = recent_changes(app, now).await?;
+/// Checks every recently changed autoscaler of a cluster once.
+pub async fn check_all(
+    app: &App,
+    cluster: &str,
+    monitors: &mut Monitors,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
+    let changes = recent_changes(app, cluster, now).await?;
     let ids: HashSet<RequestId> = changes.iter().map(|request| request.id).collect();
     monitors.by_request.retain(|id, _| ids.contains(id));
     let mut checks = Vec::new();
@@ -160,9 +186,10 @@ pub async fn check_all(app: &App, monitors: &mut Monitors, now: Timestamp) -> Re
 
 /// Returns recent changes of autoscalers, including all whose original `minReplicas` Petrel may
 /// still have to restore.
-async fn recent_changes(app: &App, now: Timestamp) -> Result<Vec<Request>, LedgerError> {
+async fn recent_changes(app: &App, cluster: &str, now: Timestamp) -> Result<Vec<Request>, LedgerError> {
     let mut filter = RequestFilter {
         states: vec![RequestState::Succeeded],
+        cluster: Some(cluster.into()),
         action: Some(action_name::HPA.into()),
         limit: PAGE_SIZE,
         ..RequestFilter::default()

@@ -35,16 +35,32 @@ const MAX_EARLIER_REQUESTS: u32 = 20;
 
 pub async fn work(app: App) {
     if !app.config.schedules.is_empty() {
-        app.ledger.alone("schedule", &app.worker, app.stop.cancelled(), |_| run_when_due(&app)).await;
+        app.ledger.alone("schedule", &app.worker, app.stop.cancelled(), |_| run_all(&app)).await;
     }
 }
 
-async fn run_when_due(app: &App) {
+/// Each cluster has its own loop for its changes, so that slow plans delay no other cluster.
+/// Other commands share one loop. So do those of Helm, because Petrel renders few charts at a time.
+async fn run_all(app: &App) {
+    let clusters = app.clusters.names();
+    let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
+    let mut by_cluster: HashMap<Option<String>, Vec<&ScheduledCommand>> = HashMap::new();
+    for scheduled in &app.config.schedules {
+        let cluster = match parse(&scheduled.line, &context) {
+            Ok(ParsedCommand::Ask(line)) if !line.action.starts_with("helm-") => Some(line.target.cluster),
+            _ => None,
+        };
+        by_cluster.entry(cluster).or_default().push(scheduled);
+    }
+    futures::future::join_all(by_cluster.into_values().map(|schedules| run_when_due(app, schedules))).await;
+}
+
+async fn run_when_due(app: &App, schedules: Vec<&ScheduledCommand>) {
     let mut done: HashMap<String, DateTime<Utc>> = HashMap::new();
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         let now = Utc::now();
-        for scheduled in &app.config.schedules {
+        for scheduled in &schedules {
             let Some(tick) = due(scheduled, now, done.get(&scheduled.name).copied()) else { continue };
             match run(app, scheduled, tick, Timestamp::now()).await {
                 Ok(()) => drop(done.insert(scheduled.name.clone(), tick)),

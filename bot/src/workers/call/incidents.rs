@@ -15,6 +15,7 @@ use ledger::event::Severity;
 use ledger::incident::{End, Handling, Incident, Silence, Storm, Task};
 use ledger::{DueCall, IncidentFilter, IncidentId, LedgerError, RequestState, RequestView, Run};
 use serde_json::json;
+use std::collections::HashSet;
 
 /// Delay before retrying after an error, and before checking a silenced incident again.
 const RETRY: SignedDuration = SignedDuration::from_secs(30);
@@ -34,11 +35,13 @@ const STORM_KEY: &str = "petrel-storm-";
 pub async fn call(app: &App, pager: Option<&Pager>, now: Timestamp) -> Result<(), LedgerError> {
     let due = app.ledger.due_calls().await?;
     let silences = if due.is_empty() { Vec::new() } else { app.ledger.silences(now).await? };
+    // The keys of the pages that the service has accepted in this round.
+    let mut open_pages = HashSet::new();
     for due in &due {
         if pager.is_some_and(Pager::has_long_outage) {
             break;
         }
-        let again = page_if_needed(app, pager, due, &silences, now).await.unwrap_or_else(|error| {
+        let again = page_if_needed(app, pager, due, &silences, &mut open_pages, now).await.unwrap_or_else(|error| {
             tracing::warn!(incident.id = %due.incident, %error, "cannot page people about an incident; trying again");
             Some(RETRY)
         });
@@ -56,6 +59,7 @@ async fn page_if_needed(
     pager: Option<&Pager>,
     due: &DueCall,
     silences: &[Silence],
+    open_pages: &mut HashSet<String>,
     now: Timestamp,
 ) -> Result<Option<SignedDuration>, LedgerError> {
     let Some((incident, handling)) = app.ledger.incident(due.incident).await? else { return Ok(None) };
@@ -65,6 +69,7 @@ async fn page_if_needed(
             && incident.ended_at().is_some_and(|ended| now.duration_since(ended) > UNCERTAIN);
         let is_resolved = match (pager, due.page.as_ref().or(due.sent.as_ref())) {
             (Some(pager), Some(key)) if !app.ledger.is_paged_for_others(due, key).await? => {
+                open_pages.remove(key);
                 succeeded(app, due, pager.resolve(key).await) || gives_up
             }
             _ => true,
@@ -84,7 +89,11 @@ async fn page_if_needed(
     if is_silenced(&handling, silences, now) {
         return Ok(Some(RETRY));
     }
-    Ok(Some(if page(app, pager, due, &incident, &why, now).await? { RECHECK_AFTER_PAGE } else { RETRY }))
+    Ok(Some(if page(app, pager, due, &incident, &why, open_pages, now).await? {
+        RECHECK_AFTER_PAGE
+    } else {
+        RETRY
+    }))
 }
 
 /// Returns since when the incident has a problem that no page has covered. After a page, only a new
@@ -178,6 +187,7 @@ async fn page(
     due: &DueCall,
     incident: &Incident,
     why: &str,
+    open_pages: &mut HashSet<String>,
     now: Timestamp,
 ) -> Result<bool, LedgerError> {
     let cluster = incident.group.cluster().unwrap_or_default();
@@ -195,10 +205,12 @@ async fn page(
         link: app.config.address(&format!("/incidents/{}", due.incident)),
     };
     app.ledger.begin_page(due.incident, &key).await?;
-    if !succeeded(app, due, pager.page(&page).await) {
+    // Repeating the page of a storm for each incident would delay the pages of other clusters.
+    if !open_pages.contains(&key) && !succeeded(app, due, pager.page(&page).await) {
         tell_not_paged(app, due, incident, &key).await?;
         return Ok(false);
     }
+    open_pages.insert(key.clone());
     let entry = json!({ "incident": due.incident, "because": why, "key": key });
     app.ledger.record_page(due.incident, &key, &entry, now).await?;
     tracing::info!(incident.id = %due.incident, why, "paged people");
