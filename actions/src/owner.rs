@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, ClusterError, Result, by_word};
 use crate::objects::{controller, pods_of, text};
-use ledger::ObjectRef;
+use ledger::{ObjectRef, api_group};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -23,7 +23,10 @@ pub async fn pod_placements(cluster: &Cluster, namespace: &str) -> Result<BTreeM
 }
 
 pub(crate) fn placement(pod: &Value) -> PodPlacement {
-    let workload = controller(pod).and_then(|owner| {
+    // Custom resources can have the kind of a built-in workload, such as OpenKruise's StatefulSet.
+    let is_built_in =
+        |owner: &&Value| owner["apiVersion"].as_str().is_none_or(|version| !api_group(version).contains('.'));
+    let workload = controller(pod).filter(is_built_in).and_then(|owner| {
         let (kind, name) = (owner["kind"].as_str()?, owner["name"].as_str()?);
         // A Deployment owns its pods through a ReplicaSet.
         // The ReplicaSet's name is the Deployment's name and a hash of the pod template.
@@ -130,6 +133,8 @@ mod tests {
         // This ReplicaSet belongs to no Deployment.
         assert_eq!(pod("ReplicaSet", "checkout", None), None);
         assert_eq!(pod("ReplicaSet", "other-1", Some("7d4b9")), None);
+        let custom = json!({"apiVersion": "apps.kruise.io/v1", "kind": "StatefulSet", "name": "db", "controller": true});
+        assert_eq!(placement(&json!({"metadata": {"ownerReferences": [custom]}})).workload, None);
         let found = placement(&json!({"metadata": {}, "spec": {"nodeName": "n1"}}));
         assert_eq!(found, PodPlacement { workload: None, node: Some("n1".into()) });
     }

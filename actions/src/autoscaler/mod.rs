@@ -12,4 +12,5 @@ pub(crate) use question::{
 };
 pub(crate) use spec::{
     PREVIOUS, autoscaler, by_forecast, changed, measured, new_hpa, of_workload, previous, replica_bounds,
+    scales,
 };

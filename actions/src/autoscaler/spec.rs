@@ -17,11 +17,19 @@ const MAX_AUTOSCALERS: u32 = 5_000;
 /// Returns the HPAs that scale this workload.
 pub(crate) async fn of_workload(cluster: &Cluster, workload: &ObjectRef) -> Result<Vec<Value>, ClusterError> {
     let mut all = cluster.list(API, KIND, workload.namespace.as_deref(), None, None, MAX_AUTOSCALERS).await?;
-    all.retain(|hpa| {
-        let target = &hpa["spec"]["scaleTargetRef"];
-        target["kind"] == workload.kind.as_str() && target["name"] == workload.name.as_str()
-    });
+    all.retain(|hpa| scales(hpa, workload));
     Ok(all)
+}
+
+/// Whether an HPA from the namespace of a workload scales that workload.
+pub(crate) fn scales(hpa: &Value, workload: &ObjectRef) -> bool {
+    let field = |name: &str| hpa["spec"]["scaleTargetRef"][name].as_str().unwrap_or_default();
+    workload.is_same(&ObjectRef::new(
+        field("apiVersion"),
+        field("kind"),
+        workload.namespace.as_deref(),
+        field("name"),
+    ))
 }
 
 /// Returns the HPA metric that scales a workload by Petrel's forecast of its load. `carries` is the
@@ -141,6 +149,13 @@ mod tests {
     fn hpa(behavior: Value) -> Value {
         json!({"spec": {"minReplicas": 2, "maxReplicas": 20, "behavior": behavior, "metrics": [
             {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 70}}}]}})
+    }
+
+    #[test]
+    fn the_hpa_of_a_custom_resource_does_not_scale_a_built_in_workload_of_its_name() {
+        let workload = ObjectRef::new("apps/v1", "StatefulSet", Some("shop"), "db");
+        let hpa = |version| json!({"spec": {"scaleTargetRef": {"apiVersion": version, "kind": "StatefulSet", "name": "db"}}});
+        assert!(scales(&hpa("apps/v1"), &workload) && !scales(&hpa("apps.kruise.io/v1"), &workload));
     }
 
     #[test]

@@ -265,7 +265,7 @@ async fn dry_run(context: PlanContext<'_>, manifest: &Value, file: &[Value]) -> 
         return Err(PlanError::Invalid(why));
     }
     let namespace = served.namespaced.then(|| namespace_of(manifest, context.target));
-    let scope = Scope::of_object(&kind, namespace.as_deref(), &name);
+    let scope = Scope::of_reference(&ObjectRef::new(&version, &kind, namespace.as_deref(), &name));
     (context.may_read)(&Access { scope, ..Access::describe(context.target) }).map_err(PlanError::Invalid)?;
     let mut body = manifest.clone();
     if let Some(namespace) = &namespace {

@@ -62,7 +62,7 @@ pub async fn compare(
     let objects: Vec<ObjectRef> =
         [release].into_iter().chain(all.collect::<BTreeSet<_>>()).cloned().collect();
     for object in &objects {
-        let scope = Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
+        let scope = Scope::of_reference(object);
         (context.may_read)(&Access { scope, ..Access::describe(context.target) })
             .map_err(PlanError::Invalid)?;
     }

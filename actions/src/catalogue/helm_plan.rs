@@ -132,6 +132,9 @@ fn assemble_plan(
     let undo = undo_arguments.map(|arguments| step(revision + 1, arguments, Value::Null, undo_deletes));
     let helm = step(revision, arguments, chart, deletes);
     let steps = std::iter::once(helm).chain(super::draft::unblock(&verify.conditions)).collect();
+    let mut blank = context.blank_plan(summary);
+    // An approval must not cover a new installation with the same name and history (G3).
+    blank.target.uid = history.first().map(|newest| newest.revision.uid.clone());
     Plan {
         diff,
         blast,
@@ -140,7 +143,7 @@ fn assemble_plan(
         flow: Flow { undo: UndoWhen::AfterFailure, policy_per_object: true, ..Flow::default() },
         verify,
         steps,
-        ..context.blank_plan(summary)
+        ..blank
     }
 }
 

@@ -106,7 +106,7 @@ fn restores(request: &Request, object: &ObjectRef) -> bool {
     })
 }
 
-/// Returns a reference for [`ObjectRef::is_same`], which ignores the API version.
+/// Returns a reference without an API version, which [`ObjectRef::is_same`] matches in every group.
 fn reference(Target { kind, namespace, name, .. }: Target) -> ObjectRef {
     ObjectRef::new("", kind, namespace.as_deref(), name)
 }

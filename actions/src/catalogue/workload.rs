@@ -158,10 +158,7 @@ impl LiveTarget {
         let kind = "HorizontalPodAutoscaler";
         let PartialList { items, unknown } =
             self.cluster.list_readable("HPAs", "autoscaling/v2", kind, namespace, MAX_OBJECTS).await?;
-        let ours = items.iter().filter(|scaler| {
-            scaler["spec"]["scaleTargetRef"]["kind"] == self.reference.kind.as_str()
-                && scaler["spec"]["scaleTargetRef"]["name"] == self.reference.name.as_str()
-        });
+        let ours = items.iter().filter(|scaler| crate::autoscaler::scales(scaler, &self.reference));
         let bounds = ours.map(|scaler| {
             (
                 text(scaler, "/metadata/name"),

@@ -40,6 +40,8 @@ pub struct Revision {
     /// The status in Helm: `deployed`, `superseded`, `failed`, `pending-upgrade` or others.
     pub status: String,
     pub at: Option<Timestamp>,
+    /// The uid of the revision's Secret.
+    pub uid: String,
 }
 
 /// The content of a revision. `helm --dry-run` prints the same format.
@@ -164,6 +166,7 @@ impl Revision {
             release: label("name")?.into(),
             number: label("version")?.parse().ok()?,
             status: label("status")?.into(),
+            uid: text(secret, "/metadata/uid"),
             at: at.and_then(|seconds| Timestamp::from_second(seconds).ok()),
         })
     }

@@ -38,6 +38,15 @@ impl RequestFacts<'_> {
 /// The remaining error budgets of workloads in percent, by [`Target::key`]. `None` means unknown.
 pub type ErrorBudgets = BTreeMap<String, Option<i64>>;
 
+/// Returns the kind that policy sees. A custom kind named `Namespace` keeps its API group, so that
+/// the rules for a namespace do not cover it.
+fn kind_of(object: &ObjectRef) -> String {
+    match (object.kind.as_str(), ledger::api_group(&object.api_version)) {
+        ("Namespace", group) if !group.is_empty() => format!("Namespace.{group}"),
+        (kind, _) => kind.into(),
+    }
+}
+
 /// Everything that a policy decision depends on.
 #[derive(Clone, Copy)]
 pub struct Facts<'a> {
@@ -52,7 +61,7 @@ impl Facts<'_> {
         let Facts { asked: RequestFacts { ask, .. }, plan } = self;
         let steps = plan.steps.iter().flat_map(|step| step.for_display().with_inner());
         let changed = steps.flat_map(changed_objects).map(|object| {
-            Target::new(&plan.target.cluster, object.namespace.as_deref(), &object.kind, &object.name)
+            Target::new(&plan.target.cluster, object.namespace.as_deref(), kind_of(object), &object.name)
         });
         let mut targets: Vec<Target> = Vec::new();
         if plan.flow.policy_per_object {
@@ -166,6 +175,11 @@ impl Scope {
         }
         let namespace = if kind == "Namespace" { Some(name) } else { namespace };
         namespace.map_or(Scope::Cluster, |namespace| Scope::Namespace(namespace.to_string()))
+    }
+
+    /// Like [`Scope::of_object`], but recognises a custom kind that is named `Namespace`.
+    pub fn of_reference(object: &ObjectRef) -> Scope {
+        Scope::of_object(&kind_of(object), object.namespace.as_deref(), &object.name)
     }
 
     /// Returns the value of `target.namespace`, or `None` if it cannot be evaluated.

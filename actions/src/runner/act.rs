@@ -220,6 +220,9 @@ impl Attempt<'_> {
     /// Retries while others change the object at the same time.
     /// Before the first change of the run, each attempt also checks the plan.
     async fn execute_step(&mut self, index: u32, step: &Step) -> Result<StepResult> {
+        // Wait before the check of the plan, because the cluster can change meanwhile (G3).
+        let is_helm = matches!(step, Step::Helm { .. });
+        let _permit = if is_helm { self.wait_for_helm(Phase::Act).await? } else { None };
         let retry_until = Instant::now() + self.cluster_timeout();
         let is_first_change = !self.may_have_changed(Some(index)) && (index == 0 || step.is_change());
         let mut backoff = backoff();

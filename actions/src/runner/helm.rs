@@ -63,6 +63,9 @@ impl Attempt<'_> {
     /// Executes a Helm step, or continues the step of an earlier worker, and stores the outcome.
     /// The caller must store the intent first. An undo returns `Conflict` if it could lose a fix.
     pub async fn execute_helm_step(&mut self, step: HelmStep<'_>) -> Result<StepResult> {
+        // A change has got its permit before the check of its plan. An interrupted one needs none.
+        let _permit = if step.phase == Phase::Undo { self.wait_for_helm(Phase::Undo).await? } else { None };
+        self.lease.release_permit();
         let mut snapshots = None;
         let result = Box::pin(self.complete_helm_step(&step, &mut snapshots)).await?;
         let mut outcome = StepOutcome { at: Some(Timestamp::now()), ..StepOutcome::default() };
@@ -71,6 +74,27 @@ impl Attempt<'_> {
         }
         self.store_result(step.phase, step.index, &result, outcome).await?;
         Ok(result)
+    }
+
+    /// Waits for a permit to run `helm`. Returns `None` instead for a break-glass request, and for
+    /// a change that is cancelled or expired.
+    pub async fn wait_for_helm(&self, phase: Phase) -> Result<Option<helm::ChangePermit>> {
+        let (ask, mut backoff, mut has_waited) = (&self.request().ask, backoff(), false);
+        let permit = loop {
+            let permit = helm::change_permit(&ask.person, phase);
+            let is_void = self.lease.cancelled().is_some() || Timestamp::now() >= self.claim.start_by;
+            if permit.is_some() || ask.break_glass || phase == Phase::Act && is_void {
+                break permit;
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                self.show_progress("waiting for other Helm commands to end").await?;
+            }
+            self.lease.pause(backoff.next()).await?;
+        };
+        if has_waited {
+            self.clear_progress().await?;
+        }
+        Ok(permit)
     }
 
     /// Runs `helm` unless the history shows a result. Sets `snapshots` before `helm` starts.

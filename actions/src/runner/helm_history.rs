@@ -186,7 +186,8 @@ mod tests {
             "chart": {"metadata": {"annotations": {"petrel.dev/step": key}}},
             "info": {"description": description},
         });
-        let revision = Revision { namespace, release, number, status: status.into(), at: None };
+        let revision =
+            Revision { namespace, release, number, status: status.into(), at: None, uid: String::new() };
         NewestRevision { revision, content: serde_json::from_value(content).unwrap() }
     }
 

@@ -234,6 +234,7 @@ impl<'a> Attempt<'a> {
             self.store_external_intent(Phase::Act, *next).await?;
         }
         self.lease.ensure_held()?;
+        self.lease.release_permit();
         let (cluster, lease) = (&self.cluster.clone(), self.lease);
         let mut runs: Vec<BoxFuture<'_, (u32, StepResult, Option<String>)>> = Vec::new();
         for (next, node, command) in commands.iter().copied() {
@@ -351,6 +352,16 @@ async fn run_on_host(
     command: &[String],
     step: &str,
 ) -> Result<String, CallError> {
+    // Ignore errors, because a command can repair a node whose cluster is down.
+    if node.uid.is_some()
+        && let Ok(seen) = cluster.get(&ObjectRef { uid: None, ..node.clone() }).await
+        && effect::uid(&seen) != node.uid.as_deref()
+    {
+        return Err(CallError::NotSent(format!(
+            "node {} was replaced by another of the same name",
+            node.name
+        )));
+    }
     let executed = host::run(cluster, &node.name, command, EXEC_LIMITS, Some(step)).await?;
     executed.output().map_err(|error| CallError::Failed(error.to_string()).of(&node.name))
 }

@@ -273,6 +273,9 @@ impl Attempt<'_> {
             _ => None,
         };
         let to_send = fitted.as_ref().unwrap_or(step);
+        if matches!(step, Step::Exec { .. }) {
+            self.lease.release_permit();
+        }
         let sent = match context.phase {
             Phase::Act => match self.cluster_as_requester() {
                 Ok(cluster) => send(&cluster, to_send, &context.intent, version).await,

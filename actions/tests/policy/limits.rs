@@ -122,3 +122,20 @@ fn freezes_apply_to_the_target_and_to_each_object_of_a_plan() {
         assert!(case.frozen_start(&policy).is_some(), "{namespace}");
     }
 }
+
+#[test]
+fn a_custom_kind_named_namespace_belongs_to_no_namespace() {
+    let policy = allowing_all_after(
+        r#"cap = [{ name = "all", each = "cluster", at_once = 1, when = 'target.namespace == ""' }]"#,
+    );
+    for (api_version, caps) in [("v1", 0), ("example.org/v1", 1)] {
+        let object = ledger::ObjectRef::new(api_version, "Namespace", None, "shop");
+        let steps = vec![ledger::Step::Create { object, body: serde_json::json!({}) }];
+        let mut case = Case::new("console:ann", "apply").creates(&[]);
+        case.plan.steps =
+            ledger::testing::masked_plan(&ledger::Plan { steps, ..ledger::testing::plan("checkout") })
+                .plan
+                .steps;
+        assert_eq!(case.concurrency_caps(&policy).len(), caps, "{api_version}");
+    }
+}

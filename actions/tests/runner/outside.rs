@@ -14,6 +14,7 @@ use actions::{
     catalogue::load_runbooks,
     cluster::{RbacResource, Verb, may},
     endpoint::EndpointConfig,
+    host::HostConfig,
     runbook::{Runbook, Statement},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -335,13 +336,42 @@ async fn a_command_runs_on_all_nodes_with_a_result_for_each() {
     assert!(why.contains("\"reboot\" may not run on"), "{why}");
 }
 
-/// Petrel connects to 50 hosts at a time. These hosts accept the connection, and never answer.
 #[tokio::test]
-async fn a_cancellation_stops_the_commands_that_have_not_started() {
+async fn a_command_does_not_run_on_another_node_of_the_same_name() {
+    let Some(machine) = Machine::start().await else { return };
+    let env = plans::environment("outside_replaced").await;
+    let env = env.configured(|config| config.hosts = vec![machine.config("*", &["pwd"])]);
+    let node = env.cluster().list("v1", "Node", None, None, None, 1).await.expect("nodes").remove(0);
+    let node = ledger::ObjectRef { uid: Some("earlier".into()), ..ledger::ObjectRef::of(&node) };
+    let command = Step::OnHost { node, command: vec!["pwd".into()], at_once: 1 };
+    let id =
+        plans::ask(&env, vec![command], Flow { undo: ledger::UndoWhen::AfterFailure, ..Flow::default() })
+            .await;
+    let _runner = env.runner("w1").await;
+    let (_, note) = env.end(id).await;
+    assert!(note.contains("was replaced by another of the same name"), "{note}");
+}
+
+#[tokio::test]
+async fn a_host_that_hangs_delays_no_other_run() {
     let Some(machine) = Machine::start().await else { return };
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let names = (0..55).map(|number| format!("db-{number}")).collect::<Vec<_>>().join(",");
-    let mut hosts = machine.config(&names, &["pwd"]);
+    let names: Vec<String> = (0..17).map(|number| format!("db-{number}")).collect();
+    let hosts = silent_hosts(&machine, &names.join(","), &silent);
+    let env = Environment::new("outside_host_hangs").await.configured(|config| config.hosts = vec![hosts]);
+    let (_runner, mut open) = (env.runner("w1").await, Vec::new());
+    // Start more runs than the runner's concurrency allows.
+    let mut requests = Vec::new();
+    for name in &names {
+        requests.push(env.ask(&format!("run-on {name} pwd")).await);
+        open.push(silent.accept().await.unwrap());
+    }
+    assert_eq!(env.view(requests[0]).await.request.state, RequestState::Running);
+}
+
+/// Returns hosts that accept a connection, and never answer.
+fn silent_hosts(machine: &Machine, names: &str, silent: &tokio::net::TcpListener) -> HostConfig {
+    let mut hosts = machine.config(names, &["pwd"]);
     let address = silent.local_addr().unwrap();
     hosts.address = Some(address.to_string());
     // Petrel connects only to hosts whose key it knows.
@@ -349,6 +379,16 @@ async fn a_cancellation_stops_the_commands_that_have_not_started() {
     let known = std::fs::read_to_string(file).unwrap();
     let (_, key) = known.split_once(' ').unwrap();
     std::fs::write(file, format!("[127.0.0.1]:{} {key}", address.port())).unwrap();
+    hosts
+}
+
+/// Petrel connects to 50 hosts at a time.
+#[tokio::test]
+async fn a_cancellation_stops_the_commands_that_have_not_started() {
+    let Some(machine) = Machine::start().await else { return };
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let names = (0..55).map(|number| format!("db-{number}")).collect::<Vec<_>>().join(",");
+    let hosts = silent_hosts(&machine, &names, &silent);
     let env = Environment::new("outside_cancel").await.configured(|config| config.hosts = vec![hosts]);
     let id = env.ask(&format!("run-on {names} pwd")).await;
     let _runner = env.runner("w1").await;

@@ -77,6 +77,8 @@ metadata: {name: ignored}
 "#;
 
 pub struct Helm {
+    /// The content of the folder `crds` in each chart.
+    pub definition: &'static str,
     pub program: PathBuf,
     pub folder: tempfile::TempDir,
     pub env: Environment,
@@ -97,7 +99,7 @@ impl Helm {
         // Helm needs them.
         env.admin();
         let env = env.configured(|config| config.kubeconfig.as_mut().expect("a file").set_file_name("admin"));
-        Some(Helm { program, folder: tempfile::tempdir().expect("a folder"), env })
+        Some(Helm { definition: DEFINITION, program, folder: tempfile::tempdir().expect("a folder"), env })
     }
 
     pub async fn package(&self, version: &str, template: &str) -> Vec<u8> {
@@ -109,7 +111,7 @@ impl Helm {
         for (name, text) in [
             ("Chart.yaml", chart.as_str()),
             ("values.yaml", "replicas: 1\nimage: shop/app:1\n"),
-            ("crds/shops.yaml", DEFINITION),
+            ("crds/shops.yaml", self.definition),
             ("templates/all.yaml", template),
             (
                 "templates/NOTES.txt",
@@ -331,6 +333,19 @@ async fn a_rollback_whose_manifests_somebody_has_replaced_needs_another_approval
     let _runner = helm.env.runner("w2").await;
     helm.env.end(id).await;
     assert_eq!(helm.env.view(id).await.request.revision, 2, "people see the new plan");
+}
+
+#[tokio::test]
+async fn the_plan_for_a_release_does_not_fit_a_new_installation_of_it() {
+    let Some(helm) = Helm::new("release_reinstalled").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let (chart, mut digests) = (helm.upload("1.0.0", WORKLOAD).await, Vec::new());
+    for _ in 0..2 {
+        helm.succeeds(&format!("helm-install web {chart}")).await;
+        digests.push(helm.env.planned("helm-uninstall web", |_| {}).await.digest);
+        helm.succeeds("helm-uninstall web").await;
+    }
+    assert_ne!(digests[0], digests[1]);
 }
 
 /// A forged revision can make `helm upgrade` delete more, because Helm deletes all objects of the

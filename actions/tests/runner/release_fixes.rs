@@ -180,6 +180,35 @@ async fn assert_fix_remains(helm: &Helm, id: RequestId) {
 }
 
 #[tokio::test]
+async fn a_change_that_waits_for_slow_hooks_of_its_requester_has_not_begun() {
+    let Some(mut helm) = Helm::new("release_permits").await else { return };
+    // A shared definition would make the runs wait for each other.
+    helm.definition = "";
+    let (env, _runner) = (&helm.env, helm.env.runner("w1").await);
+    let hook = HOOK.replace("pre-upgrade", "pre-install");
+    let hook = hook.replace("{name: app,", "{name: app, command: [sleep, infinity],");
+    let level = "{apiVersion: v1, kind: ConfigMap, metadata: {name: '{{ .Release.Name }}'}}\n";
+    let chart = helm
+        .upload("1.0.0", &format!("{level}{}", hook.replace("name: migrate", "name: '{{ .Release.Name }}'")))
+        .await;
+    for name in ["a", "b", "c", "d"] {
+        let id = env.ask(&format!("helm-install {name} {chart}")).await;
+        eventually("the Job of the hook", async || {
+            let request = env.view(id).await.request;
+            assert!(!request.state.is_final(), "{name}: {:?}", request.note);
+            env.get("Job", name).is_some()
+        })
+        .await;
+    }
+    let id = env.ask(&format!("helm-install e {chart}")).await;
+    let waits = async || env.view(id).await.run?.progress.filter(|line| line.contains("other Helm commands"));
+    eventually("the wait", waits).await;
+    assert_eq!(env.view(id).await.steps, []);
+    env.cancel(id).await;
+    env.ends(id, RequestState::Cancelled).await;
+}
+
+#[tokio::test]
 async fn a_fix_during_a_hook_remains() {
     let cases = [("pre-upgrade", "Complete"), ("post-upgrade", "Complete"), ("post-upgrade", "Failed")];
     for (number, (event, end)) in cases.into_iter().enumerate() {

@@ -5,7 +5,7 @@ use super::permission;
 use actions::catalogue;
 use actions::policy::{Access, CLUSTERS, Scope};
 use ledger::incident::Group;
-use ledger::{Decision, ObjectRef, Person, QuestionKind, Request, RequestView, Target, action_name};
+use ledger::{Decision, Person, QuestionKind, Request, RequestView, Target, action_name};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -81,9 +81,7 @@ impl Guard {
         };
         let requester = Some(request.ask.person.clone());
         let target = Access::describe(&request.plan.target);
-        let scope =
-            |object: &ObjectRef| Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
-        let mut others: BTreeSet<Scope> = request.plan.objects().iter().map(scope).collect();
+        let mut others: BTreeSet<Scope> = request.plan.objects().iter().map(Scope::of_reference).collect();
         others.remove(&target.scope);
         let mut needs = vec![target.clone()];
         needs.extend(others.into_iter().map(|scope| Access { scope, ..target.clone() }));

@@ -49,8 +49,26 @@ impl ObjectRef {
         )
     }
 
-    /// Whether both references have the same kind, namespace and name. Ignores the API version.
+    /// Whether both references have the same API group, kind, namespace and name. An empty API
+    /// version matches every group.
     pub fn is_same(&self, other: &ObjectRef) -> bool {
+        let (own, theirs) = (&self.api_version, &other.api_version);
         (&self.kind, &self.namespace, &self.name) == (&other.kind, &other.namespace, &other.name)
+            && (own.is_empty() || theirs.is_empty() || api_group(own) == api_group(theirs))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_is_the_same_in_another_version_but_not_in_another_group() {
+        let policy = |api_version| ObjectRef::new(api_version, "NetworkPolicy", Some("shop"), "web");
+        let others = ["networking.k8s.io/v2", "", "projectcalico.org/v3"];
+        assert_eq!(
+            others.map(|other| policy("networking.k8s.io/v1").is_same(&policy(other))),
+            [true, true, false]
+        );
     }
 }
