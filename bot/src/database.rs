@@ -48,7 +48,7 @@ pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Optio
     loop {
         let error = match connect_and_check_keys(&to).await {
             Ok(ledger) => return Ok(Some(OpenDatabase { ledger, private })),
-            Err(error) if error.is_transient() => error,
+            Err(error) if is_starting(&error) => error,
             Err(error) => {
                 if let Some(private) = private {
                     // Ignore a failed stop, because the operator needs the first error.
@@ -65,6 +65,11 @@ pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Optio
         // Wait at most 500 ms, so that Petrel is ready within a second after the database.
         wait = (wait * 2).min(Duration::from_millis(500));
     }
+}
+
+/// Whether the database may only be starting. Waiting does not repair a wrong password.
+fn is_starting(error: &LedgerError) -> bool {
+    error.is_transient() && !error.is_refused_login()
 }
 
 async fn connect_and_check_keys(to: &ConnectSettings) -> Result<Ledger, LedgerError> {
@@ -143,7 +148,7 @@ pub async fn migrate(source: &DatabaseSource) -> Result<()> {
             let give_up = Instant::now() + DATABASE_START_TIMEOUT;
             loop {
                 match Ledger::migrate(owner.expose_secret(), &serving).await {
-                    Err(error) if error.is_transient() && Instant::now() < give_up => {
+                    Err(error) if is_starting(&error) && Instant::now() < give_up => {
                         eprintln!("waiting for the database: {error}");
                         tokio::time::sleep(Duration::from_secs(1)).await;
                     }

@@ -1,7 +1,7 @@
 //! Interprets responses of API servers.
 //! A refused write did not happen. A write without a response may have happened.
 
-use super::error::{ClusterError, UNAUTHENTICATED};
+use super::error::ClusterError;
 use crate::compute::{TOO_LARGE, mask_or_omit};
 use crate::json::items;
 use crate::secret::{HIDDEN, hide};
@@ -51,7 +51,7 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
         401 => {
             let is_generic = reason.is_empty() || message == "Unauthorized";
             let why = if is_generic { "the credentials are wrong or have expired" } else { message.as_str() };
-            ClusterError::Forbidden { message: format!("{why} {UNAUTHENTICATED}") }
+            ClusterError::Unauthenticated { message: why.into() }
         }
         403 if whole.contains(" cannot impersonate resource ") => ClusterError::Forbidden {
             message: format!(
@@ -214,10 +214,10 @@ mod tests {
     }
 
     #[test]
-    fn rejected_credentials_differ_from_a_missing_right() {
-        assert!(of(401, "Unauthorized", "Unauthorized", false).is_unauthenticated());
-        assert!(of(401, "Unauthorized", "the token has expired", false).is_unauthenticated());
-        assert!(!of(403, "Forbidden", "no", false).is_unauthenticated());
+    fn rejected_credentials_are_retried_but_a_missing_right_is_not() {
+        assert!(of(401, "Unauthorized", "Unauthorized", false).is_unavailable());
+        assert!(of(401, "Unauthorized", "the token has expired", false).is_unavailable());
+        assert!(!of(403, "Forbidden", "no", false).is_unavailable());
     }
 
     #[test]

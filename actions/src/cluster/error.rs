@@ -1,8 +1,5 @@
 pub type Result<T, E = ClusterError> = std::result::Result<T, E>;
 
-/// The end of the message of [`ClusterError::Forbidden`] after the HTTP status 401.
-pub(super) const UNAUTHENTICATED: &str = "(401)";
-
 /// Why a call to a cluster failed.
 /// After a write, every error except `Unreachable` means that the write did not happen.
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +20,10 @@ pub enum ClusterError {
         /// The reason from the server: `Conflict` or `AlreadyExists`.
         reason: String,
     },
-    /// Status 401 or 403: the credentials are wrong or do not allow the call.
+    /// Status 401: the credentials are wrong. This also happens while people replace them.
+    #[error("the cluster does not allow this: {message} (401)")]
+    Unauthenticated { message: String },
+    /// Status 403: the credentials do not allow the call.
     #[error("the cluster does not allow this: {message}")]
     Forbidden { message: String },
     /// Status 403: nothing can be created in a namespace that is being deleted, not even evictions.
@@ -59,15 +59,13 @@ pub enum ClusterError {
 }
 
 impl ClusterError {
-    /// Returns true if the cluster rejected the credentials, and false if they only lack a right.
-    pub fn is_unauthenticated(&self) -> bool {
-        matches!(self, ClusterError::Forbidden { message } if message.ends_with(UNAUTHENTICATED) && !message.starts_with("admission webhook"))
-    }
-
-    /// Returns true if the cluster is down or overloaded, so the same call can succeed later.
+    /// Returns true if the same call can succeed later, because the cluster is down or overloaded,
+    /// or refuses Petrel's credentials.
     pub fn is_unavailable(&self) -> bool {
         match self {
-            ClusterError::Unreachable { .. } | ClusterError::CircuitOpen { .. } => true,
+            ClusterError::Unreachable { .. }
+            | ClusterError::CircuitOpen { .. }
+            | ClusterError::Unauthenticated { .. } => true,
             // Server-side apply answers with status 500 if a manifest does not match its schema.
             ClusterError::Other { message, .. } if message.contains("failed to create typed patch") => false,
             ClusterError::Other { status, .. } => matches!(status, None | Some(408 | 429 | 499..)),

@@ -48,9 +48,8 @@ impl Cluster {
         let found = self.as_petrel().get(&object).await.map_err(|error| match error {
             ClusterError::Unreachable { .. }
             | ClusterError::CircuitOpen { .. }
+            | ClusterError::Unauthenticated { .. }
             | ClusterError::Other { .. } => CallError::NotSent(error.to_string()),
-            // A cluster refuses Petrel's token while people replace it.
-            error if error.is_unauthenticated() => CallError::NotSent(error.to_string()),
             error => CallError::Failed(error.to_string()),
         })?;
         let value = found["data"][key].as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());

@@ -97,7 +97,7 @@ pub async fn is_flux_behind(
     let source = match gitops::paused_source(cluster, owner).await {
         Ok(Some(source)) => source,
         Ok(None) => return false,
-        Err(error) => return error.is_unavailable() || error.is_unauthenticated(),
+        Err(error) => return error.is_unavailable(),
     };
     let gets_the_merge = configs.iter().any(|config| {
         config.repository == pull.repository

@@ -12,7 +12,7 @@ use fields::overrides;
 use futures::future::join_all;
 use jiff::Timestamp;
 use ledger::{ObjectRef, PatchKind, Plan, Step, has_placeholder};
-use owner::{MAX_WAIT_S, Owner, RevertPrediction, Tool, is_outage};
+use owner::{MAX_WAIT_S, Owner, RevertPrediction, Tool, leaves_settings_unknown};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -211,7 +211,7 @@ async fn predict_revert(cluster: &Cluster, object: &ObjectRef, change: &Value) -
     let owner = Owner::of(&seen)?;
     match owner.source(cluster, object, &seen).await {
         // Assume the worst. Otherwise one failed call would skip the check after the next sync.
-        Err(error) if is_outage(&error) => {
+        Err(error) if leaves_settings_unknown(&error) => {
             owner.reverts(&seen, change)?;
             let unknown = unknown_revert(&format!("Petrel cannot read the settings of {owner}"));
             Some(RevertPrediction { in_manifests: owner.is_certain, within_s: Some(MAX_WAIT_S), ..unknown })

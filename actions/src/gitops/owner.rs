@@ -74,9 +74,9 @@ pub struct RevertPrediction {
     pub within_s: Option<u32>,
 }
 
-/// Returns true if a retry can succeed. A cluster refuses Petrel's token while people replace it.
-pub fn is_outage(error: &ClusterError) -> bool {
-    error.is_unavailable() || error.is_unauthenticated()
+/// Returns true if the cluster is unavailable, or if the object with the settings is unreadable.
+pub fn leaves_settings_unknown(error: &ClusterError) -> bool {
+    error.is_unavailable() || matches!(error, ClusterError::Unreadable { .. })
 }
 
 /// Maximum of [`RevertPrediction::within_s`].
@@ -151,7 +151,7 @@ impl Owner {
         match self.read_source(cluster, object).await {
             Ok(source) => Ok(source.filter(|source| !deploys_elsewhere(self.tool, source, seen))),
             Err(ClusterError::NotFound { .. }) => Ok(None),
-            Err(error) if self.is_certain || is_outage(&error) => Err(error),
+            Err(error) if self.is_certain || error.is_unavailable() => Err(error),
             Err(_) => Ok(None),
         }
     }

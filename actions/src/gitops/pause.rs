@@ -4,7 +4,7 @@
 //! The annotation stores the requests that need the pause, and the setting before the pause.
 //! When the last request ends, Petrel restores the setting.
 
-use super::owner::{IN_CLUSTER, Owner, Tool, is_outage, may_be_remote, without};
+use super::owner::{IN_CLUSTER, Owner, Tool, leaves_settings_unknown, may_be_remote, without};
 use super::{above, change, operated};
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
@@ -110,7 +110,7 @@ pub enum PauseError {
 impl PauseError {
     fn from_cluster(context: &str, error: &ClusterError) -> PauseError {
         let why = format!("{context}: {error}");
-        if is_outage(error) { PauseError::Unavailable(why) } else { PauseError::Impossible(why) }
+        if error.is_unavailable() { PauseError::Unavailable(why) } else { PauseError::Impossible(why) }
     }
 }
 
@@ -165,7 +165,7 @@ pub async fn to_pause(
         // Check whether an ApplicationSet owns the Application. The ApplicationSet would revert the
         // pause, unless it ignores differences in the paused field.
         let set = match above(&source, &found) {
-            Some(set) => default_unless_outage(cluster.get(&set).await).map_err(failed)?,
+            Some(set) => default_if_absent(cluster.get(&set).await).map_err(failed)?,
             None => Value::Null,
         };
         let left = without(&spec, &set["spec"]["ignoreApplicationDifferences"], &source);
@@ -199,29 +199,38 @@ async fn why_pause_ends(
         return Ok(operated(cluster, &object, source.clone(), pause).await);
     }
     let Some(parent) = Owner::of(source) else { return Ok(None) };
-    let settings = default_unless_outage(parent.source(cluster, &object, source).await)?;
+    let settings = default_if_absent(parent.source(cluster, &object, source).await)?;
     Ok(parent.predict_revert(settings.as_ref(), source, pause).map(|prediction| prediction.warning))
 }
 
-/// Treats a missing or forbidden object as empty, but keeps the error of an outage.
-fn default_unless_outage<T: Default>(read: Result<T, ClusterError>) -> Result<T, ClusterError> {
-    read.or_else(|error| if is_outage(&error) { Err(error) } else { Ok(T::default()) })
+/// Treats a missing or forbidden object as empty.
+fn default_if_absent<T: Default>(read: Result<T, ClusterError>) -> Result<T, ClusterError> {
+    read.or_else(|error| if leaves_settings_unknown(&error) { Err(error) } else { Ok(T::default()) })
 }
 
 /// Returns true if Petrel has paused a tool that will revert the change of a plan soon after the
-/// pause ends.
+/// pause ends. Also returns true if the tool's settings are unknown, so that the caller plans its
+/// own pause.
 pub async fn reverts_after_pause(cluster: &Cluster, plan: &Plan) -> bool {
-    let seconds_until_revert = async {
-        let (object, change) = plan.steps.iter().find_map(change)?;
-        let seen = cluster.get(object).await.ok()?;
-        let owner = Owner::of(&seen)?;
-        let source = owner.source(cluster, object, &seen).await.ok()?;
-        let mut resumed = source.filter(|source| !PauseRecord::of(source).by.is_empty())?;
-        let (pointer, paused) = setting(resumed["kind"].as_str()?);
-        *resumed.pointer_mut(pointer)? = (!paused).into();
-        owner.predict_revert(Some(&resumed), &seen, change)?.within_s
+    let Some((object, change)) = plan.steps.iter().find_map(change).filter(|_| plan.blast.in_manifests)
+    else {
+        return false;
     };
-    plan.blast.in_manifests && seconds_until_revert.await.is_some()
+    let reverts = async {
+        let seen = cluster.get(object).await?;
+        let Some(owner) = Owner::of(&seen) else { return Ok(false) };
+        let source = owner.source(cluster, object, &seen).await?;
+        let resumed = source.filter(|source| !PauseRecord::of(source).by.is_empty()).and_then(without_pause);
+        let prediction = resumed.and_then(|resumed| owner.predict_revert(Some(&resumed), &seen, change));
+        Ok(prediction.is_some_and(|prediction| prediction.within_s.is_some()))
+    };
+    reverts.await.unwrap_or_else(|error| leaves_settings_unknown(&error))
+}
+
+fn without_pause(mut source: Value) -> Option<Value> {
+    let (pointer, paused) = setting(source["kind"].as_str()?);
+    *source.pointer_mut(pointer)? = (!paused).into();
+    Some(source)
 }
 
 /// Returns the condition to wait for after an undo step has resumed a GitOps tool.

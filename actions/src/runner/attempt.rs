@@ -309,11 +309,8 @@ pub(super) fn backoff() -> Backoff {
 /// Returns true if a retry may succeed after this error.
 pub(super) fn is_transient(error: &ClusterError) -> bool {
     match error {
-        ClusterError::Unreachable { .. } | ClusterError::CircuitOpen { .. } | ClusterError::Other { .. } => {
-            true
-        }
+        ClusterError::Other { .. } => true,
         ClusterError::Conflict { reason, .. } => reason == OUTDATED_VERSION,
-        // A cluster refuses Petrel's token while people replace it.
-        _ => error.is_unauthenticated(),
+        _ => error.is_unavailable(),
     }
 }

@@ -331,7 +331,7 @@ async fn a_cluster_is_reached_by_address_and_token_file() {
         (None, Some(environment.practice.url()), Some(file.clone()));
     let cluster = Clusters::new(vec![config]).get("direct").unwrap();
     std::fs::write(&file, "wrong\n").unwrap();
-    assert!(matches!(cluster.get(&checkout()).await, Err(ClusterError::Forbidden { .. })));
+    assert!(matches!(cluster.get(&checkout()).await, Err(ClusterError::Unauthenticated { .. })));
     std::fs::write(&file, format!("{token}\n")).unwrap();
     cluster.get(&checkout()).await.unwrap();
 }

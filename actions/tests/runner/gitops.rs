@@ -248,6 +248,18 @@ async fn an_outage_does_not_make_a_healing_lasting() {
 }
 
 #[tokio::test]
+async fn a_huge_application_does_not_switch_off_the_check_for_a_revert() {
+    let env = Environment::new("runner_huge_app").await;
+    application(&env, json!({})).await;
+    let huge = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application",
+        "metadata": {"name": "store", "namespace": "tenant"},
+        "spec": {"info": vec![json!({"name": "a"}); 26_000]}});
+    custom(&env, huge).await;
+    let notes = warnings(&env, "scale deploy/checkout 4").await;
+    assert!(notes.concat().contains("Petrel cannot read the settings of Argo CD"), "{notes:?}");
+}
+
+#[tokio::test]
 async fn healing_joins_the_pause_of_another_temporary_change() {
     let healer = "[[machine]]\nname = \"healer\"\nidentities = [\"alert:*\"]\ngroups = [\"machines\"]\n";
     let env = Environment::new("runner_healing_paused").await.with_rules(healer);

@@ -93,6 +93,13 @@ impl LedgerError {
         }
     }
 
+    /// Whether PostgreSQL has refused the password or the role. This counts as transient, because
+    /// older connections still work while an operator changes the password.
+    pub fn is_refused_login(&self) -> bool {
+        let LedgerError::Sql { source: sqlx::Error::Database(error), .. } = self else { return false };
+        error.code().is_some_and(|code| code.starts_with("28"))
+    }
+
     /// Whether PostgreSQL has refused a value, for example because it is too long for an index.
     pub fn is_bad_value(&self) -> bool {
         let LedgerError::Sql { source: sqlx::Error::Database(error), .. } = self else { return false };
@@ -129,11 +136,11 @@ fn is_closed_at_once(protocol_error: &str) -> bool {
 
 /// SQLSTATE codes: <https://www.postgresql.org/docs/current/errcodes-appendix.html>
 fn is_transient_code(code: &str) -> bool {
-    // Classes: 08 connection lost, 40 rolled back, 53 out of a resource, 57P server stopping or
-    // starting.
+    // Classes: 08 connection lost, 28 login refused, 40 rolled back, 53 out of a resource, 57P
+    // server stopping or starting.
     // Codes: 25P03 idle in a transaction for too long, 25006 read-only server, 55P03 lock not
     // available.
-    ["08", "40", "53", "57P"].iter().any(|class| code.starts_with(class))
+    ["08", "28", "40", "53", "57P"].iter().any(|class| code.starts_with(class))
         || ["25P03", "25006", "55P03"].contains(&code)
 }
 
@@ -166,7 +173,7 @@ mod tests {
 
     #[test]
     fn only_errors_that_can_pass_are_retried() {
-        for code in ["57P01", "57P03", "08006", "40001", "40P01", "53300", "25006"] {
+        for code in ["57P01", "57P03", "08006", "40001", "40P01", "53300", "25006", "28P01"] {
             assert!(is_transient_code(code), "{code}");
         }
         for code in ["23505", "23514", "42501", "42P01", "57014"] {
