@@ -9,11 +9,11 @@ use crate::{
 };
 use actions::{cluster::Clusters, gate::Gate, policy::PolicyHandle};
 use arc_swap::ArcSwapOption;
-use heal::{Healer, Rooms, SCRIPTS_AT_ONCE, rules::RulesHandle};
+use heal::{Healer, Rooms, ScriptTurns, rules::RulesHandle};
 use jiff::Timestamp;
 use ledger::{Ledger, Rates};
 use std::{collections::BTreeMap, sync::Arc};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// The shared state. Cloning is cheap, because the fields are handles.
@@ -60,7 +60,7 @@ impl App {
             objectives: Default::default(),
             rooms: Arc::new(rooms(&config)),
             sandbox: config.sandbox.clone(),
-            scripts: Arc::new(Semaphore::new(SCRIPTS_AT_ONCE)),
+            scripts: ScriptTurns::default(),
             events: metrics.intake.events.clone(),
             otlp: Default::default(),
             worker: worker.clone(),

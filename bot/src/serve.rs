@@ -10,9 +10,9 @@ use crate::interfaces::{
     api, console, discord, external_metrics, mcp, metrics, operations, server, slack, webhooks,
 };
 use crate::workers::{
-    self, audit_loss, audit_stream, call, callback, checkpoint, clusters, drill, expiry, inbox, inspect,
-    investigate, maintenance, next_cluster, notice, on_call, outbox, proposal_monitor, prune, pull_request,
-    refused, schedule,
+    self, audit_loss, audit_stream, call, callback, checkpoint, clusters, drill, expiry, heartbeat, inbox,
+    inspect, investigate, maintenance, next_cluster, notice, on_call, outbox, proposal_monitor, prune,
+    pull_request, refused, schedule,
 };
 use actions::policy::{Compliance, PolicyHandle};
 use actions::runner::{Runner, RunnerConfig};
@@ -318,6 +318,7 @@ fn start_request_workers(app: &App, tasks: &TaskTracker) {
 
 /// Starts the workers that look after Petrel's own data and files.
 fn start_housekeeping(app: &App, tasks: &TaskTracker) {
+    spawn_worker(app, tasks, heartbeat::work);
     spawn_worker(app, tasks, prune::work);
     spawn_worker(app, tasks, audit_stream::work);
     spawn_worker(app, tasks, audit_loss::work);

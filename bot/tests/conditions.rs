@@ -177,7 +177,7 @@ async fn a_log_condition_counts_the_lines_of_the_workloads_pods() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
-async fn at_most_four_commands_of_rules_run_at_once() {
+async fn at_most_four_commands_of_rules_run_at_once_in_a_cluster() {
     let env = Environment::new("condition_cap", "").await;
     let begun = Arc::new(AtomicUsize::new(0));
     let (go, wait) = mpsc::channel::<()>();
@@ -196,10 +196,11 @@ async fn at_most_four_commands_of_rules_run_at_once() {
             tokio::spawn(async move { env.outcome(r#"exec in pod(workload) "one" -> parse("1") > 0"#).await })
         })
         .collect();
-    eventually("four commands to run", async || {
-        env.app.healer.scripts.available_permits() == 0 && begun.load(SeqCst) == 4
-    })
-    .await;
+    let free = |cluster| env.app.healer.scripts.of(cluster).available_permits();
+    let clusters = env.app.clusters.all();
+    let cluster = clusters.first();
+    eventually("four commands to run", async || free(cluster) == 0 && begun.load(SeqCst) == 4).await;
+    assert_eq!(free(None), 4, "the sandbox has its own limit");
     for _ in 0..6 {
         go.send(()).unwrap();
     }

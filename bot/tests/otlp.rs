@@ -175,6 +175,9 @@ async fn a_metric_is_an_event_while_a_rule_asks_for_its_value() {
     // would look outdated, and could not begin or end the problem.
     assert_eq!(measure(1_000_000, 90.0).await, is(EventState::Resolved));
     assert_eq!(measure(60, 200.0).await, is(EventState::Firing));
+    ledger::testing::recover_at(&app.ledger, now + SignedDuration::from_mins(27)).await;
+    heal::intake::otlp::settle(&app.healer, now + SignedDuration::from_mins(28)).await.unwrap();
+    assert_eq!(waiting(&app).await, [], "Petrel may have missed values in its outage");
     heal::intake::otlp::settle(&app.healer, now + SignedDuration::from_mins(30)).await.unwrap();
     assert_eq!(waiting(&app).await[0].state, EventState::Resolved, "no value arrives any more");
 }

@@ -22,7 +22,7 @@ pub mod objective;
 pub mod react;
 pub mod rules;
 
-pub use healer::{Healer, Rooms, SCRIPTS_AT_ONCE};
+pub use healer::{Healer, Rooms, ScriptTurns};
 
 use ledger::supervise;
 use tokio_util::task::TaskTracker;

@@ -55,6 +55,13 @@ pub async fn lose_entries_after(owner_url: &str, seq: i64) {
     execute_as_owner(owner_url, statements).await;
 }
 
+/// Records an outage of Petrel that has ended at this time.
+pub async fn recover_at(ledger: &Ledger, at: Timestamp) {
+    ledger.send_heartbeat().await.unwrap();
+    let query = sqlx::query("update heartbeat set recovered_at = $1::timestamptz").bind(at.to_string());
+    query.execute(&ledger.pool).await.unwrap();
+}
+
 /// Deletes a passkey, as a database administrator would.
 pub async fn delete_passkey(owner_url: &str, id: &str) {
     execute_as_owner(owner_url, format!("delete from passkey where id = '{id}'")).await;

@@ -6,7 +6,10 @@ use crate::support::{
 };
 use jiff::SignedDuration;
 use ledger::incident::{CircuitBreaker, Group, Handling, Healing, HealingAttempt, HealingResult, Incident};
-use ledger::{ActionSuccessRate, BatchChanges, BatchKeys, HealingChange, HistoryWindow, IncidentId, Wakeups};
+use ledger::{
+    ActionSuccessRate, BatchChanges, BatchKeys, CLAIMS_PER_CLUSTER, HealingChange, HistoryWindow, IncidentId,
+    Wakeups,
+};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, PgPool, raw_sql};
 
@@ -192,4 +195,25 @@ async fn an_incident_is_claimed_after_a_wake_about_its_request() {
     assert_eq!(claims(&[], Some(&of_incident)).await, 1);
     assert_eq!(claims(&[], None).await, 1);
     assert_eq!(claims(&[id], None).await, 0, "the caller is already working on the incident");
+}
+
+#[tokio::test]
+async fn the_incidents_of_one_cluster_cannot_take_all_claims() {
+    let (ledger, owner_url) = fresh("healing_fair").await;
+    let sql = owner(&owner_url).await;
+    let incidents =
+        (0..2 * CLAIMS_PER_CLUSTER).map(|number| incident_update(&opened(&format!("web-{number}")).0));
+    let changes = BatchChanges { incidents: incidents.collect(), ..BatchChanges::default() };
+    ledger.apply_event_batch(&BatchKeys::default(), at(0), |_| changes).await.expect("incidents");
+    let claim = async |busy: &[IncidentId]| {
+        let claimed = ledger.claim_incidents(99, busy, None, SignedDuration::from_secs(9), at(1)).await;
+        claimed.expect("claims").into_iter().map(|(incident, _)| incident.id).collect::<Vec<_>>()
+    };
+    let busy = claim(&[]).await;
+    assert_eq!(busy.len(), CLAIMS_PER_CLUSTER);
+    assert_eq!(claim(&busy).await, []);
+    assert_eq!(claim(&busy[1..]).await.len(), 1);
+    let query = sqlx::query("update incident set cluster = 'slow' where id = any ($1)");
+    query.bind(busy.iter().map(|id| id.0).collect::<Vec<_>>()).execute(&sql).await.expect("another cluster");
+    assert_eq!(claim(&busy).await.len(), CLAIMS_PER_CLUSTER - 1);
 }

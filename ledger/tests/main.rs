@@ -5,6 +5,7 @@ mod chat;
 mod cluster_event;
 mod encrypted_plan;
 mod healing;
+mod heartbeat;
 mod hostile;
 mod hostile_chat;
 mod hostile_healing;

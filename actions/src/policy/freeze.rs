@@ -94,7 +94,7 @@ impl Freeze {
     ///
     /// Start and end are local times.
     /// For example, 62 h from Friday 18:00 end on Monday at 8:00, even if the clocks change.
-    /// A window that starts in the skipped hour still starts.
+    /// If the clocks skip an hour, only the part of a window outside that hour counts.
     pub fn until(&self, now: Timestamp) -> Option<NaiveDateTime> {
         let now = local(now, self.zone);
         Some(self.latest_start(now)? + self.lasts)
@@ -130,7 +130,10 @@ impl Freeze {
         });
         times
             .map(move |start| (moment(start, self.zone), moment(start + self.lasts, self.zone)))
-            .filter(move |(_, end)| *end > now)
+            // Leave out a window that the clocks skip.
+            .filter(move |(start, end)| {
+                *end > now && (self.is_active(*start) || self.is_active(*end - SignedDuration::from_secs(1)))
+            })
     }
 }
 
@@ -177,6 +180,9 @@ mod tests {
         let starts = Some("0 30 2 * * * *".parse().unwrap());
         let freeze = Freeze { starts, lasts: TimeDelta::hours(1), ..weekend() };
         assert_eq!(until(&freeze, "2026-03-29T01:10:00Z"), Some("2026-03-29 03:30:00".to_string()));
+        let skipped = Freeze { lasts: TimeDelta::minutes(15), ..freeze };
+        let (start, _) = skipped.windows("2026-03-29T00:00:00Z".parse().unwrap()).next().unwrap();
+        assert_eq!(start.to_string(), "2026-03-30T00:30:00Z", "a skipped window is not in the calendar");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::runner::effect::{Evictions, StepOutcome};
 use crate::runner::lease::{Backoff, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, ObjectRef, Phase, PolledConditions, RunQuestion, RunWait, Step};
+use ledger::{Condition, ObjectRef, Phase, PolledConditions, RunQuestion, RunWait, Step, approval_ends};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -86,8 +86,9 @@ impl Attempt<'_> {
         index: u32,
         conditions: &[Condition],
         since: Timestamp,
-        until: Timestamp,
+        planned_end: Timestamp,
     ) -> Result<StepResult> {
+        let until = self.end_of_wait(conditions, since, planned_end).await?;
         if !conditions.iter().all(|condition| matches!(condition, Condition::Live { .. })) {
             return Ok(match self.watch(conditions, until, OnCancel::Stop).await? {
                 VerifyOutcome::Holds => StepResult::Done,
@@ -133,6 +134,8 @@ impl Attempt<'_> {
             let now = Timestamp::now();
             if began.elapsed() >= in_place && now < until {
                 let mut wait = self.until_it_holds(index, conditions, line, since, until, now);
+                // An outage must not prolong the approval (G2).
+                wait.start_by = approval_ends(planned_end);
                 if let Some(watch) = &mut wait.watch {
                     live::count_from_now(cluster, &mut watch.conditions).await;
                 }
@@ -142,6 +145,23 @@ impl Attempt<'_> {
             let left = Duration::try_from(now.duration_until(until)).unwrap_or(next);
             self.lease.pause(next.min(left)).await?;
         }
+    }
+
+    /// A wait that only watches for a failure, such as a step of a canary release, succeeds at its
+    /// end. Petrel sees no failure while it is down, so an outage postpones that end.
+    async fn end_of_wait(
+        &self,
+        conditions: &[Condition],
+        since: Timestamp,
+        planned_end: Timestamp,
+    ) -> Result<Timestamp> {
+        let only_watches =
+            |condition: &Condition| matches!(condition, Condition::Live { until: None, fails: Some(_), .. });
+        if !conditions.iter().any(only_watches) || self.plan().temporary_until(&self.records).is_some() {
+            return Ok(planned_end);
+        }
+        let recovery = self.lease.write(|| self.runner.ledger.recovery()).await?;
+        Ok(recovery.postpone(planned_end, planned_end.duration_since(since)))
     }
 
     fn until_it_holds(

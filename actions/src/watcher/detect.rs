@@ -28,9 +28,10 @@ pub(super) fn in_pod(pod: &Value, now: Timestamp) -> Vec<Sighting> {
     if phase == "Succeeded" || pod["metadata"]["deletionTimestamp"].is_string() {
         return Vec::new();
     }
-    let sighting = |kind, part: &str, message: &str, since| Sighting {
-        problem: problem(pod, kind, part, message, since),
-        report_at: since,
+    // The clock of a node can be ahead, which must not delay the report.
+    let sighting = |kind, part: &str, message: &str, since: Timestamp| Sighting {
+        problem: problem(pod, kind, part, message, since.min(now)),
+        report_at: now,
         expires_at: None,
     };
     let mut found = Vec::new();
@@ -91,7 +92,7 @@ pub(super) fn in_node(node: &Value, now: Timestamp) -> Vec<Sighting> {
                 (pressure, "True") if PRESSURES.contains(&pressure) => (ProblemKind::NodePressure, pressure),
                 _ => return None,
             };
-            let since = time(condition, "/lastTransitionTime").unwrap_or(now);
+            let since = time(condition, "/lastTransitionTime").map_or(now, |since| since.min(now));
             let message = match text(condition, "/message") {
                 "" => text(condition, "/reason"),
                 message => message,
@@ -226,6 +227,18 @@ mod tests {
 
     fn container(state: Value, last: Value) -> Value {
         json!({"phase": "Running", "containerStatuses": [{"name": "app", "state": state, "lastState": last}]})
+    }
+
+    #[test]
+    fn a_node_whose_clock_is_ahead_does_not_delay_reports() {
+        let (now, ahead) = (NOW.parse().unwrap(), "2026-11-21T13:00:00Z");
+        let killed = json!({"terminated": {"reason": "OOMKilled", "finishedAt": ahead}});
+        let mut found =
+            problems_with_status(container(json!({"waiting": {"reason": "CrashLoopBackOff"}}), killed));
+        let ready = json!({"type": "Ready", "status": "False", "lastTransitionTime": ahead});
+        found.extend(in_node(&json!({"metadata": {"name": "n1"}, "status": {"conditions": [ready]}}), now));
+        let times: Vec<_> = found.iter().map(|one| (one.report_at, one.problem.since)).collect();
+        assert_eq!(times, [(now, now); 3]);
     }
 
     #[test]

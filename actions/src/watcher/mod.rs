@@ -383,18 +383,18 @@ impl Watcher {
 /// Retries until `give_up`, and throughout an outage of the cluster, because a problem is reported
 /// only once.
 pub async fn find_workload(cluster: &Cluster, problem: &mut ObjectProblem, give_up: Instant) {
-    use ClusterError::{CircuitOpen, Other, Unreachable};
     let key = &problem.key;
     if problem.home.workload.is_some() || !key.kind.is_of_controller() {
         return;
     }
     let Some(object) = owner::object(Some(&key.namespace), &key.part, &key.object) else { return };
+    let mut is_last_try = false;
     let found = loop {
-        let may_retry = Instant::now() < give_up || !cluster.answers().await;
-        match cluster.get(&object).await {
-            Err(Unreachable { .. } | CircuitOpen { .. } | Other { .. }) if may_retry => {}
-            found => break found,
+        let found = cluster.get(&object).await;
+        if is_last_try || !found.as_ref().is_err_and(ClusterError::is_unavailable) {
+            break found;
         }
+        is_last_try = Instant::now() >= give_up && cluster.answers().await;
         tokio::time::sleep(RETRY).await;
     };
     match found {

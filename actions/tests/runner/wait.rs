@@ -5,7 +5,7 @@ use super::plans::{SCALE, all_replicas, answer, ask, asked, environment, has_rep
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     APPROVAL_LASTS_S, Condition, CountSelection, Flow, Item, MaskedPlanWithDigest, Phase, Plan,
-    PolledConditions, QuestionKind, QueueDepth, Request, RequestId, RequestState, RunChoice, RunWait,
+    PolledConditions, QuestionKind, QueueDepth, Request, RequestId, RequestState, RunChoice, RunWait, Step,
     StepEnding, StepState, UndoWhen,
 };
 use serde_json::json;
@@ -135,6 +135,28 @@ async fn a_run_that_begins_with_a_wait_makes_no_first_change_after_its_approval_
 }
 
 #[tokio::test]
+async fn a_run_that_watches_for_a_failure_watches_again_after_an_outage_but_keeps_its_approval() {
+    let env = environment("steps_watch_outage").await;
+    let watch = Condition::Live { until: None, fails: has_replicas("cart", 3), show: None };
+    let plan = |plan: &mut Plan| plan.steps.insert(0, Step::Wait { conditions: vec![watch], within_s: 300 });
+    let id = env.ask_with(SCALE, plan).await;
+    // The step began ten minutes ago, and Petrel has been down until now.
+    let (now, ledger) = (Timestamp::now(), &env.ledger);
+    let began = now - SignedDuration::from_mins(10);
+    let fence = ledger.claim_runs("dead", Duration::ZERO, 1, now).await.unwrap().remove(0).fence;
+    ledger.intend_step(&fence, Phase::Act, 0, &json!({}), began).await.unwrap();
+    ledger::testing::recover_at(ledger, now).await;
+
+    let runner = env.runner("w1").await;
+    let run = paused(&env, id).await.run.unwrap();
+    runner.stop().await;
+    assert!(run.waits_until > Some(now + SignedDuration::from_mins(4)), "{run:?}");
+    ledger.wake_run(run.id).await.unwrap();
+    let claim = ledger.claim_runs("w2", Duration::from_secs(9), 1, now).await.unwrap().remove(0);
+    assert!(claim.start_by < now + SignedDuration::from_secs(APPROVAL_LASTS_S), "{}", claim.start_by);
+}
+
+#[tokio::test]
 async fn a_waiting_run_can_be_cancelled() {
     let env = environment("steps_cancel").await;
     let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600)], Flow::default()).await;
@@ -162,6 +184,8 @@ async fn runs_that_wait_for_a_silent_cluster_do_not_delay_others() {
     let watch = PolledConditions { cluster: "silent".into(), person: claim.request.ask.person, conditions };
     let until = RunWait::new("the cart has grown", now, now + SignedDuration::from_hours(1));
     let until = RunWait { watch: Some(watch), due_at: now, ..until };
+    // Without a begun step, the runner would wake the run to check its policy.
+    env.ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({}), now).await.unwrap();
     env.ledger.pause_run(&claim.fence, &until, now).await.unwrap();
 
     let mut parts = env.parts();

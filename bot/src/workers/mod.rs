@@ -9,6 +9,7 @@ pub mod checkpoint;
 pub mod clusters;
 pub mod drill;
 pub mod expiry;
+pub mod heartbeat;
 pub mod inbox;
 pub mod inspect;
 pub mod investigate;

@@ -201,17 +201,18 @@ async fn handle(
         name: text("name").unwrap_or_default(),
         uid: text("uid"),
     };
-    let status = match Operation::read(object, cluster.name(), app.ledger.keys()) {
+    let operation = Operation::read(object, cluster.name(), app.ledger.keys());
+    let status = match &operation {
         // Never change a final status. A refused object may have no stored request, and Petrel must
         // not submit it again in its creator's name.
         _ if has_ended(object) => object["status"].clone(),
-        Ok(operation) => match follow(app, &operation, object, oldest, submissions).await? {
+        Ok(operation) => match follow(app, operation, object, oldest, submissions).await? {
             Some(status) => status,
             None => return Ok(()),
         },
         // Petrel has signed this object with a key that it no longer has.
         Err(_) if has_had_request(object) => lost(),
-        Err(why) => ended("Invalid", &why),
+        Err(why) => ended("Invalid", why),
     };
     let mut seen = object.clone();
     if seen["status"] != status {
@@ -220,6 +221,9 @@ async fn handle(
         seen = cluster.patch_subresource(&reference, "status", PatchKind::Merge, &body).await?;
     }
     if has_ended(&seen) {
+        if let Ok(operation) = &operation {
+            submissions.refusals.remove(&operation.id);
+        }
         let metadata = &seen["metadata"];
         let others =
             metadata["finalizers"].as_array().into_iter().flatten().filter(|name| **name != FINALIZER);

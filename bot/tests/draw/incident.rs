@@ -48,7 +48,6 @@ fn incident_with_fix(request: Request, stop_reason: Option<&str>) -> Card {
         acted: false,
         rolled_back: false,
         retrying_since: None,
-        checked_at: None,
     };
     let execution = Some(execution).filter(|_| stop_reason.is_none());
     let stop_reason = stop_reason.map(String::from);

@@ -157,6 +157,10 @@ async fn an_alert_expires_if_its_sender_stops_repeating_it() {
         lost_end::end_expired(&sim.app.healer, sim.now).await.unwrap();
         assert_eq!(firing(&sim).await, expected, "after {hours} hours");
     }
+    sim.advance_minutes(27 * 60);
+    ledger::testing::recover_at(&sim.app.ledger, sim.now).await;
+    lost_end::end_expired(&sim.app.healer, sim.now).await.unwrap();
+    assert_eq!(firing(&sim).await, 1, "Petrel may have missed the repetitions");
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use super::{NO_SERVER, POLICY, Simulation, alert_labels, cluster_config, folder_
 use crate::environment::{self, Environment, Shop, actor};
 use axum::Router;
 use bot::commands::reply::Reply;
-use heal::react::people::Intervention;
+use heal::react::{assign_events::EventAssigner, people::Intervention};
 use jiff::Timestamp;
 use ledger::incident::HealingResult;
 use ledger::{testing::eventually, *};
@@ -152,55 +152,74 @@ async fn a_step_is_requested_after_an_outage_and_cancelled_if_the_alert_resolves
     assert_eq!(state().await, Some(RequestState::Cancelled));
 }
 
+/// Whether the rule's next request needs approval because of an outage. The policy has no
+/// approvers, so it refuses such a request.
+async fn is_held_by_outage(sim: &Simulation) -> bool {
+    let (_, handling) = sim.reconciled_incident().await;
+    let is_refused = handling.stop_reason.is_some_and(|why| why.contains("Petrel was down"));
+    assert_eq!(handling.execution.is_none(), is_refused);
+    is_refused
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fix_that_became_due_during_an_outage_needs_approval() {
+async fn a_fix_needs_approval_until_petrel_has_caught_up_after_an_outage() {
     let shop = Shop::start().await;
-    let waits = r#"on alert "Sick" { then [ wait 30m, restart(workload) ] }"#;
-    let cases = [(31, false), (120, false), (120, true)];
-    for (number, (minutes, is_repeated)) in cases.into_iter().chain(cases).enumerate() {
-        let has_wait = number < cases.len();
-        let mut sim = Simulation::new(&format!("healing_overdue_{number}")).await;
-        if has_wait {
-            sim.rules = folder_with_rule(waits);
-        }
+    // The step is due after 30 minutes.
+    for (recovered, is_repeated, needs_approval) in [(24, false, false), (28, false, true), (28, true, false)]
+    {
+        let mut sim = Simulation::new(&format!("healing_catch_up_{recovered}_{is_repeated}")).await;
+        sim.rules = folder_with_rule(r#"on alert "Sick" { then [ wait 30m, restart(workload) ] }"#);
         sim.use_cluster(shop.config());
         report_in_shop(&sim, "firing").await;
-        if !has_wait {
-            let silence =
-                Intervention::Silence { lasts: jiff::SignedDuration::from_mins(30), why: "known".into() };
-            sim.intervene(&actor("bob"), silence).await;
-        }
         sim.reconcile().await;
-        sim.advance_minutes(minutes);
+        sim.advance_minutes(recovered);
+        testing::recover_at(&sim.app.ledger, sim.now).await;
+        sim.advance_minutes(30 - recovered);
         if is_repeated {
             report_in_shop(&sim, "firing").await;
         }
-        // The policy has no approvers, so it refuses a fix that needs approval.
-        let (_, handling) = sim.reconciled_incident().await;
-        let is_refused = handling.stop_reason.is_some_and(|why| why.contains("the fix is overdue"));
-        assert_eq!(
-            (is_refused, handling.execution.is_none()),
-            (minutes > 31 && !is_repeated, is_refused),
-            "{number}"
-        );
+        assert_eq!(is_held_by_outage(&sim).await, needs_approval, "{recovered} {is_repeated}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_first_decision_and_a_retry_need_approval_after_an_outage() {
-    let shop = Shop::start().await;
-    for has_tried in [false, true] {
-        let mut sim = Simulation::new(&format!("healing_late_{has_tried}")).await;
-        sim.use_cluster(cluster_config("prod-eu", NO_SERVER));
-        report_in_shop(&sim, "firing").await;
-        if has_tried {
-            sim.reconcile().await;
-        }
-        sim.use_cluster(shop.config());
-        sim.advance_minutes(5);
-        let why = sim.reconciled_incident().await.1.stop_reason.unwrap_or_default();
-        assert!(why.contains("the fix is overdue"), "{has_tried}: {why}");
-    }
+async fn a_fix_needs_approval_if_its_alert_has_waited_in_the_queue_during_an_outage() {
+    let (mut sim, shop) = (Simulation::new("healing_queued").await, Shop::start().await);
+    sim.use_cluster(shop.config());
+    report_in_shop(&sim, "firing").await;
+    let ledger = sim.app.ledger.clone();
+    let (_, event) = ledger.firing_alerts(None).await.unwrap().remove(0);
+    ledger.receive_events("test", &[NewEvent { key: "again".into(), event }], sim.now).await.unwrap();
+    sim.advance_minutes(60);
+    testing::recover_at(&ledger, sim.now).await;
+    assert_eq!(EventAssigner::default().next_batch(&sim.app.healer, || sim.now).await.unwrap(), 1);
+    assert!(is_held_by_outage(&sim).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_tries_again_while_people_replace_the_token_of_its_cluster() {
+    let (mut sim, shop) = (Simulation::new("healing_token").await, Shop::start().await);
+    sim.use_cluster(shop.config());
+    report_in_shop(&sim, "firing").await;
+    shop.practice.faults().fail_share(1.0, 401);
+    let (_, handling) = sim.reconciled_incident().await;
+    assert!(handling.execution.is_some_and(|execution| execution.retrying_since.is_some()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn petrel_stops_listing_the_pods_of_a_cluster_after_repeated_timeouts() {
+    let (mut sim, shop) = (Simulation::new("healing_slow_lists").await, Shop::start().await);
+    sim.use_cluster(shop.config());
+    shop.practice.faults().fail_only("/pods");
+    shop.practice.faults().latency(Duration::from_secs(4));
+    let before = shop.practice.faults().calls();
+    report_with_labels(
+        &sim,
+        (0..40).map(|number| json!({"namespace": format!("team-{number}"), "pod": "web-1"})),
+    )
+    .await;
+    let calls = shop.practice.faults().calls() - before;
+    assert!((3..24).contains(&calls), "{calls}");
 }
 
 /// Starts a rule that restarts a workload of `shop`. Returns the rule's request, which is approved.
@@ -351,13 +370,14 @@ async fn a_rule_runs_its_else_if_the_runner_cancels_its_request_and_the_alert_st
     let mut sim = with_overtaken_request("healing_overtaken", &shop).await;
     assert_eq!(sim.reconciled_incident().await.0.escalated, None, "the other change may still help");
     sim.advance_minutes(6);
+    testing::recover_at(&sim.app.ledger, sim.now).await;
     assert_eq!(
         sim.reconciled_incident().await.0.escalated,
         None,
         "after an outage, the alert may be outdated"
     );
     sim.advance_minutes(6);
-    assert!(sim.reconciled_incident().await.0.escalated.is_some(), "the time starts again only once");
+    assert!(sim.reconciled_incident().await.0.escalated.is_some());
     let card = format!("{:?}", sim.incident_card().await);
     assert!(card.contains("cancelled, and the problem remained"), "{card}");
 }

@@ -39,15 +39,18 @@ async fn close_unwatched(sim: &Simulation) -> u64 {
 
 #[tokio::test]
 async fn a_problem_can_begin_again_and_the_next_watcher_knows_whether_it_fires() {
-    let sim = Simulation::new("healing_flapping_problem").await;
-    let active_reports =
-        async || sim.app.ledger.active_reports("gone", "kubernetes/gone", sim.now).await.unwrap().len();
+    let mut sim = Simulation::new("healing_flapping_problem").await;
+    let active_reports = async |sim: &Simulation| {
+        sim.app.ledger.active_reports("gone", "kubernetes/gone", sim.now).await.unwrap().len()
+    };
     // After the third round, the alert is flapping.
     for round in 0..4 {
         report_problem(&sim, ProblemChange::Began, 1).await;
-        assert_eq!(active_reports().await, 1, "round {round}");
+        assert_eq!(active_reports(&sim).await, 1, "round {round}");
         report_problem(&sim, ProblemChange::Ended, 1).await;
-        assert_eq!(active_reports().await, 0, "round {round}");
+        assert_eq!(active_reports(&sim).await, 0, "round {round}");
+        // The clock of a node can go back.
+        sim.now -= SignedDuration::from_secs(round);
     }
 }
 

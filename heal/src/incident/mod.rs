@@ -16,4 +16,4 @@ mod react;
 
 pub use caps::{Caps, ExceededCap, rule_history};
 pub use inhibit::{NODE_DOWN, hides};
-pub use react::{Reaction, Reason, Situation, is_overdue, react};
+pub use react::{Reaction, Reason, Situation, react};

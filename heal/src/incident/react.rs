@@ -2,8 +2,7 @@
 
 use super::caps::ExceededCap;
 use crate::rules::{ProposedSteps, RuleVerdict, UnresolvedStep};
-use jiff::{SignedDuration, Timestamp};
-use ledger::incident::{Alert, BreakerRefusal, Incident, Silence, Storm};
+use ledger::incident::{BreakerRefusal, Incident, Silence, Storm};
 use std::fmt;
 
 /// All facts on which the decision about an incident depends.
@@ -64,15 +63,8 @@ pub enum Reason {
     /// A condition could not be evaluated, for example because a metric is missing.
     Unknown,
     LimitsForged,
-    /// The step is [overdue](is_overdue).
-    Overdue,
-}
-
-/// Whether a check is so late that Petrel was probably down, and the alert has no recent report. It
-/// may then have resolved long ago.
-pub fn is_overdue(due: Timestamp, alert: &Alert, now: Timestamp) -> bool {
-    let is_old = |at| now.duration_since(at) > SignedDuration::from_mins(2);
-    is_old(due) && alert.reported_at.is_none_or(is_old)
+    /// Petrel was down, and has not heard of the alert since.
+    Outage,
 }
 
 /// Decides how Petrel reacts. It checks first whether to wait or to notify people,
@@ -132,9 +124,7 @@ impl fmt::Display for Reason {
             Reason::Flapping => f.write_str("the alert keeps changing between firing and resolved"),
             Reason::Storm => f.write_str("the cluster is in an alert storm"),
             Reason::Unknown => f.write_str("a condition could not be evaluated"),
-            Reason::Overdue => f.write_str(
-                "the fix is overdue, for example after an outage of Petrel, so the alert may have resolved",
-            ),
+            Reason::Outage => f.write_str("Petrel was down, so the alert may have resolved meanwhile"),
             Reason::LimitsForged => f.write_str(
                 "the rule's limits were changed in the database, but not by Petrel; see Petrel's log",
             ),

@@ -3,14 +3,16 @@
 use actions::owner::PodPlacement;
 use actions::watcher::{CONTROLLERS, ObjectProblem, ProblemChange, ProblemKey, ProblemKind};
 use ledger::NewEvent;
-use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject, Workload};
+use ledger::event::{
+    Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject, WATCHER_SOURCE, Workload,
+};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// Returns the source name for a cluster watcher's events, such as `kubernetes/prod-eu`.
 pub fn source(cluster: &str) -> String {
-    format!("kubernetes/{cluster}")
+    format!("{WATCHER_SOURCE}{cluster}")
 }
 
 /// Returns the name of the lease for watching a cluster. Never change the name. Event ids contain

@@ -2,33 +2,28 @@
 //!
 //! Alertmanager reports no end while it silences an alert. Restoring a backup loses ends too.
 
-use super::grace_period::GracePeriod;
 use super::kubernetes::watcher_event;
 use crate::healer::Healer;
 use jiff::{SignedDuration, Timestamp};
-use ledger::event::{Event, EventState, Origin};
+use ledger::event::{Event, EventState, Origin, WATCHER_SOURCE};
 use ledger::incident::Alert;
 use ledger::{IncidentId, NewEvent, Result, Ticker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// An alert of Alertmanager or Grafana expires if its sender does not repeat it within this time.
 /// The time allows a `repeat_interval` of one day.
 const EXPIRES_AFTER: SignedDuration = SignedDuration::from_hours(26);
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// No alert expires this soon after an outage, so that senders can repeat what Petrel has missed.
-const GRACE_PERIOD: Duration = Duration::from_secs(1800);
+const GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(30);
 /// The sources that Petrel checks itself, each followed by a cluster's name. They always report the
 /// end of an alert, but never repeat its beginning.
-const OWN_SOURCES: [&str; 4] = ["kubernetes/", "inspection/", "objectives/", "otlp/"];
+const OWN_SOURCES: [&str; 4] = [WATCHER_SOURCE, "inspection/", "objectives/", "otlp/"];
 
 /// Ends expired alerts until the process stops.
 pub async fn work(healer: Healer) {
     let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
-    let mut grace = GracePeriod::begin(GRACE_PERIOD);
     while ticker.next().await {
-        if !grace.is_over(healer.ledger.ping().await.is_ok(), Instant::now()) {
-            continue;
-        }
         if let Err(error) = end_expired(&healer, Timestamp::now()).await {
             tracing::warn!(%error, "cannot check for expired alerts; trying again");
         }
@@ -37,6 +32,9 @@ pub async fn work(healer: Healer) {
 
 /// Ends the alerts that Alertmanager or Grafana no longer repeat.
 pub async fn end_expired(healer: &Healer, now: Timestamp) -> Result<()> {
+    if healer.ledger.recovery().await?.within(GRACE_PERIOD, now).is_some() {
+        return Ok(());
+    }
     let is_old = |at: Timestamp| now.duration_since(at) > EXPIRES_AFTER;
     for (alert, event) in healer.ledger.firing_alerts(None).await? {
         let is_expired = alert.origin == Origin::Alert && alert.reported_at.is_some_and(is_old);

@@ -12,7 +12,6 @@ mod batch;
 pub mod cloud_event;
 mod counter;
 mod fields;
-mod grace_period;
 pub mod kubernetes;
 mod labels;
 pub mod lost_end;

@@ -8,6 +8,7 @@ use super::unwatched;
 use crate::healer::Healer;
 use actions::cluster::{Cluster, ClusterError};
 use actions::watcher::{ProblemChange, WatchUpdate, Watcher, find_workload};
+use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use ledger::{ClusterEvent, Lease, LedgerError, NewEvent, Ticker, supervise};
 use std::sync::{Mutex, PoisonError};
@@ -33,6 +34,9 @@ const RESTART_EVERY: Duration = Duration::from_secs(30 * 60);
 
 /// How long a batch of problems waits for its workloads while the cluster returns errors.
 const FIND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of workloads to look up at the same time. The watcher waits meanwhile, and one
+/// tenant can report thousands of problems.
+const LOOKUPS_AT_ONCE: usize = 16;
 
 /// Maximum number of events to store with one SQL statement.
 const EVENTS: usize = 5_000;
@@ -252,11 +256,11 @@ async fn report(
     lease: &Lease,
 ) -> Result<(), LedgerError> {
     let give_up = Instant::now() + FIND_TIMEOUT;
-    for change in &mut problems {
-        if let ProblemChange::Began(problem) = change {
-            find_workload(cluster, problem, give_up).await;
-        }
-    }
+    let lookups = problems.iter_mut().filter_map(|change| match change {
+        ProblemChange::Began(problem) => Some(find_workload(cluster, problem, give_up)),
+        ProblemChange::Ended(_) => None,
+    });
+    stream::iter(lookups.collect::<Vec<_>>()).buffer_unordered(LOOKUPS_AT_ONCE).count().await;
     let now = Timestamp::now();
     let event = |change| kubernetes::watcher_event(kubernetes::event(cluster.name(), change, lease.epoch));
     let events: Vec<NewEvent> = problems.iter().map(event).collect();

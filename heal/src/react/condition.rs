@@ -69,20 +69,22 @@ async fn find(healer: &Healer, condition: &RuleCondition, event: &Event) -> Obse
 /// An unreachable node is an error, because in the sandbox `df` would check the wrong disk.
 async fn exec(healer: &Healer, pod: Option<&Pod>, line: &str, event: &Event) -> Result<String, String> {
     let actor = super::audit::actor(&event.name);
-    let _turn = healer.scripts.acquire().await.map_err(|error| error.to_string())?;
     let about = &event.subject;
-    let (pod, cluster) = match (pod, &about.node) {
-        (None, None) => {
+    let is_in_cluster = pod.is_some() || about.node.is_some();
+    let cluster = is_in_cluster.then(|| cluster(&healer.clusters, event)).transpose()?;
+    let _turn =
+        healer.scripts.of(cluster.as_ref()).acquire_owned().await.map_err(|error| error.to_string())?;
+    let (pod, cluster) = match (cluster, pod, &about.node) {
+        (Some(cluster), Some(pod), _) => (pod, cluster),
+        (Some(cluster), None, Some(node)) => {
+            let printed = script::run_on_host(&healer.ledger, &cluster, node, &actor, line).await;
+            return printed.map_err(|error| error.to_string());
+        }
+        _ => {
             let printed =
                 Box::pin(script::run_in_sandbox(&healer.ledger, &healer.sandbox, &actor, line)).await;
             return printed.map_err(|error| error.to_string());
         }
-        (None, Some(node)) => {
-            let cluster = cluster(&healer.clusters, event)?;
-            let printed = script::run_on_host(&healer.ledger, &cluster, node, &actor, line).await;
-            return printed.map_err(|error| error.to_string());
-        }
-        (Some(pod), _) => (pod, cluster(&healer.clusters, event)?),
     };
     let namespace = about.namespace.as_deref().ok_or("the event names no namespace")?;
     let name = match &pod.which.value {

@@ -6,7 +6,7 @@
 use super::audit::{actor, matched_name};
 use super::update::{await_next_request, escalate, escalate_block};
 use crate::healer::Rooms;
-use crate::incident::{Caps, Reaction, Reason, Situation, hides, is_overdue, react, rule_history};
+use crate::incident::{Caps, Reaction, Reason, Situation, hides, react, rule_history};
 use crate::rules::{ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, RuleVerdict, Rules, Truth};
 use jiff::{SignedDuration, Timestamp};
 use ledger::event::{Event, Fingerprint};
@@ -17,7 +17,6 @@ use ledger::incident::{
 use ledger::{HealingChange, HealingEntry, HealingState, RequestId, entry_kind};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
-use std::time::Duration;
 
 /// Why a fix needs approval if the workload of an alert was unknown when its incident began.
 const UNKNOWN_HISTORY: &str = "Petrel found the workload only after the incident began, so it cannot tell \
@@ -37,8 +36,6 @@ pub struct HealingFacts {
     pub replicas: HashMap<Fingerprint, u32>,
     /// Alerts and rule titles whose `exec` conditions were skipped, because healing was stopped.
     pub skipped: HashSet<(Fingerprint, String)>,
-    /// How long Petrel needed to evaluate the conditions.
-    pub took: Duration,
 }
 
 pub enum HealingDecision {
@@ -175,12 +172,6 @@ impl Decider<'_> {
                 if matches!(incident.group, Group::Name { .. }) && event.subject.workload.is_some() {
                     reasons.push(UNKNOWN_HISTORY.into());
                 }
-                // An earlier version stores no `next_check`. A note or a healing shows its checks.
-                let is_first = handling.note.is_none() && incident.healings.is_empty();
-                let due = handling.next_check.or(is_first.then_some(incident.times.detected));
-                if due.is_some_and(|due| is_overdue(due, alert, now - self.facts.took)) {
-                    reasons.push(Reason::Overdue.to_string());
-                }
                 let approval_reason = (!reasons.is_empty()).then(|| reasons.join("; "));
                 // A rule that only notifies may run, unless its commands were skipped.
                 let must_wait = |execution: &RuleExecution| is_skipped || execution.heals();
@@ -255,7 +246,6 @@ impl Decider<'_> {
             acted: false,
             rolled_back: false,
             retrying_since: None,
-            checked_at: None,
         }
     }
 

@@ -121,7 +121,7 @@ pub async fn pause(
         .ledger
         .change_incident(id, &none, now, |HealingState { incident, handling, .. }| {
             let is_current = handling.execution.as_ref() == Some(execution);
-            let handling = Handling { execution: Some(next), next_check: Some(until), ..handling };
+            let handling = Handling { execution: Some(next), ..handling };
             (is_current.then(|| HealingChange::new(incident, handling, until)), ())
         })
         .await?;
@@ -147,9 +147,7 @@ pub async fn record(
             if state.handling.execution.as_ref() != Some(execution) || state.incident.end.is_some() {
                 return (None, NextMove::Wait);
             }
-            let mut change = follow_up(&healer.rooms, state, execution, event, by_drill, now);
-            change.handling.next_check = Some(change.due_at);
-            (Some(change), NextMove::Continue)
+            (Some(follow_up(&healer.rooms, state, execution, event, by_drill, now)), NextMove::Continue)
         })
         .await?;
     Ok(progress.unwrap_or(NextMove::Wait))

@@ -15,17 +15,27 @@ const FRESH: Duration = Duration::from_secs(15);
 const FRESH_WITHOUT_POD: Duration = Duration::from_secs(1);
 /// The timeout for listing pods. After a timeout, the event is grouped by its name and namespace.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// Petrel stops listing a cluster's pods while this many of its namespaces have timed out within
+/// [`FRESH`]. Each timeout delays the events of all clusters. A single namespace can be slow alone.
+const MAX_TIMEOUTS: usize = 3;
 /// The characters that Kubernetes uses for the random parts of names.
 const RANDOM_LETTERS: &str = "bcdfghjklmnpqrstvwxz2456789";
 
 type PodPlacements = Arc<BTreeMap<String, PodPlacement>>;
-/// Lists of pods by cluster and namespace, each with the time when it was read.
-type PodListCache = HashMap<(String, String), (Instant, PodPlacements)>;
+
+#[derive(Clone)]
+struct PodList {
+    read_at: Instant,
+    /// Empty if the call has failed.
+    pods: PodPlacements,
+    has_timed_out: bool,
+}
 
 /// Finds the owners of pods. Clones share the cache.
 #[derive(Clone, Default)]
 pub struct Owners {
-    cache: Arc<Mutex<PodListCache>>,
+    /// Lists by cluster and namespace.
+    cache: Arc<Mutex<HashMap<(String, String), PodList>>>,
 }
 
 impl Owners {
@@ -66,15 +76,21 @@ impl Owners {
         pod: &str,
     ) -> Option<PodPlacements> {
         let key = (cluster.to_string(), namespace.to_string());
-        let cached = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
-        if let Some((read, pods)) = cached {
-            let age = read.elapsed();
-            if age < FRESH && (pods.contains_key(pod) || age < FRESH_WITHOUT_POD) {
-                return Some(pods);
+        {
+            let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+            cache.retain(|_, list| list.read_at.elapsed() < FRESH);
+            let timeouts = cache.iter().filter(|((name, _), list)| name == cluster && list.has_timed_out);
+            let is_slow = timeouts.count() >= MAX_TIMEOUTS;
+            let is_usable =
+                |list: &&PodList| list.pods.contains_key(pod) || list.read_at.elapsed() < FRESH_WITHOUT_POD;
+            let cached = cache.get(&key);
+            if is_slow || cached.as_ref().is_some_and(is_usable) {
+                return cached.map(|list| list.pods.clone());
             }
         }
         let cluster = healer.clusters.get(cluster).ok()?;
         let listed = tokio::time::timeout(TIMEOUT, owner::pod_placements(&cluster, namespace)).await;
+        let has_timed_out = listed.is_err();
         // Cache failures too, so that the next events do not wait for the same cluster.
         let pods = match listed {
             Ok(Ok(pods)) => Arc::new(pods),
@@ -88,9 +104,8 @@ impl Owners {
                 Arc::default()
             }
         };
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        cache.retain(|_, (read, _)| read.elapsed() < FRESH);
-        cache.insert(key, (Instant::now(), pods.clone()));
+        let list = PodList { read_at: Instant::now(), pods: pods.clone(), has_timed_out };
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(key, list);
         Some(pods)
     }
 }

@@ -13,7 +13,7 @@ use actions::cluster::Clusters;
 use jiff::Timestamp;
 use ledger::event::Event;
 use ledger::incident::{Alert, Group, Handling, Incident};
-use ledger::{HealingState, IncidentId, RequestId, Result, Ticker, Wake, Wakeups};
+use ledger::{CLAIMS_PER_CLUSTER, HealingState, IncidentId, RequestId, Result, Ticker, Wake, Wakeups};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use tokio::sync::broadcast::Receiver;
@@ -27,7 +27,7 @@ const POLL: Duration = Duration::from_millis(500);
 const GATHER: Duration = Duration::from_millis(5);
 /// Maximum number of incidents to handle at the same time. Their tasks mostly wait for a cluster or
 /// for PostgreSQL.
-const PARALLEL: usize = 24;
+const PARALLEL: usize = 32;
 /// Maximum number of steps to run for one incident before others get their turn.
 const STEPS: usize = 20;
 
@@ -44,6 +44,10 @@ pub async fn work(healer: Healer) {
             goes_on = ticker.next() => if !goes_on { break },
             Some(ended) = tasks.join_next_with_id() => {
                 let task = ended.map_or_else(|error| error.id(), |(task, ())| task);
+                // The last claim may have left out incidents of a busy cluster.
+                if busy.len() >= CLAIMS_PER_CLUSTER {
+                    next_scan = Instant::now();
+                }
                 // Check the incident again, because it could not be claimed while its previous task
                 // was running.
                 heard.incidents.extend(busy.remove(&task));
@@ -125,14 +129,7 @@ pub async fn reconcile(
                 Box::pin(try_rules(healer, &incident, &handling, now)).await?
             }
             Some(execution) => {
-                let step = step::run(
-                    healer,
-                    &incident,
-                    execution,
-                    handling.next_check,
-                    std::mem::take(&mut is_new),
-                    now,
-                );
+                let step = step::run(healer, &incident, execution, std::mem::take(&mut is_new), now);
                 match Box::pin(step).await? {
                     NextMove::Wait => None,
                     NextMove::Continue => healer.ledger.incident(incident.id).await?,
@@ -161,11 +158,10 @@ async fn try_rules(
     alerts.retain(|(_, event)| !handling.notified.contains_key(&event.name));
     let rules = healer.rules.current();
     let began = Instant::now();
-    let (mut facts, titles) =
+    let (facts, titles) =
         evaluate_conditions(healer, &rules, &incident.group, &alerts, is_stopped, now).await?;
     // Conditions can be slow, and a silence that began meanwhile must count.
-    facts.took = Duration::from_secs(began.elapsed().as_secs());
-    let now = now + facts.took;
+    let now = now + Duration::from_secs(began.elapsed().as_secs());
     let started = healer
         .ledger
         .change_incident(id, &history_window(&rules, titles, now), now, |mut state| {
@@ -180,12 +176,8 @@ async fn try_rules(
             };
             match decider.decide() {
                 HealingDecision::Nothing => (None, None),
-                HealingDecision::Wait(mut change) => {
-                    change.handling.next_check = Some(change.due_at);
-                    (Some(change), None)
-                }
-                HealingDecision::Start(mut change) => {
-                    change.handling.next_check = Some(change.due_at);
+                HealingDecision::Wait(change) => (Some(change), None),
+                HealingDecision::Start(change) => {
                     let started = (change.incident.clone(), change.handling.clone());
                     (Some(change), Some(started))
                 }

@@ -6,7 +6,7 @@ use super::condition;
 use super::outcome::{NextMove, REQUEST_POLL, RETRY_FOR, StepEvent, pause, record};
 use super::request::{StepRequest, build_step_request, rollback_approval_reason};
 use crate::healer::Healer;
-use crate::incident::{Reason, is_overdue};
+use crate::incident::Reason;
 use crate::language::ast::{List, VerifyCheck};
 use crate::rules::Truth;
 use actions::catalogue::PlanError;
@@ -14,8 +14,8 @@ use actions::gate::{Rejection, SubmitOutcome};
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Alert, Incident, ProposedStep, RuleExecution, StepEnd, Storm, Task};
 use ledger::{
-    Ask, Decision, DecisionOutcome, IncidentId, LedgerError, QuestionKind, Request, RequestId, RequestOrigin,
-    RequestState, RequestView, Result, Run, RunFailure, Target, WaitingIncident, request_note,
+    Ask, CATCH_UP_TIME, Decision, DecisionOutcome, IncidentId, LedgerError, QuestionKind, Request, RequestId,
+    RequestOrigin, RequestState, RequestView, Result, Run, RunFailure, Target, WaitingIncident, request_note,
 };
 use serde_json::{Map, Value};
 
@@ -25,13 +25,12 @@ const VERIFY_EVERY: SignedDuration = SignedDuration::from_secs(2);
 /// request is waiting, usually for a busy target.
 const USUAL_CLAIM_DELAY: SignedDuration = SignedDuration::from_secs(5);
 
-/// Runs the current step, which Petrel had planned to check at `due`.
+/// Runs the current step.
 /// `is_new` means that the rule has just started, so its request cannot exist yet.
 pub async fn run(
     healer: &Healer,
     incident: &Incident,
     execution: &RuleExecution,
-    due: Option<Timestamp>,
     is_new: bool,
     now: Timestamp,
 ) -> Result<NextMove> {
@@ -45,9 +44,6 @@ pub async fn run(
                     let abandoned = StepEvent::Abandoned { note: Some(why), about: None };
                     record(healer, incident, execution, abandoned, now).await
                 }
-                (None, None) if mark_if_overdue(healer, incident, execution, due, now).await? => {
-                    Ok(NextMove::Continue)
-                }
                 (None, None) => Box::pin(submit(healer, incident, execution, request, is_new, now)).await,
             }
         }
@@ -55,13 +51,10 @@ pub async fn run(
         Task::Wait { until } if now < until => {
             pause(healer, incident.id, execution, execution.clone(), until, now).await
         }
-        Task::Wait { until } if mark_if_overdue(healer, incident, execution, Some(until), now).await? => {
-            Ok(NextMove::Continue)
-        }
         Task::Wait { .. } => record(healer, incident, execution, done(StepEnd::Done), now).await,
         Task::Verify { .. } => {
             let failed = verify(healer, execution).await?;
-            let next = execution.clone().after_failed_check(now);
+            let next = execution.clone().after_outage(healer.ledger.recovery().await?);
             match next.task {
                 Task::Verify { until } if !failed.is_empty() && now < until => {
                     pause(healer, incident.id, execution, next, (now + VERIFY_EVERY).min(until), now).await
@@ -72,23 +65,13 @@ pub async fn run(
     }
 }
 
-/// If the step is overdue, stores that the rule's further requests need approval, and returns true.
-async fn mark_if_overdue(
-    healer: &Healer,
-    incident: &Incident,
-    execution: &RuleExecution,
-    due: Option<Timestamp>,
-    now: Timestamp,
-) -> Result<bool> {
-    let Some(due) = due.filter(|due| *due < now && execution.approval_reason.is_none()) else {
+/// Whether Petrel may have missed the end of the rule's alert in a recent outage.
+async fn may_have_missed_end(healer: &Healer, execution: &RuleExecution, now: Timestamp) -> Result<bool> {
+    let Some(recovered_at) = healer.ledger.recovery().await?.within(CATCH_UP_TIME, now) else {
         return Ok(false);
     };
     let alert = healer.ledger.alert(execution.fingerprint).await?;
-    if !alert.is_some_and(|alert| is_overdue(due, &alert, now)) {
-        return Ok(false);
-    }
-    let marked = RuleExecution { approval_reason: Some(Reason::Overdue.to_string()), ..execution.clone() };
-    pause(healer, incident.id, execution, marked, now, now).await.map(|_| true)
+    Ok(alert.is_some_and(|alert| alert.is_known_only_before(recovered_at)))
 }
 
 /// Returns why Petrel must not submit a step's request, for example after a crash or a retry.
@@ -136,6 +119,7 @@ async fn submit(
         _ => Storm::Calm,
     };
     let stormy = || (!storm.allows_acting_alone()).then(|| Reason::Storm.to_string());
+    let outage = may_have_missed_end(healer, execution, now).await?.then(|| Reason::Outage.to_string());
     let name = matched_name(incident, execution);
     let (id, actor) = (incident.id, actor(name));
     let note = if note.is_empty() { String::new() } else { format!(" ({note})") };
@@ -150,7 +134,8 @@ async fn submit(
         approval_reason: doubt
             .or_else(|| execution.approval_reason.clone())
             .or_else(stormy)
-            .or_else(flapping),
+            .or_else(flapping)
+            .or(outage),
         ..Ask::new(format!("incident:{id}:{request}"), actor, asked.action, asked.target)
     };
     let rooms = healer.rooms.of(incident.group.cluster());

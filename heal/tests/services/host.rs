@@ -8,7 +8,6 @@ use heal::react::condition::answer;
 use heal::rules::{RulesHandle, Truth};
 use serde_json::json;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 #[tokio::test]
@@ -22,7 +21,7 @@ async fn petrels_own_machine_never_answers_for_a_node() {
         objectives: Default::default(),
         rooms: Arc::default(),
         sandbox: sandbox::Sandbox::default(),
-        scripts: Arc::new(Semaphore::new(1)),
+        scripts: heal::ScriptTurns::default(),
         events: Default::default(),
         otlp: Default::default(),
         worker: "w1".into(),

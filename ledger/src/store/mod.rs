@@ -25,6 +25,7 @@ mod filter;
 mod gateway;
 mod gauge;
 mod health;
+mod heartbeat;
 mod inbox;
 mod incident;
 mod inspection;
@@ -82,11 +83,12 @@ pub use error::{LedgerError, QUIET_POOL, Result, disk_full_errors};
 pub use event::{NewEvent, WaitingEvent};
 pub use gateway::GatewaySession;
 pub use gauge::Gauges;
+pub use heartbeat::HEARTBEAT_INTERVAL;
 pub use inbox::{Arrival, ChatEvent, ClaimedEvent};
 pub use incident::{
-    ActionSuccessRate, AlertUpdate, BatchChanges, BatchKeys, BatchState, HealingChange, HealingEntry,
-    HealingState, HistoryWindow, IncidentFilter, IncidentUpdate, RuleFigures, StormChange, StormState,
-    Wakeups,
+    ActionSuccessRate, AlertUpdate, BatchChanges, BatchKeys, BatchState, CLAIMS_PER_CLUSTER, HealingChange,
+    HealingEntry, HealingState, HistoryWindow, IncidentFilter, IncidentUpdate, RuleFigures, StormChange,
+    StormState, Wakeups,
 };
 pub use inspection::AcceptedFinding;
 pub use inventory::{ClaimUser, InventoryFilter, KnownDigest, LabelFilter, WatchedCluster};
@@ -133,7 +135,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A handle to the database. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Ledger {
-    pool: PgPool,
+    pub(crate) pool: PgPool,
     keys: Keys,
     /// Rows that this process ignores as forged or unreadable. See [`Ledger::forged_rows`].
     ignored: Arc<Mutex<BTreeMap<String, String>>>,

@@ -22,6 +22,7 @@ const GRANTS: &[(&str, &str)] = &[
     ("seal", "select"),
     ("function seal_entries()", "execute"),
     ("lease", "select, insert (name, holder, process, epoch, until), update"),
+    ("heartbeat", "select, insert (at), update (at, recovered_at)"),
     ("gateway_session", "select, insert (application, session, bot, url, seq, signature), update"),
     // Only earlier versions insert the last three columns. They still serve during an upgrade.
     (

@@ -16,17 +16,16 @@ pub use message::{Encoding, OtlpMessage, RejectedRecords, Signal, answer, refusa
 pub use reader::{Intakes, LogReader, NewLines};
 
 use super::IntakeContext;
-use super::grace_period::GracePeriod;
 use crate::healer::Healer;
 use actions::compute::run_cpu_bound;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{LedgerError, Ticker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How often to check whether findings have ended.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Missing data ends no finding this soon after an outage. Metrics usually arrive every minute.
-const GRACE_PERIOD: Duration = Duration::from_secs(120);
+const GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(2);
 
 /// Applies the rules to a message, and stores their findings.
 /// `id` identifies the message, and is the same if the sender repeats it.
@@ -50,11 +49,7 @@ pub async fn receive(
 /// Several replicas can do this at the same time.
 pub async fn work(healer: Healer) {
     let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
-    let mut grace = GracePeriod::begin(GRACE_PERIOD);
     while ticker.next().await {
-        if !grace.is_over(healer.ledger.ping().await.is_ok(), Instant::now()) {
-            continue;
-        }
         if let Err(error) = settle(&healer, Timestamp::now()).await {
             tracing::warn!(%error, "cannot close expired findings from OpenTelemetry data; trying again");
         }
@@ -63,6 +58,9 @@ pub async fn work(healer: Healer) {
 
 /// Ends findings whose problem has not occurred again.
 pub async fn settle(healer: &Healer, now: Timestamp) -> Result<(), LedgerError> {
+    if healer.ledger.recovery().await?.within(GRACE_PERIOD, now).is_some() {
+        return Ok(());
+    }
     for (intake, logs) in healer.ledger.idle_logs(now - logs::RESTS).await? {
         let logs = logs.into_iter().map(|log| (log, Vec::new())).collect();
         let records = Records { logs, ..Records::default() };

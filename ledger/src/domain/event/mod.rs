@@ -56,7 +56,15 @@ pub struct Evidence {
     pub link: bool,
 }
 
+/// The source of a cluster watcher's events is this prefix and the name of the cluster.
+pub const WATCHER_SOURCE: &str = "kubernetes/";
+
 impl Event {
+    pub fn is_from_watcher(&self) -> bool {
+        let cluster = self.source.strip_prefix(WATCHER_SOURCE);
+        cluster.is_some() && cluster == self.subject.cluster.as_deref()
+    }
+
     /// Returns an attribute for a rule's `where` clause. Empty if the event does not have it.
     ///
     /// The labels `cluster`, `namespace`, `pod` and `node` return the values of the subject, which

@@ -5,7 +5,7 @@
 //! crash, another replica submits the same request again, and the gate recognises it.
 
 use super::incident::HealingResult;
-use crate::{RequestId, Target, event::Fingerprint};
+use crate::{Recovery, RequestId, Target, event::Fingerprint};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value, json};
@@ -13,12 +13,6 @@ use std::{fmt, time::Duration};
 
 /// Steps that notify people instead of submitting a request.
 pub const TO_PEOPLE: [&str; 2] = ["notify", "escalate"];
-
-/// A longer gap between two checks of `verify` means that Petrel or its database was down, or
-/// that several checks timed out.
-const MAX_CHECK_GAP: SignedDuration = SignedDuration::from_secs(50);
-/// Maximum time for `verify` after an outage. Alertmanager repeats a message within this time.
-const MAX_TIME_AFTER_OUTAGE: Duration = Duration::from_secs(300);
 
 /// One execution of a rule for an incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -58,10 +52,6 @@ pub struct RuleExecution {
     /// a request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retrying_since: Option<Timestamp>,
-    /// When `verify` began, or last checked its conditions. `None` outside of `verify`, after an
-    /// extension of its deadline, and if an earlier version of Petrel stored the execution.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub checked_at: Option<Timestamp>,
 }
 
 /// A step of a rule with its actual target and numbers.
@@ -187,20 +177,12 @@ impl RuleExecution {
         }
     }
 
-    /// Records a failed check of `verify`. After an outage, the time limit starts again, once.
-    /// Otherwise `else` would run before the sender of the alert could report its end again.
-    pub fn after_failed_check(mut self, now: Timestamp) -> RuleExecution {
-        let (Task::Verify { until }, Some(verify), Some(checked_at)) =
-            (&mut self.task, &self.verify, self.checked_at)
-        else {
-            return self;
-        };
-        let later = now + verify.within.min(MAX_TIME_AFTER_OUTAGE);
-        let extends = now.duration_since(checked_at) > MAX_CHECK_GAP && later > *until;
-        if extends {
-            *until = later;
+    /// Gives `verify` more time after an outage. Otherwise `else` would run before the sender of
+    /// the alert could report its end again.
+    pub fn after_outage(mut self, recovery: Recovery) -> RuleExecution {
+        if let (Task::Verify { until }, Some(verify)) = (&mut self.task, &self.verify) {
+            *until = recovery.postpone(*until, verify.within.try_into().unwrap_or(SignedDuration::MAX));
         }
-        self.checked_at = (!extends).then_some(now);
         self
     }
 
@@ -276,7 +258,6 @@ impl RuleExecution {
             (None, None) if self.heals() && !self.acted => return Next::Over(HealingResult::NotDone),
             (None, None) => return Next::Over(HealingResult::Effective),
         };
-        self.checked_at = matches!(self.task, Task::Verify { .. }).then_some(now);
         Next::Go(self)
     }
 }
@@ -328,21 +309,6 @@ mod tests {
 
     const NOW: Timestamp = Timestamp::UNIX_EPOCH;
 
-    #[test]
-    fn an_outage_extends_a_verification_once_and_by_at_most_five_minutes() {
-        let at = |minutes| NOW + SignedDuration::from_mins(minutes);
-        let mut execution = RuleExecution {
-            verify: Some(VerifyClause { within: Duration::from_secs(900), checks: Value::Null }),
-            task: Task::Verify { until: at(15) },
-            checked_at: Some(NOW),
-            ..after_first_step(&["restart"], StepEnd::Done)
-        };
-        for (checked, until) in [(1, 15), (20, 25), (40, 25)] {
-            execution = execution.after_failed_check(at(checked));
-            assert_eq!(execution.task, Task::Verify { until: at(until) }, "{checked}");
-        }
-    }
-
     fn running(next: Next) -> RuleExecution {
         match next {
             Next::Go(execution) => execution,
@@ -377,7 +343,6 @@ mod tests {
             acted: false,
             rolled_back: false,
             retrying_since: None,
-            checked_at: None,
         };
         running(running(execution.begin(NOW)).after_step(end, RequestId::new(), NOW))
     }

@@ -14,10 +14,6 @@ pub struct Handling {
     /// The rule that is handling the incident.
     #[serde(rename = "course")]
     pub execution: Option<RuleExecution>,
-    /// When Petrel planned to check the incident again. `None` before the first check, and after
-    /// a write by an earlier version.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub next_check: Option<Timestamp>,
     /// Why Petrel is doing nothing at the moment, for people to read.
     pub note: Option<String>,
     /// Why no rule handles this incident any more. For example, an approver denied the request.

@@ -20,7 +20,7 @@ mod storm;
 mod write;
 
 pub use change::{HealingState, HistoryWindow};
-pub use claim::Wakeups;
+pub use claim::{CLAIMS_PER_CLUSTER, Wakeups};
 pub use event_batch::{AlertUpdate, BatchChanges, BatchKeys, BatchState, IncidentUpdate};
 pub use figures::{ActionSuccessRate, RuleFigures};
 pub use read::IncidentFilter;

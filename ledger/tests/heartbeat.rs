@@ -1,0 +1,36 @@
+//! Tests how Petrel recognises its own outages.
+
+use crate::support::{at, firing, fresh_with_sql};
+use jiff::Timestamp;
+use ledger::event::Origin;
+use ledger::{Recovery, incident::Alert};
+
+#[tokio::test]
+async fn a_long_gap_between_heartbeats_is_an_outage() {
+    let (ledger, sql) = fresh_with_sql("heartbeat").await;
+    let pass = async |seconds: f64| {
+        let query = sqlx::query("update heartbeat set at = at - make_interval(secs => $1)");
+        query.bind(seconds).execute(&sql).await.unwrap();
+    };
+    assert!(!ledger.send_heartbeat().await.unwrap(), "the first start ends no outage");
+    pass(20.0).await;
+    assert!(!ledger.send_heartbeat().await.unwrap());
+    assert_eq!(ledger.recovery().await.unwrap(), Recovery(None));
+
+    pass(60.0).await;
+    let before = Timestamp::now();
+    assert!(ledger.recovery().await.unwrap().0 >= Some(before), "workers can be faster than the heartbeat");
+    assert!(ledger.send_heartbeat().await.unwrap());
+    let recovery = ledger.recovery().await.unwrap();
+    assert!(recovery.0 >= Some(before));
+    assert!(!ledger.send_heartbeat().await.unwrap());
+    assert_eq!(ledger.recovery().await.unwrap(), recovery);
+}
+
+#[test]
+fn a_finding_in_logs_counts_from_its_start_not_from_its_delivery() {
+    let (alert, _) = Alert::first(&firing("web"), at(0));
+    let late = Alert { since: at(0), reported_at: Some(at(600)), ..alert };
+    assert!(!late.is_known_only_before(at(500)));
+    assert!(Alert { origin: Origin::Log, ..late }.is_known_only_before(at(500)));
+}
