@@ -184,11 +184,10 @@ async fn signing_out_ends_the_sessions_of_all_identities_of_the_person() {
 }
 
 #[tokio::test]
-async fn a_sign_in_link_that_another_page_has_opened_asks_first() {
+async fn a_sign_in_link_names_its_person_before_it_begins_a_session() {
     let console = Console::new("console_confirm").await;
     let browser = console.signed_out();
-    assert!(browser.get("/sign-in").await.text.contains(r#"name="confirm" value="true""#));
-    let link = [("token", "token-of-bob-0123456789"), ("confirm", "true")];
+    let link = [("token", "token-of-bob-0123456789"), ("from_link", "true")];
     let asked = browser.post("/sign-in", &link, "text/html").await;
     assert!(asked.cookie.is_empty() && asked.text.contains("Sign in as bob?"), "{}", asked.text);
     let proof = asked.text.split("name=\"instead\" value=\"").nth(1).unwrap().split('"').next().unwrap();

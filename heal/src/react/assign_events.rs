@@ -79,7 +79,7 @@ impl EventAssigner {
     async fn assign_each(&self, healer: &Healer, clock: impl Fn() -> Timestamp) -> Result<u32> {
         let mut count = 0;
         for row in healer.ledger.waiting_events(BATCH_SIZE, clock()).await? {
-            let empty = WaitingEvent { event: None, ..row };
+            let empty = WaitingEvent { id: row.id, event: None };
             let applied = match assign_batch(healer, &self.owners, vec![row], clock()).await {
                 Err(error) if error.is_bad_value() => {
                     tracing::error!(%error, "the database refuses an event, so Petrel drops it");
@@ -107,14 +107,13 @@ async fn assign_batch(
     let count = waiting.len() as u32;
     let mut keys =
         BatchKeys { event_ids: waiting.iter().map(|row| row.id).collect(), ..BatchKeys::default() };
-    let received_at = waiting.iter().map(|row| (row.id, row.received_at)).collect();
     let events = with_workloads(healer, owners, waiting).await;
     for event in keys.event_ids.iter().filter_map(|id| events.get(id)) {
         keys.fingerprints.push(event.fingerprint);
         keys.groups.push(Group::of(event));
     }
     // The ledger calls `decide` inside its transaction.
-    let decide = |state| decide_changes(state, &events, &received_at, &healer.rooms, now);
+    let decide = |state| decide_changes(state, &events, &healer.rooms, now);
     let is_applied = healer.ledger.apply_event_batch(&keys, now, decide).await?;
     Ok(if is_applied { count } else { 0 })
 }
@@ -144,17 +143,15 @@ async fn with_workloads(healer: &Healer, owners: &Owners, waiting: Vec<WaitingEv
 fn decide_changes(
     state: BatchState,
     events: &HashMap<i64, Event>,
-    received_at: &HashMap<i64, Timestamp>,
     rooms: &Rooms,
     now: Timestamp,
 ) -> BatchChanges {
     let mut draft = BatchDraft::new(state.alerts, state.incidents);
-    for (id, event) in state.event_ids.iter().filter_map(|id| events.get_key_value(id)) {
-        let (mut alert, change) = match draft.alerts.remove(&event.fingerprint) {
+    for event in state.event_ids.iter().filter_map(|id| events.get(id)) {
+        let (alert, change) = match draft.alerts.remove(&event.fingerprint) {
             Some(alert) => alert.apply_event(event, now),
             None => Alert::first(event, now),
         };
-        alert.reported_at = received_at.get(id).copied();
         let firing =
             (event.state == EventState::Firing && change != AlertChange::Stale).then(|| event.clone());
         draft.apply(alert, change, Group::of(event), firing, now);

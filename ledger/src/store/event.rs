@@ -8,7 +8,7 @@ use crate::event::{Event, EventState};
 use crate::store::inbox::MAX_MESSAGE_AGE;
 use crate::store::lease::{Lease, lock_lease};
 use crate::store::rows::{check_each_row, without_nul};
-use crate::store::time::{micros, timestamp, utc};
+use crate::store::time::{micros, utc};
 use crate::{Ledger, Result, Wake, sql};
 use chrono::{DateTime, Utc};
 use jiff::Timestamp;
@@ -29,7 +29,6 @@ pub struct NewEvent {
 pub struct WaitingEvent {
     /// Increases in the order of arrival.
     pub id: i64,
-    pub received_at: Timestamp,
     /// The event, or `None` if it is forged, too old, or unreadable for this version of Petrel.
     pub event: Option<Event>,
 }
@@ -138,7 +137,6 @@ impl Ledger {
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read events"))?;
         let waiting = |row: EventRow| WaitingEvent {
             id: row.id,
-            received_at: timestamp(row.at),
             event: if row.is_usable(self, now) { self.parse_or_ignore("event", &row.body) } else { None },
         };
         Ok(rows.into_iter().map(waiting).collect())

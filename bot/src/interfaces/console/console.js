@@ -152,7 +152,7 @@
     if (!signIn || !location.hash.startsWith("#token=")) return;
     signIn.elements.namedItem("token").value = decodeURIComponent(location.hash.slice(7));
     history.replaceState(null, "", location.pathname + location.search);
-    signIn.elements.namedItem("confirm").disabled = false;
+    signIn.elements.namedItem("from_link").disabled = false;
     signIn.requestSubmit();
   };
   useLink();

@@ -144,27 +144,16 @@ pub(super) fn safe_redirect_path(to: Option<&str>) -> &str {
 }
 
 /// Handles `GET /sign-in`.
-pub(super) async fn page(State(app): State<App>, headers: HeaderMap, Query(query): Query<Onward>) -> Markup {
-    let is_direct = headers.get("sec-fetch-site").is_some_and(|site| site == "none");
-    let arrival = if is_direct { Arrival::Direct } else { Arrival::FromAnotherPage };
-    draw(safe_redirect_path(query.to.as_deref()), provider(&app), arrival)
+pub(super) async fn page(State(app): State<App>, Query(query): Query<Onward>) -> Markup {
+    draw(safe_redirect_path(query.to.as_deref()), provider(&app), None)
 }
 
 fn provider(app: &App) -> Option<&str> {
     app.config.oidc.as_ref().map(|oidc| oidc.name.as_str())
 }
 
-/// How the reader has come to the sign-in page.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Arrival<'a> {
-    /// From the address bar or another program. A signed-out reader need not confirm a link then.
-    Direct,
-    FromAnotherPage,
-    AfterError(&'a str),
-}
-
 /// Draws the sign-in page. `provider` is the name of the identity provider, if there is one.
-pub(super) fn draw(to: &str, provider: Option<&str>, arrival: Arrival<'_>) -> Markup {
+pub(super) fn draw(to: &str, provider: Option<&str>, error: Option<&str>) -> Markup {
     layout::bare(
         "Sign in",
         html! {
@@ -173,13 +162,13 @@ pub(super) fn draw(to: &str, provider: Option<&str>, arrival: Arrival<'_>) -> Ma
                 h1 { "Sign in to Petrel" }
                 p.small { "Use your token, or open the sign-in link that you received." }
             }
-            @if let Arrival::AfterError(error) = arrival { p.error role="alert" { (error) } }
+            @if let Some(error) = error { p.error role="alert" { (error) } }
             @if let Some(provider) = provider {
                 a.button.primary href={ "/sign-in/oidc?" (address::query([("to", to)])) } { "Sign in with " (provider) }
             }
             form method="post" action="/sign-in" data-sign-in {
                 // The page's script enables this field when it submits the token of a link.
-                input type="hidden" name="confirm" value=(arrival != Arrival::Direct) disabled;
+                input type="hidden" name="from_link" value="true" disabled;
                 input type="hidden" name="to" value=(to);
                 label {
                     span { "Token" }
@@ -192,9 +181,9 @@ pub(super) fn draw(to: &str, provider: Option<&str>, arrival: Arrival<'_>) -> Ma
     )
 }
 
-/// Asks for confirmation before a new session replaces the `current` one, or if another page has
-/// opened a sign-in link. Otherwise a link could silently sign the reader in as another person. The
-/// form contains `proof` instead of the token.
+/// Asks for confirmation after a sign-in link, and before a new session replaces the `current` one.
+/// Otherwise another site could silently sign the reader in as another person. Headers do not show
+/// reliably who has opened a link. The form contains `proof` instead of the token.
 fn ask_to_confirm(current: Option<&str>, person: &str, proof: &str, to: &str) -> Markup {
     let (current, person) = (current.map(visible::line), visible::line(person));
     layout::bare(
@@ -205,7 +194,7 @@ fn ask_to_confirm(current: Option<&str>, person: &str, proof: &str, to: &str) ->
                 h1 { "Sign in as " (person) @if current.is_some() { " instead" } "?" }
                 @match &current {
                     Some(current) => p { "You are signed in as " strong data-current { (current) } "." },
-                    None => p { "Continue only if this is your name." },
+                    None => p { "Continue only if this sign-in link was meant for you." },
                 }
             }
             form method="post" action="/sign-in" {
@@ -223,9 +212,8 @@ fn ask_to_confirm(current: Option<&str>, person: &str, proof: &str, to: &str) ->
 pub(super) struct SignIn {
     #[serde(default)]
     token: String,
-    /// Whether the token is from a link that another page has opened.
     #[serde(default)]
-    confirm: bool,
+    from_link: bool,
     instead: Option<String>,
     to: Option<String>,
 }
@@ -233,7 +221,7 @@ pub(super) struct SignIn {
 /// Returns the error page for a network with too many failed attempts.
 pub(super) fn too_many_failures(app: &App, to: &str) -> Response {
     let why = "Too many failed attempts from your network. Wait a minute and try again.";
-    let page = draw(to, provider(app), Arrival::AfterError(why));
+    let page = draw(to, provider(app), Some(why));
     (StatusCode::TOO_MANY_REQUESTS, [(header::RETRY_AFTER, "60")], page).into_response()
 }
 
@@ -266,12 +254,10 @@ pub(super) async fn submit(
             Some(_) => "The confirmation has expired. Sign in again.",
             None => "This token is not valid. Check that you copied all of it.",
         };
-        return Ok(
-            (StatusCode::FORBIDDEN, draw(to, provider(&app), Arrival::AfterError(why))).into_response()
-        );
+        return Ok((StatusCode::FORBIDDEN, draw(to, provider(&app), Some(why))).into_response());
     };
     let actor = format!("console:{person}");
-    let must_confirm = current.as_ref().map_or(form.confirm, |current| current.actor.as_str() != actor);
+    let must_confirm = current.as_ref().map_or(form.from_link, |current| current.actor.as_str() != actor);
     if must_confirm
         && form.instead.is_none()
         && let Some(proof) = session::sign_token_proof(&app, current.as_ref(), &person, now)

@@ -89,7 +89,7 @@ impl Alert {
             since: event.started,
             until: event.ended,
             reports: 1,
-            reported_at: None,
+            reported_at: Some(now),
             critical_since: (event.severity == Severity::CRITICAL).then_some(now),
             flapping: false,
             turns: if firing { vec![now] } else { Vec::new() },
@@ -103,16 +103,10 @@ impl Alert {
         self.firing || self.flapping
     }
 
-    /// Whether the alert's last report is older than `at`. For a finding in logs, uses its start
-    /// time, because an agent can deliver it late.
-    pub fn is_known_only_before(&self, at: Timestamp) -> bool {
-        let known_at = if self.origin == Origin::Log { Some(self.since) } else { self.reported_at };
-        known_at.is_none_or(|known_at| known_at < at)
-    }
-
     /// Applies an event. Events may arrive twice, late, and in the wrong order.
     pub fn apply_event(mut self, event: &Event, now: Timestamp) -> (Alert, AlertChange) {
         self.reports = self.reports.saturating_add(1);
+        self.reported_at = Some(now);
         match event.state {
             EventState::Firing if self.is_late_copy(event, now) => (self, AlertChange::Stale),
             EventState::Firing if self.firing => {
@@ -176,10 +170,6 @@ impl Alert {
         let Some(until) = self.until.filter(|until| !self.firing && event.started < *until) else {
             return false;
         };
-        // A watcher reports in order. An earlier time means that the clock of a node was set back.
-        if event.is_from_watcher() {
-            return false;
-        }
         // A finding in logs ends when no records arrive. Late records then begin a new one.
         if self.origin == Origin::Log && event.started > self.since {
             return false;

@@ -59,6 +59,7 @@ async fn after_a_lost_answer_only_the_same_command_counts_as_a_retry() {
 async fn sign_in_with_a_link(browser: &Browser, env: &Environment, name: &str) {
     browser.open(&url(env, "/sign-in")).await;
     browser.open(&url(env, &format!("/sign-in#token={}", token(name)))).await;
+    browser.click("[name=instead] + button").await;
     assert_eq!(browser.text_of("[data-me]").await, name);
 }
 

@@ -176,11 +176,7 @@ pub(super) async fn handle_callback(
     let attempt = attempt.filter(|attempt| attempt.derive("state").as_bytes().ct_eq(state.as_bytes()).into());
     let Some(attempt) = attempt else {
         let why = "The sign-in took too long, or began in another browser. Sign in again.";
-        return Ok((
-            StatusCode::FORBIDDEN,
-            sign_in::draw("/", Some(&oidc.name), sign_in::Arrival::AfterError(why)),
-        )
-            .into_response());
+        return Ok((StatusCode::FORBIDDEN, sign_in::draw("/", Some(&oidc.name), Some(why))).into_response());
     };
     // Limit failed attempts, because anybody can start one and each calls the provider.
     let Some(running) = failures.start(network(client)).await else {
@@ -237,8 +233,7 @@ pub(super) async fn handle_callback(
 /// company.
 fn failed(oidc: &Oidc, to: &str) -> Response {
     let text = "Signing in did not work. Try again, or ask an administrator: Petrel's log has the reason.";
-    (StatusCode::BAD_GATEWAY, sign_in::draw(to, Some(&oidc.name), sign_in::Arrival::AfterError(text)))
-        .into_response()
+    (StatusCode::BAD_GATEWAY, sign_in::draw(to, Some(&oidc.name), Some(text))).into_response()
 }
 
 /// Returns the identity of a person who signed in, normally from the OIDC claim `sub`. If the
