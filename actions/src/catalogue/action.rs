@@ -177,9 +177,12 @@ pub enum PlanError {
     /// Another request, such as a drill, is in effect on the target. The request itself is valid.
     #[error("{0}")]
     Occupied(String),
-    /// Petrel, its database or a chart source is down or busy. A retry can succeed.
+    /// Petrel or a chart source is down or busy. A retry can succeed.
     #[error("{0}")]
     Unavailable(String),
+    /// A transient error of the database.
+    #[error("{0}; try again")]
+    Database(LedgerError),
     /// The cluster did not respond, or refused the dry run.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
@@ -189,7 +192,7 @@ impl PlanError {
     /// Returns true if Petrel or a service that it needs is down or busy, so a retry can succeed.
     pub fn is_unavailable(&self) -> bool {
         match self {
-            PlanError::Unavailable(_) => true,
+            PlanError::Unavailable(_) | PlanError::Database(_) => true,
             PlanError::Cluster(error) => error.is_unavailable(),
             _ => false,
         }
@@ -207,11 +210,7 @@ impl From<ProposalError> for PlanError {
 
 impl From<LedgerError> for PlanError {
     fn from(error: LedgerError) -> Self {
-        if error.is_transient() {
-            PlanError::Unavailable(format!("{error}; try again"))
-        } else {
-            PlanError::Invalid(error.to_string())
-        }
+        if error.is_transient() { PlanError::Database(error) } else { PlanError::Invalid(error.to_string()) }
     }
 }
 

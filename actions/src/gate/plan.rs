@@ -219,6 +219,7 @@ impl From<PlanError> for Unplanned {
         // Hide secrets, because planning errors can quote parameters and objects of the cluster.
         let why = truncate_error(&hide(&error.to_string()));
         Unplanned::Rejected(match error {
+            PlanError::Database(error) => return Unplanned::Ledger(error),
             PlanError::Nothing(_) => Rejection::NoChange(why),
             PlanError::NotFound(_) | PlanError::Cluster(ClusterError::NotFound { .. }) => {
                 Rejection::NotFound(why)
@@ -242,4 +243,16 @@ fn refusal_before_planning(policy: &Policy, asked: RequestFacts<'_>) -> Option<U
 fn unknown_action(name: &str) -> Refusal {
     let known: Vec<&str> = catalogue::catalogue().iter().map(|action| action.name()).collect();
     Refusal::Invalid { reason: format!("There is no action '{name}'{}", suggestion(name, &known)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_database_connection_is_an_error_and_no_answer_about_the_plan() {
+        let source = std::io::Error::from(std::io::ErrorKind::ConnectionReset).into();
+        let error = PlanError::from(LedgerError::Sql { what: "list requests", source });
+        assert!(matches!(Unplanned::from(error), Unplanned::Ledger(_)));
+    }
 }

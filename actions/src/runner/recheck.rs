@@ -334,6 +334,7 @@ impl Attempt<'_> {
 fn hide_secrets(error: PlanError) -> PlanError {
     match error {
         PlanError::Unavailable(why) => PlanError::Unavailable(hide(&why)),
+        PlanError::Database(_) => PlanError::Unavailable(hide(&error.to_string())),
         PlanError::Nothing(why) => PlanError::Nothing(hide(&why)),
         // The cluster's client has masked the answers in these errors, and their kind matters.
         PlanError::Cluster(error) if is_transient(&error) => PlanError::Cluster(error),
