@@ -1,9 +1,8 @@
 //! Tests how Petrel recognises its own outages.
 
-use crate::support::{at, firing, fresh_with_sql};
+use crate::support::fresh_with_sql;
 use jiff::Timestamp;
-use ledger::event::Origin;
-use ledger::{Recovery, incident::Alert};
+use ledger::Recovery;
 
 #[tokio::test]
 async fn a_long_gap_between_heartbeats_is_an_outage() {
@@ -25,12 +24,4 @@ async fn a_long_gap_between_heartbeats_is_an_outage() {
     assert!(recovery.0 >= Some(before));
     assert!(!ledger.send_heartbeat().await.unwrap());
     assert_eq!(ledger.recovery().await.unwrap(), recovery);
-}
-
-#[test]
-fn a_finding_in_logs_counts_from_its_start_not_from_its_delivery() {
-    let (alert, _) = Alert::first(&firing("web"), at(0));
-    let late = Alert { since: at(0), reported_at: Some(at(600)), ..alert };
-    assert!(!late.is_known_only_before(at(500)));
-    assert!(Alert { origin: Origin::Log, ..late }.is_known_only_before(at(500)));
 }

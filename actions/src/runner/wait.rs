@@ -161,7 +161,7 @@ impl Attempt<'_> {
             return Ok(planned_end);
         }
         let recovery = self.lease.write(|| self.runner.ledger.recovery()).await?;
-        Ok(recovery.postpone(planned_end, planned_end.duration_since(since)))
+        Ok(recovery.postpone(planned_end, planned_end.duration_since(since), Timestamp::now()))
     }
 
     fn until_it_holds(

@@ -4,7 +4,7 @@ use super::{NO_SERVER, POLICY, Simulation, alert_labels, cluster_config, folder_
 use crate::environment::{self, Environment, Shop, actor};
 use axum::Router;
 use bot::commands::reply::Reply;
-use heal::react::{assign_events::EventAssigner, people::Intervention};
+use heal::react::people::Intervention;
 use jiff::Timestamp;
 use ledger::incident::HealingResult;
 use ledger::{testing::eventually, *};
@@ -152,48 +152,27 @@ async fn a_step_is_requested_after_an_outage_and_cancelled_if_the_alert_resolves
     assert_eq!(state().await, Some(RequestState::Cancelled));
 }
 
-/// Whether the rule's next request needs approval because of an outage. The policy has no
-/// approvers, so it refuses such a request.
-async fn is_held_by_outage(sim: &Simulation) -> bool {
-    let (_, handling) = sim.reconciled_incident().await;
-    let is_refused = handling.stop_reason.is_some_and(|why| why.contains("Petrel was down"));
-    assert_eq!(handling.execution.is_none(), is_refused);
-    is_refused
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fix_needs_approval_until_petrel_has_caught_up_after_an_outage() {
+async fn a_fix_for_an_earlier_alert_needs_approval_for_five_minutes_after_an_outage() {
     let shop = Shop::start().await;
-    // The step is due after 30 minutes.
-    for (recovered, is_repeated, needs_approval) in [(24, false, false), (28, false, true), (28, true, false)]
-    {
-        let mut sim = Simulation::new(&format!("healing_catch_up_{recovered}_{is_repeated}")).await;
-        sim.rules = folder_with_rule(r#"on alert "Sick" { then [ wait 30m, restart(workload) ] }"#);
+    // The alert begins at minute 0. Its sender gets through at `reported`.
+    for (recovered, reported, needs_approval) in [(-1, 0, false), (1, 2, true), (1, 7, false)] {
+        let mut sim = Simulation::new(&format!("healing_catch_up_{reported}")).await;
         sim.use_cluster(shop.config());
-        report_in_shop(&sim, "firing").await;
-        sim.reconcile().await;
-        sim.advance_minutes(recovered);
-        testing::recover_at(&sim.app.ledger, sim.now).await;
-        sim.advance_minutes(30 - recovered);
-        if is_repeated {
-            report_in_shop(&sim, "firing").await;
-        }
-        assert_eq!(is_held_by_outage(&sim).await, needs_approval, "{recovered} {is_repeated}");
+        let at = |minutes| sim.now + jiff::SignedDuration::from_mins(minutes);
+        testing::recover_at(&sim.app.ledger, at(recovered)).await;
+        let alert = json!({"status": "firing", "startsAt": at(0), "labels": alert_labels("prod-eu")});
+        sim.advance_minutes(reported);
+        environment::report(&sim.app, json!([alert]), sim.now).await;
+        // The policy has no approvers, so it refuses a fix that needs approval.
+        let (_, handling) = sim.reconciled_incident().await;
+        let is_refused = handling.stop_reason.is_some_and(|why| why.contains("Petrel was down"));
+        assert_eq!(
+            (is_refused, handling.execution.is_none()),
+            (needs_approval, needs_approval),
+            "{reported}"
+        );
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fix_needs_approval_if_its_alert_has_waited_in_the_queue_during_an_outage() {
-    let (mut sim, shop) = (Simulation::new("healing_queued").await, Shop::start().await);
-    sim.use_cluster(shop.config());
-    report_in_shop(&sim, "firing").await;
-    let ledger = sim.app.ledger.clone();
-    let (_, event) = ledger.firing_alerts(None).await.unwrap().remove(0);
-    ledger.receive_events("test", &[NewEvent { key: "again".into(), event }], sim.now).await.unwrap();
-    sim.advance_minutes(60);
-    testing::recover_at(&ledger, sim.now).await;
-    assert_eq!(EventAssigner::default().next_batch(&sim.app.healer, || sim.now).await.unwrap(), 1);
-    assert!(is_held_by_outage(&sim).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -63,7 +63,7 @@ pub enum Reason {
     /// A condition could not be evaluated, for example because a metric is missing.
     Unknown,
     LimitsForged,
-    /// Petrel was down, and has not heard of the alert since.
+    /// The alert began before the end of a recent outage of Petrel.
     Outage,
 }
 

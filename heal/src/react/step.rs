@@ -54,7 +54,7 @@ pub async fn run(
         Task::Wait { .. } => record(healer, incident, execution, done(StepEnd::Done), now).await,
         Task::Verify { .. } => {
             let failed = verify(healer, execution).await?;
-            let next = execution.clone().after_outage(healer.ledger.recovery().await?);
+            let next = execution.clone().after_outage(healer.ledger.recovery().await?, now);
             match next.task {
                 Task::Verify { until } if !failed.is_empty() && now < until => {
                     pause(healer, incident.id, execution, next, (now + VERIFY_EVERY).min(until), now).await
@@ -65,13 +65,14 @@ pub async fn run(
     }
 }
 
-/// Whether Petrel may have missed the end of the rule's alert in a recent outage.
+/// Whether Petrel may have missed the end of the rule's alert in a recent outage. A later report
+/// proves nothing, because senders first retry their old messages.
 async fn may_have_missed_end(healer: &Healer, execution: &RuleExecution, now: Timestamp) -> Result<bool> {
     let Some(recovered_at) = healer.ledger.recovery().await?.within(CATCH_UP_TIME, now) else {
         return Ok(false);
     };
     let alert = healer.ledger.alert(execution.fingerprint).await?;
-    Ok(alert.is_some_and(|alert| alert.is_known_only_before(recovered_at)))
+    Ok(alert.is_some_and(|alert| alert.since < recovered_at))
 }
 
 /// Returns why Petrel must not submit a step's request, for example after a crash or a retry.

@@ -18,8 +18,9 @@ impl Recovery {
 
     /// Postpones the deadline of an observation, so that Petrel observes again after the outage:
     /// for the whole `length`, but at most for [`CATCH_UP_TIME`].
-    pub fn postpone(self, deadline: Timestamp, length: SignedDuration) -> Timestamp {
-        self.0.map_or(deadline, |at| deadline.max(at + length.min(CATCH_UP_TIME)))
+    pub fn postpone(self, deadline: Timestamp, length: SignedDuration, now: Timestamp) -> Timestamp {
+        // Callers store the result, so a forged time in the future must not count.
+        self.0.map_or(deadline, |at| deadline.max(at.min(now) + length.min(CATCH_UP_TIME)))
     }
 }
 
@@ -30,11 +31,12 @@ mod tests {
     #[test]
     fn an_outage_postpones_a_deadline_to_at_most_five_minutes_after_its_end() {
         let at = |minutes| Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes);
-        // Each observation begins at minute 0.
-        for (length, recovered, deadline) in [(2, -1, 2), (2, 1, 3), (15, 9, 15), (15, 14, 19), (15, 60, 65)]
+        // Each observation begins at minute 0, and now is minute 60.
+        for (length, recovered, deadline) in
+            [(2, -1, 2), (2, 1, 3), (15, 9, 15), (15, 14, 19), (15, 60, 65), (15, 999, 65)]
         {
             let postponed =
-                Recovery(Some(at(recovered))).postpone(at(length), SignedDuration::from_mins(length));
+                Recovery(Some(at(recovered))).postpone(at(length), SignedDuration::from_mins(length), at(60));
             assert_eq!(postponed, at(deadline), "{length} {recovered}");
         }
     }

@@ -170,6 +170,10 @@ impl Alert {
         let Some(until) = self.until.filter(|until| !self.firing && event.started < *until) else {
             return false;
         };
+        // A watcher reports in order. An earlier time means that the clock of a node was set back.
+        if event.is_from_watcher() {
+            return false;
+        }
         // A finding in logs ends when no records arrive. Late records then begin a new one.
         if self.origin == Origin::Log && event.started > self.since {
             return false;

@@ -5,7 +5,7 @@
 //! crash, another replica submits the same request again, and the gate recognises it.
 
 use super::incident::HealingResult;
-use crate::{Recovery, RequestId, Target, event::Fingerprint};
+use crate::{CATCH_UP_TIME, Recovery, RequestId, Target, event::Fingerprint};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value, json};
@@ -179,9 +179,9 @@ impl RuleExecution {
 
     /// Gives `verify` more time after an outage. Otherwise `else` would run before the sender of
     /// the alert could report its end again.
-    pub fn after_outage(mut self, recovery: Recovery) -> RuleExecution {
-        if let (Task::Verify { until }, Some(verify)) = (&mut self.task, &self.verify) {
-            *until = recovery.postpone(*until, verify.within.try_into().unwrap_or(SignedDuration::MAX));
+    pub fn after_outage(mut self, recovery: Recovery, now: Timestamp) -> RuleExecution {
+        if let Task::Verify { until } = &mut self.task {
+            *until = recovery.postpone(*until, CATCH_UP_TIME, now);
         }
         self
     }
