@@ -17,7 +17,7 @@ use crate::runner::lease::Result;
 use crate::runner::reported_error::ReportedError;
 use http::{Method, StatusCode};
 use jiff::Timestamp;
-use ledger::{ObjectRef, Phase, Step};
+use ledger::{ObjectRef, Phase, RequestFilter, RequestState, Step, Wait};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -86,6 +86,11 @@ impl Attempt<'_> {
             if permit.is_some() || ask.break_glass || phase == Phase::Act && is_void {
                 break permit;
             }
+            if self.records.is_empty() && self.blocks_break_glass().await? {
+                let wait =
+                    Wait { until: "a break-glass request for the release has started".into(), at: None };
+                self.exit_to_wait(wait, Timestamp::now()).await?;
+            }
             if !std::mem::replace(&mut has_waited, true) {
                 self.show_progress("waiting for other Helm commands to end").await?;
             }
@@ -95,6 +100,26 @@ impl Attempt<'_> {
             self.clear_progress().await?;
         }
         Ok(permit)
+    }
+
+    /// Whether a break-glass request waits only for the target of this run.
+    async fn blocks_break_glass(&self) -> Result<bool> {
+        let ledger = &self.runner.ledger;
+        let filter = RequestFilter {
+            states: vec![RequestState::Approved],
+            targets: vec![self.plan().target.key()],
+            limit: 100,
+            ..RequestFilter::default()
+        };
+        for other in self.lease.write(|| ledger.requests(&filter)).await? {
+            if other.ask.break_glass
+                && let Some(view) = self.lease.write(|| ledger.view(other.id)).await?
+                && view.run.is_some_and(|run| run.waits_for.is_none())
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Runs `helm` unless the history shows a result. Sets `snapshots` before `helm` starts.

@@ -9,8 +9,8 @@ use crate::runner::lease::{Exit, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    LedgerError, LimitReached, Phase, Request, Run, RunOutcome, RunWait, Start, Step, Ticker, Wait,
-    approval_ends,
+    CATCH_UP_TIME, Decision, LedgerError, LimitReached, Phase, Request, Run, RunOutcome, RunWait, Start,
+    Step, Ticker, Wait, approval_ends,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,19 +34,42 @@ impl Attempt<'_> {
         let (runner, ledger) = (self.runner, &self.runner.ledger);
         let policy = runner.policy.current();
         let wait = match start(&runner.clusters, &policy, self.request(), now) {
-            Ok(Start::After(wait)) => wait,
+            Ok(Start::After(wait)) => Some(wait),
             Ok(Start::WithinLimits(limits)) => {
                 match self.lease.write(|| ledger.limit_reached_before(self.claim, &limits)).await? {
-                    Some(full) => wait_for_limit(&full),
-                    None => return Ok(()),
+                    Some(full) => Some(wait_for_limit(&full)),
+                    None => self.wait_after_outage(now).await?,
                 }
             }
             Err(refusal) => {
                 return Err(Exit::Ended(RunOutcome::Failed(format!("nothing was done: {refusal}"))));
             }
         };
+        match wait {
+            Some(wait) => self.exit_to_wait(wait, now).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns a wait if a rule has made this request before a recent outage, and nobody had to
+    /// approve it. The rule cancels the request if the end of its alert arrives meanwhile.
+    async fn wait_after_outage(&self, now: Timestamp) -> Result<Option<Wait>> {
+        let request = self.request();
+        if !request.ask.actor.is_alert() || !matches!(request.decision, Decision::Allow { .. }) {
+            return Ok(None);
+        }
+        let recovered_at =
+            self.lease.write(|| self.runner.ledger.recovery()).await?.within(CATCH_UP_TIME, now);
+        Ok(recovered_at.filter(|at| request.created_at < *at).map(|at| Wait {
+            until: "Petrel has received the alerts that it missed in its outage".into(),
+            at: Some(at.min(now) + CATCH_UP_TIME),
+        }))
+    }
+
+    /// Ends this attempt, and lets the run wait without a worker. Always returns `Err`.
+    pub async fn exit_to_wait(&self, wait: Wait, now: Timestamp) -> Result<()> {
         let by = if self.records.is_empty() {
-            let fence = self.lease.fence();
+            let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
             match self.lease.write(|| ledger.postpone_run(fence, &wait, now)).await? {
                 None => return Err(Exit::Postponed),
                 Some(by) => by,

@@ -339,13 +339,13 @@ async fn a_rollback_whose_manifests_somebody_has_replaced_needs_another_approval
 async fn the_plan_for_a_release_does_not_fit_a_new_installation_of_it() {
     let Some(helm) = Helm::new("release_reinstalled").await else { return };
     let _runner = helm.env.runner("w1").await;
-    let (chart, mut digests) = (helm.upload("1.0.0", WORKLOAD).await, Vec::new());
+    let (chart, mut targets) = (helm.upload("1.0.0", WORKLOAD).await, Vec::new());
     for _ in 0..2 {
         helm.succeeds(&format!("helm-install web {chart}")).await;
-        digests.push(helm.env.planned("helm-uninstall web", |_| {}).await.digest);
+        targets.push(helm.env.planned("helm-uninstall web", |_| {}).await.plan.target);
         helm.succeeds("helm-uninstall web").await;
     }
-    assert_ne!(digests[0], digests[1]);
+    assert_ne!(targets[0], targets[1], "the digest of a plan covers its target");
 }
 
 /// A forged revision can make `helm upgrade` delete more, because Helm deletes all objects of the

@@ -180,7 +180,7 @@ async fn assert_fix_remains(helm: &Helm, id: RequestId) {
 }
 
 #[tokio::test]
-async fn a_change_that_waits_for_slow_hooks_of_its_requester_has_not_begun() {
+async fn a_change_that_waits_for_slow_hooks_of_its_requester_lets_a_break_glass_request_pass() {
     let Some(mut helm) = Helm::new("release_permits").await else { return };
     // A shared definition would make the runs wait for each other.
     helm.definition = "";
@@ -204,6 +204,10 @@ async fn a_change_that_waits_for_slow_hooks_of_its_requester_has_not_begun() {
     let waits = async || env.view(id).await.run?.progress.filter(|line| line.contains("other Helm commands"));
     eventually("the wait", waits).await;
     assert_eq!(env.view(id).await.steps, []);
+    let mut urgent =
+        env.planned(&format!("helm-install e {}", helm.upload("1.0.1", level).await), |_| {}).await;
+    urgent.ask.break_glass = true;
+    env.ends(env.submit(&urgent).await, RequestState::Succeeded).await;
     env.cancel(id).await;
     env.ends(id, RequestState::Cancelled).await;
 }

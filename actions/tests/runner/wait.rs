@@ -157,6 +157,21 @@ async fn a_run_that_watches_for_a_failure_watches_again_after_an_outage_but_keep
 }
 
 #[tokio::test]
+async fn only_the_request_of_a_rule_waits_for_late_alerts_after_an_outage() {
+    let healer = "[[machine]]\nname = \"healer\"\nidentities = [\"alert:*\"]\n";
+    let env = environment("steps_queued_outage").await.with_rules(healer);
+    let mut fix = env.planned(SCALE, |_| {}).await;
+    (fix.ask.actor, fix.ask.person) = ("alert:Busy".parse().unwrap(), ledger::Person("healer".into()));
+    let (fix, of_person) = (env.submit(&fix).await, env.ask("scale deploy/cart 3").await);
+    ledger::testing::recover_at(&env.ledger, Timestamp::now()).await;
+    let _runner = env.runner("w1").await;
+    env.ends(of_person, RequestState::Succeeded).await;
+    let waits_for = eventually("the wait", || async { env.view(fix).await.run?.waits_for }).await;
+    assert!(waits_for.contains("missed in its outage"), "{waits_for}");
+    assert_eq!(all_replicas(&env), [2, 3, 2]);
+}
+
+#[tokio::test]
 async fn a_waiting_run_can_be_cancelled() {
     let env = environment("steps_cancel").await;
     let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600)], Flow::default()).await;

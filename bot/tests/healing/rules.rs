@@ -4,7 +4,7 @@ use super::{NO_SERVER, POLICY, Simulation, alert_labels, cluster_config, folder_
 use crate::environment::{self, Environment, Shop, actor};
 use axum::Router;
 use bot::commands::reply::Reply;
-use heal::react::people::Intervention;
+use heal::react::{assign_events::EventAssigner, people::Intervention};
 use jiff::Timestamp;
 use ledger::incident::HealingResult;
 use ledger::{testing::eventually, *};
@@ -199,6 +199,21 @@ async fn petrel_stops_listing_the_pods_of_a_cluster_after_repeated_timeouts() {
     .await;
     let calls = shop.practice.faults().calls() - before;
     assert!((3..24).contains(&calls), "{calls}");
+
+    // A single slow namespace is not listed again for each batch either.
+    let (mut assigner, ledger) = (EventAssigner::default(), &sim.app.ledger);
+    let (_, event) = ledger.firing_alerts(None).await.unwrap().remove(0);
+    let before = shop.practice.faults().calls();
+    for key in ["first", "second"] {
+        ledger
+            .receive_events("test", &[NewEvent { key: key.into(), event: event.clone() }], sim.now)
+            .await
+            .unwrap();
+        assigner.next_batch(&sim.app.healer, || sim.now).await.unwrap();
+        // A list that only lacks the pod is outdated after a second.
+        tokio::time::sleep(Duration::from_millis(1100)).await;
+    }
+    assert_eq!(shop.practice.faults().calls() - before, 1);
 }
 
 /// Starts a rule that restarts a workload of `shop`. Returns the rule's request, which is approved.

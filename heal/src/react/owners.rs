@@ -81,8 +81,11 @@ impl Owners {
             cache.retain(|_, list| list.read_at.elapsed() < FRESH);
             let timeouts = cache.iter().filter(|((name, _), list)| name == cluster && list.has_timed_out);
             let is_slow = timeouts.count() >= MAX_TIMEOUTS;
-            let is_usable =
-                |list: &&PodList| list.pods.contains_key(pod) || list.read_at.elapsed() < FRESH_WITHOUT_POD;
+            let is_usable = |list: &&PodList| {
+                list.has_timed_out
+                    || list.pods.contains_key(pod)
+                    || list.read_at.elapsed() < FRESH_WITHOUT_POD
+            };
             let cached = cache.get(&key);
             if is_slow || cached.as_ref().is_some_and(is_usable) {
                 return cached.map(|list| list.pods.clone());
