@@ -24,7 +24,7 @@ mod values;
 pub(crate) use chart::{contains, release as approved_release, removed_by_uninstall};
 pub(crate) use fetch::{FetchError, fetch};
 pub use health::{health, object_names};
-pub(crate) use permit::{ChangePermit, change_permit};
+pub(crate) use permit::{Permit, change_permit, waiting_place};
 pub(crate) use proxy::ProxyRules;
 pub(crate) use release::{HistoryEntry, Hook, history, objects, parse_objects};
 pub use release::{Release, Revision, newest, revisions};

@@ -6,31 +6,50 @@ use std::sync::{Mutex, PoisonError};
 const MAX_CHANGES: usize = 8;
 /// One person's slow hooks must not block everybody else.
 const MAX_CHANGES_PER_PERSON: usize = 4;
+/// A waiting run takes one of the runner's places, which all people and actions share.
+const MAX_WAITING_PER_PERSON: usize = 32;
 
-/// The requester of each running change.
-static REQUESTERS: Mutex<Vec<Person>> = Mutex::new(Vec::new());
+/// The requester of each running change, and of each waiting one.
+static RUNNING: Mutex<Vec<Person>> = Mutex::new(Vec::new());
+static WAITING: Mutex<Vec<Person>> = Mutex::new(Vec::new());
 
-pub struct ChangePermit(Person);
+/// An entry in one of the lists. Dropping it removes the entry.
+pub struct Permit {
+    list: &'static Mutex<Vec<Person>>,
+    person: Person,
+}
 
 /// Returns a permit to change a release, or `None` if too many changes are running.
 /// An undo waits only for the commands of its own requester.
-pub fn change_permit(person: &Person, phase: Phase) -> Option<ChangePermit> {
-    let mut all = REQUESTERS.lock().unwrap_or_else(PoisonError::into_inner);
-    let own = all.iter().filter(|other| *other == person).count();
-    let has_room = match phase {
+pub fn change_permit(person: &Person, phase: Phase) -> Option<Permit> {
+    take(&RUNNING, person, |all, own| match phase {
         Phase::Undo => own < MAX_CHANGES,
-        _ => all.len() < MAX_CHANGES && own < MAX_CHANGES_PER_PERSON,
-    };
-    has_room.then(|| {
-        all.push(person.clone());
-        ChangePermit(person.clone())
+        _ => all < MAX_CHANGES && own < MAX_CHANGES_PER_PERSON,
     })
 }
 
-impl Drop for ChangePermit {
+/// Returns a permit to wait, or `None` if too many changes of this person are waiting.
+pub fn waiting_place(person: &Person) -> Option<Permit> {
+    take(&WAITING, person, |_, own| own < MAX_WAITING_PER_PERSON)
+}
+
+/// `has_room` gets the number of all entries, and of the person's own.
+fn take(
+    list: &'static Mutex<Vec<Person>>,
+    person: &Person,
+    has_room: impl Fn(usize, usize) -> bool,
+) -> Option<Permit> {
+    let mut all = list.lock().unwrap_or_else(PoisonError::into_inner);
+    has_room(all.len(), all.iter().filter(|other| *other == person).count()).then(|| {
+        all.push(person.clone());
+        Permit { list, person: person.clone() }
+    })
+}
+
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut all = REQUESTERS.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(index) = all.iter().position(|other| *other == self.0) {
+        let mut all = self.list.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(index) = all.iter().position(|other| *other == self.person) {
             all.swap_remove(index);
         }
     }
@@ -50,5 +69,7 @@ mod tests {
         assert!(change_permit(&Person("ann".into()), Phase::Undo).is_some());
         drop(ann);
         assert_eq!(take_all("eve").len(), 4);
+        let waiting: Vec<_> = std::iter::from_fn(|| waiting_place(&Person("ann".into()))).take(99).collect();
+        assert_eq!(waiting.len(), MAX_WAITING_PER_PERSON);
     }
 }

@@ -13,11 +13,11 @@ use crate::helm::names::{UNINSTALLED, UNINSTALLING};
 use crate::helm::{self, ProxyRules, Release, ReleaseSnapshots};
 use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
-use crate::runner::lease::Result;
+use crate::runner::lease::{Exit, Result};
 use crate::runner::reported_error::ReportedError;
 use http::{Method, StatusCode};
 use jiff::Timestamp;
-use ledger::{ObjectRef, Phase, RequestFilter, RequestState, Step, Wait};
+use ledger::{ObjectRef, Phase, RequestFilter, RequestState, RunOutcome, Step, Wait};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -78,8 +78,8 @@ impl Attempt<'_> {
 
     /// Waits for a permit to run `helm`. Returns `None` instead for a break-glass request, and for
     /// a change that is cancelled or expired.
-    pub async fn wait_for_helm(&self, phase: Phase) -> Result<Option<helm::ChangePermit>> {
-        let (ask, mut backoff, mut has_waited) = (&self.request().ask, backoff(), false);
+    pub async fn wait_for_helm(&self, phase: Phase) -> Result<Option<helm::Permit>> {
+        let (ask, mut backoff, mut place) = (&self.request().ask, backoff(), None);
         let permit = loop {
             let permit = helm::change_permit(&ask.person, phase);
             let is_void = self.lease.cancelled().is_some() || Timestamp::now() >= self.claim.start_by;
@@ -91,12 +91,18 @@ impl Attempt<'_> {
                     Wait { until: "a break-glass request for the release has started".into(), at: None };
                 self.exit_to_wait(wait, Timestamp::now()).await?;
             }
-            if !std::mem::replace(&mut has_waited, true) {
+            if place.is_none() {
+                place = helm::waiting_place(&ask.person);
+                if place.is_none() && phase == Phase::Act && self.records.is_empty() {
+                    let why = "too many Helm commands of the requester are waiting";
+                    let note = messages::nothing_done(why, "Request the change again when they have ended.");
+                    return Err(Exit::Ended(RunOutcome::Failed(note)));
+                }
                 self.show_progress("waiting for other Helm commands to end").await?;
             }
             self.lease.pause(backoff.next()).await?;
         };
-        if has_waited {
+        if place.is_some() {
             self.clear_progress().await?;
         }
         Ok(permit)
@@ -314,6 +320,13 @@ impl Attempt<'_> {
         newest: Option<&NewestRevision>,
         has_started: bool,
     ) -> StepInHistory {
+        // After a crash, the plan is not made again, so look for a new installation here (G3).
+        if let (Phase::Act, Some(newest), Some(planned)) = (step.phase, newest, &self.plan().target.uid)
+            && newest.revision.number == step.revision
+            && newest.revision.uid != *planned
+        {
+            return StepInHistory::ChangedByOthers;
+        }
         match newest.filter(|_| step.phase == Phase::Undo) {
             // An undo step must begin with the revision that this run has created.
             Some(newest)

@@ -198,6 +198,21 @@ async fn a_change_that_a_crash_interrupts_is_taken_back() {
 }
 
 #[tokio::test]
+async fn an_interrupted_uninstall_does_not_remove_a_new_installation() {
+    let Some(helm) = Helm::new("release_crash_reinstalled").await else { return };
+    let first = helm.env.runner("w1").await;
+    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", WORKLOAD).await)).await;
+    first.stop().await;
+    let id = helm.env.ask_with("helm-uninstall web", |plan| plan.target.uid = Some("earlier".into())).await;
+    let (ledger, now) = (&helm.env.ledger, Timestamp::now());
+    let claim = ledger.claim_runs("dead", Duration::ZERO, 1, now).await.unwrap().remove(0);
+    ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({"key": ""}), now).await.unwrap();
+    let _second = helm.env.runner("w2").await;
+    let (state, note) = helm.env.end(id).await;
+    assert!(state != RequestState::Succeeded && helm.env.get("Deployment", "web").is_some(), "{note}");
+}
+
+#[tokio::test]
 async fn a_cancelled_change_does_not_start_helm_after_a_crash() {
     let Some(helm) = Helm::new("release_cancelled_crash").await else { return };
     let chart = helm.upload("1.0.0", WORKLOAD).await;
