@@ -88,6 +88,20 @@
     form.elements.namedItem("key").value = [...bytes].map((b) => b.toString(16).padStart(2, "0")).join("");
   };
 
+  // --- Another site can open a page under the pointer of somebody who keeps clicking. So buttons
+  // that decide work only after the first second without a click.
+  let calm;
+  const awaitCalm = () => {
+    document.documentElement.classList.add("just-opened");
+    clearTimeout(calm);
+    calm = setTimeout(() => {
+      document.documentElement.classList.remove("just-opened");
+      removeEventListener("pointerdown", awaitCalm);
+    }, 1000);
+  };
+  addEventListener("pointerdown", awaitCalm);
+  awaitCalm();
+
   // --- Buttons on cards.
   document.addEventListener("submit", async (event) => {
     const form = event.target;
