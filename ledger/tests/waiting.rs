@@ -75,7 +75,7 @@ async fn a_claimed_run_waits_again_only_before_its_first_step() {
     let (ledger, _) = fresh("postponed").await;
     let request = submitted(&ledger, "checkout", allow()).await;
     let claim = claimed(&ledger, "w1", LEASE).await;
-    assert_eq!(ledger.postpone_run(&claim.fence, &until(10_000), at(3)).await.unwrap(), None);
+    assert_eq!(ledger.postpone_run(&claim, &until(10_000), at(3)).await.unwrap(), None);
     let view = ledger.view(request.id).await.unwrap().unwrap();
     assert_eq!(view.request.state, RequestState::Approved);
     assert_eq!(view.run.unwrap().waits_until, Some(at(10_000)));
@@ -86,7 +86,7 @@ async fn a_claimed_run_waits_again_only_before_its_first_step() {
     let claim = claimed(&ledger, "w2", LEASE).await;
     assert_eq!(claim.run.attempt, 1, "a wait does not count as a failed attempt");
     ledger.intend_step(&claim.fence, Phase::Act, 0, &serde_json::json!({}), at(6)).await.unwrap();
-    assert!(ledger.postpone_run(&claim.fence, &until(10_000), at(7)).await.is_err());
+    assert!(ledger.postpone_run(&claim, &until(10_000), at(7)).await.is_err());
 }
 
 #[tokio::test]

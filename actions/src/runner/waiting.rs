@@ -38,7 +38,7 @@ impl Attempt<'_> {
             Ok(Start::WithinLimits(limits)) => {
                 match self.lease.write(|| ledger.limit_reached_before(self.claim, &limits)).await? {
                     Some(full) => Some(wait_for_limit(&full)),
-                    None => self.wait_after_outage(now).await?,
+                    None => self.lease.write(|| wait_after_outage(runner, self.request(), now)).await?,
                 }
             }
             Err(refusal) => {
@@ -51,26 +51,11 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns a wait if a rule has made this request before a recent outage, and nobody had to
-    /// approve it. The rule cancels the request if the end of its alert arrives meanwhile.
-    async fn wait_after_outage(&self, now: Timestamp) -> Result<Option<Wait>> {
-        let request = self.request();
-        if !request.ask.actor.is_alert() || !matches!(request.decision, Decision::Allow { .. }) {
-            return Ok(None);
-        }
-        let recovered_at =
-            self.lease.write(|| self.runner.ledger.recovery()).await?.within(CATCH_UP_TIME, now);
-        Ok(recovered_at.filter(|at| request.created_at < *at).map(|at| Wait {
-            until: "Petrel has received the alerts that it missed in its outage".into(),
-            at: Some(at.min(now) + CATCH_UP_TIME),
-        }))
-    }
-
     /// Ends this attempt, and lets the run wait without a worker. Always returns `Err`.
     pub async fn exit_to_wait(&self, wait: Wait, now: Timestamp) -> Result<()> {
         let by = if self.records.is_empty() {
-            let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
-            match self.lease.write(|| ledger.postpone_run(fence, &wait, now)).await? {
+            let ledger = &self.runner.ledger;
+            match self.lease.write(|| ledger.postpone_run(self.claim, &wait, now)).await? {
                 None => return Err(Exit::Postponed),
                 Some(by) => by,
             }
@@ -231,6 +216,11 @@ async fn reconsider(
             matches!(&start, Start::After(wait) if run.waits_for.as_ref() == Some(&wait.until));
         return if is_same_wait { Ok(()) } else { runner.ledger.wake_run(run.id).await };
     }
+    if let Start::WithinLimits(_) = start
+        && let Some(wait) = wait_after_outage(runner, request, now).await?
+    {
+        start = Start::After(wait);
+    }
     if let Start::WithinLimits(_) = start {
         match runner.ledger.reconsider(request.id, &start, now).await? {
             Some(full) => start = Start::After(wait_for_limit(&full)),
@@ -243,6 +233,22 @@ async fn reconsider(
         runner.ledger.reconsider(request.id, &start, now).await?;
     }
     Ok(())
+}
+
+/// Returns a wait if a rule has made a request before a recent outage, and nobody had to approve
+/// it. The rule cancels the request if the end of its alert arrives meanwhile.
+async fn wait_after_outage(
+    runner: &Runner,
+    request: &Request,
+    now: Timestamp,
+) -> Result<Option<Wait>, LedgerError> {
+    if !request.ask.actor.is_alert() || !matches!(request.decision, Decision::Allow { .. }) {
+        return Ok(None);
+    }
+    let recovered_at = runner.ledger.recovery().await?.within(CATCH_UP_TIME, now);
+    // Name no end, because that would extend the approval, and the heartbeat is not signed.
+    let wait = Wait { until: "Petrel has received the alerts that it missed in its outage".into(), at: None };
+    Ok(recovered_at.is_some_and(|at| request.created_at < at).then_some(wait))
 }
 
 /// Returns a wait until fewer requests are running than a cap allows.

@@ -162,6 +162,7 @@ async fn only_the_request_of_a_rule_waits_for_late_alerts_after_an_outage() {
     let env = environment("steps_queued_outage").await.with_rules(healer);
     let mut fix = env.planned(SCALE, |_| {}).await;
     (fix.ask.actor, fix.ask.person) = ("alert:Busy".parse().unwrap(), ledger::Person("healer".into()));
+    let expires_at = fix.expires_at;
     let (fix, of_person) = (env.submit(&fix).await, env.ask("scale deploy/cart 3").await);
     ledger::testing::recover_at(&env.ledger, Timestamp::now()).await;
     let _runner = env.runner("w1").await;
@@ -169,6 +170,9 @@ async fn only_the_request_of_a_rule_waits_for_late_alerts_after_an_outage() {
     let waits_for = eventually("the wait", || async { env.view(fix).await.run?.waits_for }).await;
     assert!(waits_for.contains("missed in its outage"), "{waits_for}");
     assert_eq!(all_replicas(&env), [2, 3, 2]);
+    assert_eq!(env.view(fix).await.request.expires_at, expires_at, "the wait does not extend the approval");
+    ledger::testing::recover_at(&env.ledger, Timestamp::now() - SignedDuration::from_mins(6)).await;
+    env.ends(fix, RequestState::Succeeded).await;
 }
 
 #[tokio::test]

@@ -141,7 +141,13 @@ async fn submit(
     };
     let rooms = healer.rooms.of(incident.group.cluster());
     let waiting = WaitingIncident { incident: id, request, rooms, due_at: now + REQUEST_POLL };
-    match healer.gate.submit(ask, &RequestOrigin::Rule(waiting), now).await? {
+    let outcome = match healer.gate.submit(ask, &RequestOrigin::Rule(waiting), now).await {
+        Err(error) if error.is_transient() => {
+            SubmitOutcome::Rejected(Rejection::Unavailable(error.to_string()))
+        }
+        outcome => outcome?,
+    };
+    match outcome {
         SubmitOutcome::Request { request, .. } => {
             // When the request changes, the reconciler checks the incident again.
             // After a retry, `follow` must record at once that the request exists.

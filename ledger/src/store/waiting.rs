@@ -8,7 +8,7 @@ use super::signed::SignedApproval;
 use crate::store::error::corrupt;
 use crate::store::time::{timestamp, utc};
 use crate::{
-    Actor, ConcurrencyLimit, Fence, Ledger, LedgerError, LimitReached, Request, RequestId, Result, Run,
+    Actor, Claim, ConcurrencyLimit, Ledger, LedgerError, LimitReached, Request, RequestId, Result, Run,
     RunId, Wait, Wake, entry_kind, sql,
 };
 use futures::TryStreamExt;
@@ -123,8 +123,10 @@ impl Ledger {
     }
 
     /// Releases a claimed run that has not changed anything yet and must wait. If somebody has
-    /// cancelled the request, returns that person and writes nothing.
-    pub async fn postpone_run(&self, fence: &Fence, wait: &Wait, now: Timestamp) -> Result<Option<Actor>> {
+    /// cancelled the request, returns that person and writes nothing. A wait without a known end
+    /// keeps the expiry of the approval (G2).
+    pub async fn postpone_run(&self, claim: &Claim, wait: &Wait, now: Timestamp) -> Result<Option<Actor>> {
+        let fence = &claim.fence;
         let db_error = sql("postpone a run");
         let mut tx = self.begin().await.map_err(db_error)?;
         let Locked::Held { run, request, runner } = lock_run_and_request(&mut tx, self, fence).await? else {
@@ -133,8 +135,8 @@ impl Ledger {
         if request.cancel.is_some() {
             return Ok(request.cancel);
         }
-        // Clear the expiry. A running request has none, so any stored value is forged.
-        let request = Request { expires_at: None, ..request };
+        // Use the signed expiry. A running request has none, so any stored value is forged.
+        let request = Request { expires_at: wait.at.is_none().then_some(claim.start_by), ..request };
         let request = request.wait(wait, now).map_err(|refusal| corrupt("postpone a run", refusal))?;
         write_state(&mut tx, &request).await?;
         let query = sqlx::query!(
