@@ -16,6 +16,10 @@ concurrency:
 
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [.ci/run, ./dev check]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # .ci/run needs Debian with Rust, and root. The tests of the images start a Docker daemon, and the
@@ -35,5 +39,6 @@ jobs:
           init-shell: none
       - uses: Swatinem/rust-cache@v2
         with:
+          key: ${{ strategy.job-index }}
           cache-on-failure: true
-      - run: .ci/run
+      - run: ${{ matrix.command }}
