@@ -42,6 +42,8 @@ const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long the runner retries a refused undo, so that an operator has time to replace the
 /// cluster's token.
 const RETRY_REFUSED_UNDO_FOR: Duration = Duration::from_secs(600);
+/// See [`RunnerConfig::max_runs`].
+const MAX_RUNS: usize = 256;
 /// The exit code after a second signal. Shells use it for a process that SIGINT has ended.
 const EXIT_INTERRUPTED: i32 = 130;
 /// How many connections can wait until Petrel accepts them. If the queue is full, the kernel drops
@@ -330,6 +332,7 @@ fn start_runner(app: &App, tasks: &TaskTracker) {
     let config = RunnerConfig {
         worker: app.worker.clone(),
         concurrency: app.config.runner.concurrency,
+        max_runs: MAX_RUNS,
         lease: app.config.runner.lease,
         stable_for: app.config.runner.stable_for,
         retry_refused_undo: RETRY_REFUSED_UNDO_FOR,

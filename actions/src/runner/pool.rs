@@ -23,9 +23,6 @@ use tracing::Instrument;
 
 /// How often to look for approved runs if no notification arrives.
 const POLL: Duration = Duration::from_secs(1);
-/// Maximum number of runs in this process, including waiting ones.
-/// Each of them has a heartbeat and reads its cluster.
-const HELD: usize = 256;
 
 /// The runs that this replica executes, by request.
 type Held = Mutex<HashMap<RequestId, Weak<RunLease>>>;
@@ -56,20 +53,18 @@ impl Runner {
             while let Some(ended) = runs.try_join_next() {
                 report(ended);
             }
-            if runs.len() >= HELD {
-                if let Some(Some(ended)) = stop.run_until_cancelled(runs.join_next()).await {
-                    report(ended);
-                }
-                ticker.wait(Duration::ZERO);
-                continue;
-            }
             let Some(free) = stop.run_until_cancelled(free_places(&places)).await else { break };
             if pause.is_active() {
                 continue;
             }
             let (asked, most) = (Instant::now(), free.len());
             let RunnerConfig { worker, lease: duration, .. } = &runner.config;
-            match runner.ledger.claim_runs(worker, *duration, most, jiff::Timestamp::now()).await {
+            let (is_full, now) = (runs.len() >= runner.config.max_runs, jiff::Timestamp::now());
+            let claims = match is_full {
+                true => runner.ledger.claim_runs_when_full(worker, *duration, most, now).await,
+                false => runner.ledger.claim_runs(worker, *duration, most, now).await,
+            };
+            match claims {
                 Ok(claims) => {
                     if claims.len() == most {
                         ticker.wait(Duration::ZERO);

@@ -15,6 +15,9 @@ pub struct RunnerConfig {
     /// Maximum number of active runs in this replica.
     /// A run that waits for a rollout or for a cluster is not active.
     pub concurrency: usize,
+    /// A replica with this many runs, including waiting ones, starts only break-glass requests. It
+    /// still continues runs that have started. Each run has a heartbeat and reads its cluster.
+    pub max_runs: usize,
     /// A worker without a heartbeat for this long counts as dead.
     pub lease: Duration,
     /// How long a new container without a readiness probe must run before a change is verified.

@@ -95,6 +95,7 @@ pub struct RunnerParts {
     pub keys: Keys,
     pub configs: Vec<ClusterConfig>,
     pub stable_for: Duration,
+    pub max_runs: usize,
     policy: PolicyHandle,
 }
 
@@ -107,6 +108,7 @@ impl RunnerParts {
             config: RunnerConfig {
                 worker: worker.into(),
                 concurrency: 16,
+                max_runs: self.max_runs,
                 lease,
                 stable_for: self.stable_for,
                 retry_refused_undo: Duration::from_secs(5),
@@ -204,6 +206,7 @@ impl Environment {
     pub fn parts(&self) -> RunnerParts {
         RunnerParts {
             stable_for: Duration::ZERO,
+            max_runs: 256,
             url: self.url.clone(),
             keys: test_keys(),
             configs: vec![self.config.clone()],

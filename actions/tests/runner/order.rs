@@ -219,3 +219,24 @@ async fn a_request_does_not_restore_a_field_that_a_break_glass_file_has_removed(
     env.ends(env.submit(&older).await, RequestState::Failed).await;
     assert_eq!(data(&env), Some(json!({"size": "1"})));
 }
+
+#[tokio::test]
+async fn a_full_replica_runs_only_break_glass_requests_and_undos() {
+    let env = Environment::new("runner_full").await.with_rules(ALLOW_BREAK_GLASS);
+    for name in ["checkout", "cart", "stock"] {
+        env.deployment(name, 2).await;
+    }
+    let runner = env.runner("w1").await;
+    let temporary = env.ask("scale deploy/cart 3 --for 1h").await;
+    plans::paused(&env, temporary).await;
+    runner.stop().await;
+
+    let mut parts = env.parts();
+    parts.max_runs = 0;
+    let _runner = parts.runner("w2", Duration::from_secs(5)).await;
+    let ordinary = env.ask("scale deploy/stock 3").await;
+    env.ends(break_glass(&env, "scale deploy/checkout 3").await, RequestState::Succeeded).await;
+    env.cancel(temporary).await;
+    env.end(temporary).await;
+    assert_eq!((env.replicas("cart"), env.view(ordinary).await.request.state), (2, RequestState::Approved));
+}

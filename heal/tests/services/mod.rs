@@ -97,6 +97,7 @@ impl Environment {
             config: RunnerConfig {
                 worker: "w1".into(),
                 concurrency: 4,
+                max_runs: 256,
                 lease: Duration::from_secs(1),
                 stable_for: Duration::ZERO,
                 retry_refused_undo: Duration::ZERO,

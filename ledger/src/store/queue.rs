@@ -75,12 +75,34 @@ impl Ledger {
         most: usize,
         now: Timestamp,
     ) -> Result<Vec<Claim>> {
+        self.claim(worker, lease, most, false, now).await
+    }
+
+    /// Like [`Ledger::claim_runs`], but claims only break-glass requests and runs that have started.
+    pub async fn claim_runs_when_full(
+        &self,
+        worker: &str,
+        lease: Duration,
+        most: usize,
+        now: Timestamp,
+    ) -> Result<Vec<Claim>> {
+        self.claim(worker, lease, most, true, now).await
+    }
+
+    async fn claim(
+        &self,
+        worker: &str,
+        lease: Duration,
+        most: usize,
+        is_full: bool,
+        now: Timestamp,
+    ) -> Result<Vec<Claim>> {
         let rows = loop {
             let query = sqlx::query_as!(
                 ClaimedRow,
                 r#"/* run.claim */ with next as materialized (
                     -- If the replica's clock is slow, skip the requests that the database would refuse to start.
-                    select request, run from next_runs(greatest($1, now() - interval '5 minutes'), $2, $3)),
+                    select request, run from next_runs(greatest($1, now() - interval '5 minutes'), $2, $3, $6)),
                  claimed as (
                     update run u
                     set worker = $4, lease_until = now() + make_interval(secs => $5), token = token + 1,
@@ -105,7 +127,8 @@ impl Ledger {
                 i32::try_from(most).unwrap_or(i32::MAX),
                 &self.keys.ids()[..],
                 worker,
-                lease.as_secs_f64()
+                lease.as_secs_f64(),
+                is_full
             );
             let claimed = query.fetch_all(&self.pool).await;
             match claimed {
