@@ -154,6 +154,24 @@ async fn a_change_does_not_continue_if_the_identity_of_its_requester_belongs_to_
     app.stop.cancel();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_does_not_continue_over_a_newer_change_on_the_next_cluster() {
+    for (name, break_glass, stops) in [("web", false, true), ("cart", true, true), ("cart", false, false)] {
+        let store = ledger(&format!("releases_then_{name}_{break_glass}")).await;
+        let app = app(store.clone(), "[[room]]\nid = \"console:ops\"\n", POLICY);
+        upgrade_before_prod_us(&app, "ann").await;
+        let (mut ask, mut plan) = (Ask { break_glass, ..testing::ask(name) }, testing::plan(name));
+        (ask.target.cluster, plan.target.cluster) = ("prod-us".into(), "prod-us".into());
+        let shown = testing::masked_plan(&plan);
+        let newer =
+            Request::new(RequestId::new(), ask, shown, testing::allow(), "p".into(), Timestamp::now());
+        store.submit(&newer, &plan, &[], &RequestOrigin::Other).await.unwrap();
+        let why = why_it_stops(&app).await.text.unwrap();
+        assert_eq!(why.contains("a newer change"), stops, "{why}");
+        app.stop.cancel();
+    }
+}
+
 /// Stores a successful upgrade with `--then prod-us`, requested by `person` as `console:ann`.
 async fn upgrade_before_prod_us(app: &App, person: &str) {
     let (store, plan, now) = (&app.ledger, testing::plan("web"), Timestamp::now());

@@ -82,14 +82,15 @@ impl Attempt<'_> {
         let (ask, mut backoff, mut place) = (&self.request().ask, backoff(), None);
         let permit = loop {
             let permit = helm::change_permit(&ask.person, phase);
-            let is_void = self.lease.cancelled().is_some() || Timestamp::now() >= self.claim.start_by;
+            let now = Timestamp::now();
+            let is_void = self.lease.cancelled().is_some() || now >= self.claim.start_by;
             if permit.is_some() || ask.break_glass || phase == Phase::Act && is_void {
                 break permit;
             }
             if self.records.is_empty() && self.blocks_break_glass().await? {
                 let wait =
                     Wait { until: "a break-glass request for the release has started".into(), at: None };
-                self.exit_to_wait(wait, Timestamp::now()).await?;
+                self.exit_to_wait(wait, now).await?;
             }
             if place.is_none() {
                 place = helm::waiting_place(&ask.person);

@@ -8,13 +8,13 @@ use crate::policy::{Facts, RequestFacts, refused_by};
 use crate::runner::attempt::{Attempt, backoff, is_transient};
 use crate::runner::lease::{Exit, Result};
 use crate::runner::reported_error::ReportedError;
-use crate::runner::{effect, messages, rollback};
+use crate::runner::{effect, messages, rollback, waiting};
 use crate::secret::hide;
 use crate::{catalogue, gate, gitops, helm, identity};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Activity, BlastRadius, Decision, MaskedPlan, Phase, Plan, Replan, ReplanOutcome, Request, RunOutcome,
-    Step, StepState,
+    Step, StepState, action_name,
 };
 use serde_json::Value;
 use tokio::time::Instant;
@@ -76,6 +76,7 @@ impl Attempt<'_> {
                 }
                 Ok(Recheck::Differs(plan)) => {
                     self.abandon_step(index, "someone else changed the target after the approval").await?;
+                    Box::pin(self.ensure_no_outdated_fix(&plan)).await?;
                     Box::pin(self.replan(&plan, Timestamp::now())).await?;
                     return Err(Exit::Replanned);
                 }
@@ -110,6 +111,24 @@ impl Attempt<'_> {
                 self.show_progress(&format!("Nothing has changed yet. Trying again: {error}")).await?;
             }
             self.lease.pause(backoff.next()).await?;
+        }
+    }
+
+    /// Cancels an automatic fix without votes, if a new plan could overwrite a repair by hand. That
+    /// applies to the rollback of an edited autoscaler, and to a rule's fix from before an outage.
+    async fn ensure_no_outdated_fix(&self, new_plan: &Plan) -> Result<()> {
+        let request = self.request();
+        let cancelled = |why| Err(Exit::Ended(RunOutcome::Cancelled(format!("nothing was done: {why}"))));
+        if request.ask.actor.kind() == "forecast"
+            && new_plan.action == action_name::HPA
+            && matches!(request.decision, Decision::Allow { .. })
+            && new_plan.prior != self.plan().prior
+        {
+            return cancelled("the autoscaler has changed since Petrel requested its rollback");
+        }
+        match self.lease.write(|| waiting::outage_since_fix(self.runner, request)).await?.0 {
+            Some(_) => cancelled("the target has changed while this fix waited after an outage of Petrel"),
+            None => Ok(()),
         }
     }
 

@@ -9,8 +9,8 @@ use crate::runner::lease::{Exit, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    CATCH_UP_TIME, Decision, LedgerError, LimitReached, Phase, Request, Run, RunOutcome, RunWait, Start,
-    Step, Ticker, Wait, approval_ends,
+    CATCH_UP_TIME, Decision, LedgerError, LimitReached, Phase, Recovery, Request, Run, RunOutcome, RunWait,
+    Start, Step, Ticker, WAIT_FOR_MISSED_ALERTS, Wait, approval_ends,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -235,20 +235,25 @@ async fn reconsider(
     Ok(())
 }
 
-/// Returns a wait if a rule has made a request before a recent outage, and nobody had to approve
-/// it. The rule cancels the request if the end of its alert arrives meanwhile.
+/// Returns the end of the last outage, if a rule has made the request before it, and nobody had to
+/// approve the request.
+pub(super) async fn outage_since_fix(runner: &Runner, request: &Request) -> Result<Recovery, LedgerError> {
+    if !request.ask.actor.is_alert() || !matches!(request.decision, Decision::Allow { .. }) {
+        return Ok(Recovery(None));
+    }
+    Ok(Recovery(runner.ledger.recovery().await?.0.filter(|at| request.created_at < *at)))
+}
+
+/// Returns a wait if Petrel may have missed the end of a fix's alert in a recent outage. The rule
+/// cancels the request if that end arrives meanwhile.
 async fn wait_after_outage(
     runner: &Runner,
     request: &Request,
     now: Timestamp,
 ) -> Result<Option<Wait>, LedgerError> {
-    if !request.ask.actor.is_alert() || !matches!(request.decision, Decision::Allow { .. }) {
-        return Ok(None);
-    }
-    let recovered_at = runner.ledger.recovery().await?.within(CATCH_UP_TIME, now);
+    let recovered_at = outage_since_fix(runner, request).await?.within(CATCH_UP_TIME, now);
     // Name no end, because that would extend the approval, and the heartbeat is not signed.
-    let wait = Wait { until: "Petrel has received the alerts that it missed in its outage".into(), at: None };
-    Ok(recovered_at.is_some_and(|at| request.created_at < at).then_some(wait))
+    Ok(recovered_at.map(|_| Wait { until: WAIT_FOR_MISSED_ALERTS.into(), at: None }))
 }
 
 /// Returns a wait until fewer requests are running than a cap allows.

@@ -198,6 +198,29 @@ async fn a_minimum_for_which_the_nodes_have_no_room_is_a_high_risk() {
 }
 
 #[tokio::test]
+async fn a_queued_automatic_rollback_does_not_discard_an_edit_of_the_autoscaler() {
+    let forecaster = "[[machine]]\nname = \"forecaster\"\nidentities = [\"forecast:*\"]\n";
+    let env = Environment::with_prometheus("runner_hpa_edited", &prometheus(0.02).await.url).await;
+    let env = env.with_rules(forecaster);
+    shop(&env, None).await;
+    let runner = env.runner("w1").await;
+    env.ends(env.ask("hpa propose deploy/checkout").await, RequestState::Succeeded).await;
+    runner.stop().await;
+    let mut back = env.planned("hpa rollback deploy/checkout", |_| {}).await;
+    back.ask.actor = "forecast:checkout".parse().unwrap();
+    back.ask.person = ledger::Person("forecaster".into());
+    let back = env.submit(&back).await;
+    let hpa =
+        ledger::ObjectRef::new("autoscaling/v2", "HorizontalPodAutoscaler", Some(NAMESPACE), "checkout");
+    let mut edited = env.admin().get(&hpa).await.unwrap();
+    edited["spec"]["maxReplicas"] = 99.into();
+    env.practice.apply(edited);
+    let _runner = env.runner("w2").await;
+    env.ends(back, RequestState::Cancelled).await;
+    assert_eq!(spec(&env, "checkout").expect("the autoscaler")["maxReplicas"], 99);
+}
+
+#[tokio::test]
 async fn a_missing_autoscaler_is_created_and_its_rollback_deletes_it() {
     let env = Environment::with_prometheus("runner_hpa_new", &prometheus(0.02).await.url).await;
     shop(&env, None).await;

@@ -176,6 +176,21 @@ async fn only_the_request_of_a_rule_waits_for_late_alerts_after_an_outage() {
 }
 
 #[tokio::test]
+async fn a_fix_from_before_an_outage_does_not_overwrite_a_newer_change() {
+    let healer = "[[machine]]\nname = \"healer\"\nidentities = [\"alert:*\"]\n";
+    let env = environment("steps_outdated_fix").await.with_rules(healer);
+    let long_ago = Timestamp::now() - SignedDuration::from_mins(7);
+    let mut fix = env.planned_at("scale deploy/cart 3", long_ago, |_| {}).await;
+    (fix.ask.actor, fix.ask.person) = ("alert:Busy".parse().unwrap(), ledger::Person("healer".into()));
+    let fix = env.submit(&fix).await;
+    ledger::testing::recover_at(&env.ledger, long_ago + SignedDuration::from_mins(1)).await;
+    env.deployment("cart", 5).await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(fix, RequestState::Cancelled).await;
+    assert!(note.contains("after an outage") && env.replicas("cart") == 5, "{note}");
+}
+
+#[tokio::test]
 async fn a_waiting_run_can_be_cancelled() {
     let env = environment("steps_cancel").await;
     let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600)], Flow::default()).await;

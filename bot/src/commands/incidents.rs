@@ -24,7 +24,16 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     for CircuitBreaker { rule, target, .. } in app.ledger.blocked_breakers(None).await? {
         let access = guard::incident(&target);
         if app.may_query(&caller.who, &access, caller.now).is_ok() {
-            blocked.push(("Blocked".to_string(), format!("Rule \"{rule}\" for {target}")));
+            let newest =
+                IncidentFilter { group: Some(target.clone()), limit: 1, ..IncidentFilter::default() };
+            let newest = app.ledger.find_incidents(&newest).await?.pop();
+            let how = newest.map(|(incident, _)| {
+                format!(": `unblock {} --rule {}`", incident.id.short(), shell_words::quote(&rule))
+            });
+            blocked.push((
+                "Blocked".to_string(),
+                format!("Rule \"{rule}\" for {target}{}", how.unwrap_or_default()),
+            ));
             guards.push(access.into());
         }
     }

@@ -10,7 +10,10 @@ use actions::{
     gate::{Rejection, SubmitOutcome},
 };
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Ask, Decision, EntryFilter, LedgerError, Request, RequestId, RequestOrigin, Target, Ticker};
+use ledger::{
+    Ask, Decision, EntryFilter, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
+    Target, Ticker,
+};
 use serde_json::json;
 use std::{collections::HashSet, time::Duration};
 
@@ -19,6 +22,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 /// The kind of the audit log entry for a change that does not continue on the next cluster.
 const STOPPED: &str = "then.stopped";
+/// The key of a request for a next cluster is this prefix, and the id of the previous request.
+const KEY_PREFIX: &str = "then ";
+/// Maximum number of requests of the next cluster that Petrel searches for a newer change.
+const MAX_SEARCHED: u32 = 1_000;
 
 pub async fn work(app: App) {
     app.ledger.alone("next_cluster", &app.worker, app.stop.cancelled(), |_| ask_regularly(&app)).await;
@@ -48,7 +55,7 @@ pub async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -
 /// Requests the change on the next cluster, unless the audit log says that the rollout has stopped.
 /// Repeated calls create only one request.
 async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), LedgerError> {
-    let Some(ask) = next(&request.ask, &format!("then {}", request.id)) else { return Ok(()) };
+    let Some(ask) = next(&request.ask, &format!("{KEY_PREFIX}{}", request.id)) else { return Ok(()) };
     let (room, cluster) = (ask.room.clone(), ask.target.cluster.clone());
     // If the next request fails, its error can name objects of the next cluster. So readers of the
     // error need access to both clusters.
@@ -62,6 +69,9 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
         let submitted = match app.gate.who(&ask.actor).await? {
             Some(who) if who.person != ask.person => SubmitOutcome::Rejected(Rejection::NoPlan(
                 "The requester's identity now belongs to somebody else.".into(),
+            )),
+            _ if is_overtaken(app, request, &ask).await? => SubmitOutcome::Rejected(Rejection::NoPlan(
+                "Somebody has made a newer change there. Request yours again if it is still needed.".into(),
             )),
             _ => app.gate.submit(ask, &RequestOrigin::Other, now).await?,
         };
@@ -92,6 +102,33 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
         app.ledger.post(&format!("then:{}", request.id), &room, None, &draw::json(&card)).await?;
     }
     Ok(())
+}
+
+/// Whether `next` could overwrite a change that somebody requested after the person typed their
+/// command: a change of the same release, or a break-glass change in its namespace.
+async fn is_overtaken(app: &App, previous: &Request, next: &Ask) -> Result<bool, LedgerError> {
+    use RequestState::{Approved, Running, Succeeded, Unknown, Verifying};
+    if app.ledger.request_by_key(&next.key).await?.is_some() {
+        return Ok(false);
+    }
+    let before = |request: &Request| request.ask.key.strip_prefix(KEY_PREFIX)?.parse::<RequestId>().ok();
+    let mut first = previous.clone();
+    while let Some(id) = before(&first)
+        && let Some(view) = app.ledger.view(id).await?
+    {
+        first = view.request;
+    }
+    let filter = RequestFilter {
+        states: vec![Approved, Running, Verifying, Succeeded, Unknown],
+        cluster: Some(next.target.cluster.clone()),
+        namespace: next.target.namespace.clone(),
+        limit: MAX_SEARCHED,
+        ..RequestFilter::default()
+    };
+    // A request that continues an earlier `--then` is no newer decision.
+    let is_newer = |other: &&Request| other.created_at > first.created_at && before(other).is_none();
+    let conflicts = |other: &Request| other.ask.break_glass || other.ask.target.key() == next.target.key();
+    Ok(app.ledger.requests(&filter).await?.iter().filter(is_newer).any(conflicts))
 }
 
 /// Builds the same request for the next cluster, which is the first one in `then`. The remaining

@@ -81,6 +81,8 @@ async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblo
     }
     assert_eq!(escalations(&sim).await, 1, "Petrel asks people only once");
 
+    let advice = format!("`unblock {} --rule ", sim.open_incident().await.id.short());
+    assert!(sim.say("bob", "incidents").await.contains(&advice));
     let reply = sim.unblock(&actor("bob")).await;
     let Reply::Public(card) = &reply else { panic!("{reply:?}") };
     assert!(card.title.contains("restart") && !card.guard.is_open(), "{card:?}");
@@ -114,19 +116,52 @@ async fn a_takeover_ends_the_retries_of_a_step() {
     assert_eq!((incident.healings[0].result, incident.escalated), (Some(HealingResult::NotDone), None));
 }
 
-#[tokio::test]
-async fn a_step_that_was_planned_during_a_crash_is_not_requested_after_a_takeover() {
-    let mut sim = Simulation::with_firing_alert("healing_crash_taken").await;
+/// Simulates a crash while the first step of a rule waits for its plan.
+async fn crash_while_planning(sim: &mut Simulation, cluster: &str) {
     let silent = environment::served(Router::new().fallback(std::future::pending::<()>)).await;
-    sim.use_cluster(cluster_config("dead", &silent));
+    sim.use_cluster(cluster_config(cluster, &silent));
     let has_started = async || !sim.open_incident().await.healings.is_empty();
-    // Simulate a crash while the first step waits for its plan.
     tokio::select! {
         () = sim.reconcile() => {}
         () = eventually("the start of the rule", has_started) => {}
     }
+}
+
+#[tokio::test]
+async fn a_step_that_was_planned_during_a_crash_is_not_requested_after_a_takeover() {
+    let mut sim = Simulation::with_firing_alert("healing_crash_taken").await;
+    crash_while_planning(&mut sim, "dead").await;
     sim.intervene(&actor("bob"), Intervention::TakeOver).await;
     assert_eq!(sim.reconciled_incident().await.0.healings[0].result, Some(HealingResult::NotDone));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_step_that_was_planned_during_a_crash_is_not_requested_after_its_alert_has_resolved() {
+    let (mut sim, shop) = (Simulation::new("healing_crash_resolved").await, Shop::start().await);
+    sim.use_cluster(shop.config());
+    report_in_shop(&sim, "firing").await;
+    crash_while_planning(&mut sim, "prod-eu").await;
+    sim.use_cluster(shop.config());
+    sim.advance_minutes(1);
+    report_in_shop(&sim, "resolved").await;
+    let id = sim.reconciled_incident().await.0.healings[0].request;
+    assert!(sim.app.ledger.view(id).await.unwrap().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_that_waits_for_missed_alerts_is_cancelled_if_its_alert_resolves() {
+    let (mut sim, shop) = (Simulation::new("healing_missed_end").await, Shop::start().await);
+    // The database starts no run that has expired by its own clock.
+    sim.now = Timestamp::now();
+    let id = start_restart(&mut sim, &shop).await.id;
+    let ledger = sim.app.ledger.clone();
+    let claim = ledger.claim_runs("test", Duration::from_secs(60), 1, sim.now).await.unwrap().remove(0);
+    let wait = RunWait::new(WAIT_FOR_MISSED_ALERTS, sim.now, sim.now + CATCH_UP_TIME);
+    ledger.pause_run(&claim.fence, &wait, sim.now).await.unwrap();
+    sim.advance_minutes(1);
+    report_in_shop(&sim, "resolved").await;
+    sim.reconcile().await;
+    assert!(ledger.view(id).await.unwrap().unwrap().request.cancel.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

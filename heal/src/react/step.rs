@@ -15,7 +15,8 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Alert, Incident, ProposedStep, RuleExecution, StepEnd, Storm, Task};
 use ledger::{
     Ask, CATCH_UP_TIME, Decision, DecisionOutcome, IncidentId, LedgerError, QuestionKind, Request, RequestId,
-    RequestOrigin, RequestState, RequestView, Result, Run, RunFailure, Target, WaitingIncident, request_note,
+    RequestOrigin, RequestState, RequestView, Result, Run, RunFailure, Target, WAIT_FOR_MISSED_ALERTS,
+    WaitingIncident, request_note,
 };
 use serde_json::{Map, Value};
 
@@ -80,7 +81,9 @@ fn why_not_submit(incident: &Incident, execution: &RuleExecution) -> Option<Stri
     if let Some(by) = incident.attended_by() {
         return Some(Reason::TakenOver { by: by.to_string() }.to_string());
     }
-    let has_resolved = execution.retrying_since.is_some() && incident.active == 0 && !execution.failed;
+    // After a change, the next step follows at once, because it may complete the fix.
+    let may_skip = execution.retrying_since.is_some() || !execution.acted;
+    let has_resolved = may_skip && incident.active == 0 && !execution.failed;
     has_resolved.then(|| "the alert has resolved".to_string())
 }
 
@@ -312,12 +315,14 @@ async fn has_resolved(
 /// Whether a request waits for approval, a freeze, a cap or its target. A request that is about to
 /// start does not count: a cancellation would race with the runner, and could undo the change.
 fn waits_to_start(view: &RequestView, now: Timestamp) -> bool {
+    let waits_for = view.run.as_ref().and_then(|run| run.waits_for.as_deref());
     match view.request.state {
         RequestState::Awaiting => true,
         RequestState::Approved => {
-            view.run.as_ref().is_some_and(|run| run.waits_for.is_some())
-                || now.duration_since(view.request.updated_at) >= USUAL_CLAIM_DELAY
+            waits_for.is_some() || now.duration_since(view.request.updated_at) >= USUAL_CLAIM_DELAY
         }
+        // A runbook that begins with a `wait` is already running before its first change.
+        RequestState::Running => waits_for == Some(WAIT_FOR_MISSED_ALERTS),
         _ => false,
     }
 }
