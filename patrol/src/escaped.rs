@@ -31,6 +31,9 @@ static COLOUR: LazyLock<Regex> = LazyLock::new(|| {
 static GAP: LazyLock<Regex> =
     LazyLock::new(|| regex(&format!(r"{}|([\x00-\x08\x0b-\x1f\x7f-\x9f\ufeff\ufffd])", COLOUR.as_str())));
 
+/// Matches how JSON writes a control character, except `\n`.
+static ESCAPED_GAP: LazyLock<Regex> = LazyLock::new(|| regex(r"\\{1,4}(?:[tr]|u00[01][0-9A-Fa-f])"));
+
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).unwrap_or_else(|error| unreachable!("{error}"))
 }
@@ -75,6 +78,15 @@ pub fn with_gaps_as_spaces(text: &str) -> Option<String> {
             whole if gap.get(1).is_some() || is_between_words => " ".repeat(whole.len()),
             colour => colour.to_string(),
         }
+    });
+    (spaced != text).then(|| spaced.into_owned())
+}
+
+/// Replaces escaped control characters, such as `\t`, by white space of the same length. Returns
+/// `None` if the text has none.
+pub fn with_escaped_gaps_as_spaces(text: &str) -> Option<String> {
+    let spaced = ESCAPED_GAP.replace_all(text, |gap: &Captures<'_>| {
+        " ".repeat(gap[0].len() - 1) + if gap[0].ends_with('r') { "\n" } else { " " }
     });
     (spaced != text).then(|| spaced.into_owned())
 }

@@ -238,6 +238,26 @@ fn a_secret_in_a_named_group_does_not_leave_the_node() {
 }
 
 #[test]
+fn a_field_with_an_escape_sequence_is_hidden_if_its_record_shows_that_it_is_a_secret() {
+    let mut log = Reading::new(&[LogRule { report: seen(1, 60, &["value"]), ..rule("setting", "rejected") }]);
+    log.engine = Engine::new(log.rules.clone(), |text| match text.contains("PASSWORD") {
+        true => text.replace(r"a\u0026b", "(hidden)"),
+        false => text.into(),
+    });
+    for (name, shown) in [("PASSWORD", "(hidden)"), ("QUERY", "a&b")] {
+        let line = format!(r#"{{"msg":"rejected","name":"{name}","value":"a\u0026b"}}"#) + "\n";
+        assert_eq!(log.read(&line, at(0))[0].per["value"], shown);
+    }
+}
+
+#[test]
+fn a_named_group_does_not_show_a_part_of_personal_data() {
+    let mut log = Reading::new(&[rule("login", r"login of (?<user>[a-z.]+)")]);
+    let found = log.read("login of ann.lee+x@shop.example failed\n", at(0));
+    assert_eq!(found[0].labels["user"], "(hidden)");
+}
+
+#[test]
 fn counting_a_known_value_does_not_mask_each_line() {
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
     static MASKED_LINES: AtomicUsize = AtomicUsize::new(0);

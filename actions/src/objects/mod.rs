@@ -45,7 +45,7 @@ pub(crate) use pods::{
     pods_controlled_by, pods_of, pods_to_move, pods_with, quantity, requests, service_accounts, share_of,
     text,
 };
-pub(crate) use redact::redact;
+pub use redact::redact;
 pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions};
 pub(crate) use secrets::Secrets;
 pub(crate) use selector::{Requirement, Selector};

@@ -49,8 +49,8 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
     })
 }
 
-/// Runs `search` on the text as it is, with spaces for control characters, and without colours.
-/// Merges the results.
+/// Runs `search` on the text as it is, with spaces for raw and escaped control characters, and
+/// without colours. Merges the results.
 fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usize>> {
     let spaced = escaped::with_gaps_as_spaces(text);
     let mut found = Vec::new();
@@ -59,6 +59,9 @@ fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usi
         if let Some(plain) = escaped::decode_colours(text) {
             found.extend(search(&plain.text).into_iter().map(|secret| plain.original(secret)));
         }
+    }
+    if let Some(unescaped) = escaped::with_escaped_gaps_as_spaces(text) {
+        found.extend(search(&unescaped));
     }
     // `spaced` replaces a multi-byte character by several spaces, so widen each match.
     let whole =

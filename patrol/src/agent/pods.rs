@@ -27,6 +27,9 @@ const LABEL_BYTES: usize = 4 << 10;
 const LONGEST_NAME: usize = 253;
 /// Labels that identify the release of a workload.
 const RELEASE: [&str; 2] = ["pod-template-hash", "controller-revision-hash"];
+/// The kinds of built-in objects that own pods.
+const BUILT_IN: [&str; 7] =
+    ["CronJob", "DaemonSet", "Deployment", "Job", "Node", "ReplicaSet", "StatefulSet"];
 
 /// The API server of the cluster in which the agent runs.
 pub struct ApiServer {
@@ -65,7 +68,9 @@ struct PodMeta {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct OwnerReference {
+    api_version: String,
     kind: String,
     name: String,
 }
@@ -137,10 +142,12 @@ async fn keep_current(shared: &AgentState, list: impl AsyncFn() -> Result<Pods, 
 fn source(pod: PodMeta) -> (String, LogSource) {
     let mut source = LogSource::new();
     let release = RELEASE.iter().find_map(|label| pod.labels.get(*label)).cloned();
-    let is_valid = |owner: &&OwnerReference| owner.kind.len().max(owner.name.len()) <= LONGEST_NAME;
+    let is_valid = |owner: &&OwnerReference| {
+        [&owner.api_version, &owner.kind, &owner.name].iter().all(|text| text.len() <= LONGEST_NAME)
+    };
     if let Some(owner) = pod.owner_references.first().filter(is_valid) {
         let (kind, name) = workload(&pod.name, owner, release.as_deref());
-        source.extend([("kind".to_string(), kind.to_string()), ("workload".to_string(), name.to_string())]);
+        source.extend([("kind".to_string(), kind), ("workload".to_string(), name.to_string())]);
     }
     source.extend(release.map(|release| ("release".to_string(), release)));
     let mut room = LABEL_BYTES;
@@ -156,7 +163,12 @@ fn source(pod: PodMeta) -> (String, LogSource) {
 
 /// Returns the kind and name of a pod's workload. The result relies on names that the pod's author
 /// chooses, so it identifies a workload only within the pod's namespace.
-fn workload<'a>(pod: &'a str, owner: &'a OwnerReference, release: Option<&str>) -> (&'a str, &'a str) {
+fn workload<'a>(pod: &'a str, owner: &'a OwnerReference, release: Option<&str>) -> (String, &'a str) {
+    // Custom resources can have the kind of a built-in workload, such as OpenKruise's StatefulSet.
+    let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
+    if group.contains('.') && BUILT_IN.contains(&owner.kind.as_str()) {
+        return (format!("{}.{group}", owner.kind), &owner.name);
+    }
     let before = |name: &'a str, end: &str| name.strip_suffix(end)?.strip_suffix('-');
     let resolved = match owner.kind.as_str() {
         // A ReplicaSet's name is the name of its Deployment plus the release (`pod-template-hash`).
@@ -169,7 +181,8 @@ fn workload<'a>(pod: &'a str, owner: &'a OwnerReference, release: Option<&str>) 
         "Node" => Some(("Node", before(pod, &owner.name).unwrap_or(pod))),
         _ => None,
     };
-    resolved.unwrap_or((owner.kind.as_str(), owner.name.as_str()))
+    let (kind, name) = resolved.unwrap_or((&owner.kind, &owner.name));
+    (kind.to_string(), name)
 }
 
 #[cfg(test)]
@@ -201,9 +214,22 @@ mod tests {
             ("etcd-master-1", "Node", "master-1", ("Node", "etcd")),
             ("kube-scheduler-master-1", "Node", "master-1", ("Node", "kube-scheduler")),
         ] {
-            let owner = OwnerReference { kind: kind.into(), name: name.into() };
-            assert_eq!(workload(pod, &owner, None), expected);
+            let owner = owner("v1", kind, name);
+            let (kind, name) = workload(pod, &owner, None);
+            assert_eq!((kind.as_str(), name), expected);
         }
+    }
+
+    #[test]
+    fn a_custom_resource_is_not_taken_for_the_built_in_kind_of_the_same_name() {
+        let kind = |api_version, kind| workload("db-0", &owner(api_version, kind, "db"), None).0;
+        assert_eq!(kind("apps/v1", "StatefulSet"), "StatefulSet");
+        assert_eq!(kind("apps.kruise.io/v1beta1", "StatefulSet"), "StatefulSet.apps.kruise.io");
+        assert_eq!(kind("apps.kruise.io/v1alpha1", "CloneSet"), "CloneSet");
+    }
+
+    fn owner(api_version: &str, kind: &str, name: &str) -> OwnerReference {
+        OwnerReference { api_version: api_version.into(), kind: kind.into(), name: name.into() }
     }
 
     #[test]
@@ -212,7 +238,7 @@ mod tests {
             name: "web".into(),
             namespace: "shop".into(),
             labels: (0..10_000).map(|number| (format!("label-{number}"), "x".repeat(60))).collect(),
-            owner_references: vec![OwnerReference { kind: "Shop".into(), name: "x".repeat(1 << 20) }],
+            owner_references: vec![owner("v1", "Shop", &"x".repeat(1 << 20))],
         });
         let bytes: usize = source.iter().map(|(name, value)| name.len() + value.len()).sum();
         assert!((1..=LABEL_BYTES).contains(&bytes), "{bytes}");

@@ -2,6 +2,7 @@
 
 use super::{
     excerpt::{mask_beginning, mask_value},
+    mask::mask_personal_data,
     record::Record,
     rules::CompiledRule,
 };
@@ -68,12 +69,20 @@ impl<'a> MatchedRecord<'a> {
         let value = self.field(name);
         let value_text = String::from_utf8_lossy(&value);
         let sources = [self.record.raw.text, self.record.text];
-        let context = match sources.into_iter().find(|source| memmem::find(source, &value).is_some()) {
-            Some(source) => String::from_utf8_lossy(source),
-            // No source contains a value that was decoded from escape sequences.
-            None => Cow::Owned(format!("{name}=\"{value_text}\"")),
+        let masked = |text: &str| mask_personal_data(&hide(text));
+        let alone = masked(&value_text);
+        let is_visible = match sources.into_iter().find(|source| memmem::find(source, &value).is_some()) {
+            Some(source) => masked(&String::from_utf8_lossy(source)).contains(&alone),
+            // No source contains a value that was decoded from escape sequences. So read the field
+            // again from the masked record.
+            None => {
+                let record = hide(&String::from_utf8_lossy(self.record.raw.text));
+                let again = self.record.raw.format.field(record.as_bytes(), name).unwrap_or_default();
+                masked(&String::from_utf8_lossy(&again)) == alone
+                    && masked(&format!("{name}=\"{value_text}\"")).contains(&alone)
+            }
         };
-        if hide(&context).contains(&hide(&value_text)) { mask_value(hide, &value) } else { "(hidden)".into() }
+        if is_visible { mask_value(hide, &value) } else { "(hidden)".into() }
     }
 
     /// Returns a named group of the expression, or a field of the record. Empty if neither exists.

@@ -176,3 +176,15 @@ fn a_test_of_log_rules_does_not_report_success_if_nobody_reads_its_output() {
     let output = test.args(["patrol", "test", rules, "/dev/null"]).stdout(writer).output().expect("an exit");
     assert_eq!((output.status.code(), output.stderr.len()), (Some(141), 0), "{output:?}");
 }
+
+#[test]
+fn patrol_hides_a_secret_whose_name_contains_a_control_character() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (rules, log) = (folder.path().join("rules.heal"), folder.path().join("app.log"));
+    std::fs::write(&rules, "log \"refused\" { match \"refused\" }\n").expect("a file");
+    std::fs::write(&log, "refused pass\u{1}word=hunter2\n").expect("a file");
+    let mut test = std::process::Command::new(tests::process::program("petrel"));
+    let output = test.args(["patrol", "test"]).args([rules, log]).output().expect("an exit");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("password=(hidden)") && !printed.contains("hunter2"), "{output:?}");
+}

@@ -4,7 +4,7 @@
 mod rules;
 mod test;
 
-use actions::secret::hide;
+use actions::objects::redact;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use patrol::agent::{Address, AgentOptions, RuleOrigin, run};
@@ -105,7 +105,7 @@ impl AgentArgs {
             input: self.stdin,
             petrel,
             rules,
-            hide,
+            hide: redact,
         };
         run(options).map_err(anyhow::Error::msg)?;
         Ok(ExitCode::SUCCESS)

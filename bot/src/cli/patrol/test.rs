@@ -2,7 +2,7 @@
 
 use super::rules;
 use crate::cli::{output::print, rules::files};
-use actions::secret::hide;
+use actions::objects::redact;
 use anyhow::{Context, Result};
 use clap::Args;
 use jiff::Timestamp;
@@ -31,7 +31,7 @@ impl Test {
                 File::open(&self.file).with_context(|| format!("cannot read {}", self.file.display()))?,
             ),
         };
-        let mut engine = Engine::new(rules.clone(), hide);
+        let mut engine = Engine::new(rules.clone(), redact);
         let mut log = Log::new("test", LogSource::new(), Default::default(), Timestamp::MIN);
         let mut findings: BTreeMap<String, u64> = BTreeMap::new();
         let (mut rest, mut chunk, mut offset, mut found) =

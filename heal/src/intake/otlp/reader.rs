@@ -1,7 +1,7 @@
 //! Applies log rules to OpenTelemetry logs, with the engine of log patrol.
 
 use crate::rules::Rules;
-use actions::secret::hide;
+use actions::objects::redact;
 use jiff::{SignedDuration, Timestamp};
 use patrol::{
     engine::{self, AfterInput, Engine, Framing, Log, Memory, ReadChunk},
@@ -89,7 +89,7 @@ pub(super) struct RuleResults {
 impl Default for LogReader {
     fn default() -> LogReader {
         let (version, rules, known) = (String::new(), Arc::default(), HashMap::new());
-        LogReader { version, engine: Engine::new(Arc::clone(&rules), hide), rules, known }
+        LogReader { version, engine: Engine::new(Arc::clone(&rules), redact), rules, known }
     }
 }
 
@@ -187,7 +187,7 @@ impl LogReader {
         log.tick(&self.rules, now, &mut report.findings);
         if log.has_new_patterns() || now.duration_since(*reported) >= COUNTED {
             *reported = now;
-            let patterns = log.take_patterns(hide);
+            let patterns = log.take_patterns(redact);
             if !patterns.is_empty() {
                 report.patterns.push(Patterns { source: log.source.clone(), patterns });
             }
