@@ -54,20 +54,25 @@ async fn a_copy_of_the_confirmation_of_a_new_passkey_adds_no_other_one() {
     let signature = encode(pair.sign(&random, &message).unwrap().as_ref());
     let created = encode(client_data("webauthn.create", challenge).as_bytes());
     let (confirmed, authenticator) = (encode(confirmed.as_bytes()), encode(&authenticator));
-    for (key, is_added) in [(stolen, false), (own, true)] {
+    for (key, id, is_added) in [(&stolen, "Mg", false), (&own, "a\0b", false), (&own, "Mg", true)] {
         let fields: [(&str, &str); 9] = [
             ("csrf", &csrf),
             ("id", "first"),
             ("client_data", &confirmed),
             ("authenticator", &authenticator),
             ("signature", &signature),
-            ("new_id", "second"),
+            ("new_id", id),
             ("new_client_data", &created),
             ("new_authenticator", &authenticator),
-            ("new_key", &key),
+            ("new_key", key),
         ];
         let page = bob.post("/passkeys", &fields, "text/html").await;
-        assert_eq!(page.status.is_redirection(), is_added, "{}", page.text);
+        assert_eq!(
+            (page.status.is_redirection(), page.status.is_server_error()),
+            (is_added, false),
+            "{}",
+            page.text
+        );
     }
 }
 

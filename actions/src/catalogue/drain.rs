@@ -2,7 +2,7 @@
 
 use super::pod_impact::short_lived_volumes;
 use super::prelude::*;
-use super::support::chosen::{count_fact, select_objects};
+use super::support::chosen::{count_fact, nodes_in_words, select_objects};
 use super::workload::budgets;
 use crate::cluster::{ClusterError, ListMemory, may_be_shortened};
 use crate::cluster::{NODES, POD_EVICTIONS};
@@ -80,6 +80,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         return Err(PlanError::Invalid(format!("{}. Add --force to move them anyway", lost.join("; "))));
     }
     blast.notes.extend(lost);
+    if force {
+        blast.notes.push(
+            "--force also moves pods that arrive later, even if they lose data or have no controller".into(),
+        );
+    }
     // Warn about ephemeral volumes, but do not demand `--force` for them. `kubectl drain` does not
     // demand it either.
     if pods.iter().any(|pod| short_lived_volumes(pod).contains(&"ephemeral")) {
@@ -167,11 +172,6 @@ fn silent(nodes: &[Value], pods: &[Value]) -> Option<String> {
             nodes_in_words(&names)
         )
     })
-}
-
-/// Returns `worker-1, worker-2`, or `12 nodes` if there are many.
-fn nodes_in_words(names: &[String]) -> String {
-    if names.len() > 3 { format!("{} nodes", names.len()) } else { names.join(", ") }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::definition::is_selector;
 use super::prelude::*;
-use super::support::chosen::{count_fact, select_objects};
+use super::support::chosen::{count_fact, nodes_in_words, select_objects};
 use crate::cluster::{Cluster, NODES};
 use crate::host;
 use crate::objects::text;
@@ -77,11 +77,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         let node = ObjectRef { name, uid, ..asked.clone() };
         steps.push(Step::OnHost { node, command: command.clone(), at_once: nodes.len() as u32 });
     }
-    let (_, count) = count_fact("Node", nodes.len());
-    let summary = format!("run {} on {count}", command[0]);
+    let names: Vec<String> = items.iter().map(|item| item.name.clone()).collect();
+    let summary = format!("run {} on {}", command[0], nodes_in_words(&names));
     Ok(Plan {
         steps,
-        diff: format!("+{}\n", shell_words::join(&command)),
+        // The command comes first, because cards cut off a long list of nodes.
+        diff: format!("+{}\n@@ on {} @@\n", shell_words::join(&command), names.join(", ")),
         blast: BlastRadius { facts: vec![count_fact("Node", nodes.len())], ..BlastRadius::default() },
         risk: Risk::High,
         flow: Flow { items, ..Flow::default() },

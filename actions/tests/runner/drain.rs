@@ -434,6 +434,8 @@ async fn a_drain_without_force_does_not_destroy_a_pod_that_arrives_after_the_pla
         "metadata": {"name": "checkout", "namespace": NAMESPACE},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "checkout"}}}}));
     env.practice.settled().await;
+    let notes = env.planned("drain node/node-1 --force", |_| {}).await.plan.blast.notes;
+    assert!(notes.iter().any(|note| note.contains("pods that arrive later")), "{notes:?}");
     let _runner = env.runner("w1").await;
     let id = env.ask("drain node/node-1").await;
     eventually("the progress", || async { env.view(id).await.run?.progress }).await;

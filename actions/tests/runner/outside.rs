@@ -328,6 +328,8 @@ async fn a_command_runs_on_all_nodes_with_a_result_for_each() {
     let id = env.ask(&format!("run-on {} pwd", names.join(","))).await;
     let note = env.ends(id, RequestState::Failed).await;
     assert!(note.starts_with(&format!("1 of 2 commands failed: {}: ", names[1])), "{note}");
+    let (plan, nodes) = (env.view(id).await.request.plan, names.join(", "));
+    assert!(plan.summary.contains(&nodes) && plan.diff.contains(&nodes), "{plan:?}");
     let steps = env.view(id).await.steps;
     let printed = |index: usize| steps[index].outcome.as_ref().expect("an outcome")["output"].clone();
     assert!(printed(0).as_str().is_some_and(|folder| folder.starts_with('/')), "{steps:?}");

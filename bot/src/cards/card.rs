@@ -5,7 +5,7 @@
 //! its author could make it look like a command that Petrel suggests (G12).
 
 use super::{
-    button::Button,
+    button::{Button, ButtonAction},
     field::{CardField, GuardedField},
     table::Table,
 };
@@ -62,6 +62,19 @@ pub struct Card {
 }
 
 impl Card {
+    /// The first line of a shortened card that asks for approval. A note in the footer is easy to miss.
+    pub const CUT_WARNING: &str = "This card is shortened. Before you approve, read the request's page.";
+
+    pub fn asks_for_approval(&self) -> bool {
+        self.buttons.iter().any(|button| button.is(ButtonAction::Approve))
+    }
+
+    /// Whether a chat shows the end of code that is too long. In a log, the end matters most.
+    pub fn keeps_end_of_code(&self) -> bool {
+        !self.asks_for_approval()
+            && self.code.as_ref().is_some_and(|code| code.language != CodeLanguage::Diff)
+    }
+
     pub fn titled(tone: Tone, title: impl Into<String>) -> Card {
         Card {
             tone,

@@ -75,6 +75,8 @@ async fn a_form_sends_the_command_that_people_would_type() {
     let ann = console.sign_in("ann").await;
     let page = ann.get("/commands/requests?state=failed").await.text;
     assert!(page.contains("<option value=\"failed\" selected>"), "{page}");
+    let page = ann.get("/commands/approve?id=1f3c9a2b&typed=by-link&code=by-link").await.text;
+    assert!(page.contains("1f3c9a2b") && !page.contains("by-link"), "{page}");
     let csrf = ann.csrf().await;
     let send = async |command: &str, key: &str, values: &[(&str, &str)]| {
         let own = [("csrf", csrf.as_str()), ("form_key", key), ("form_room", "ops")];

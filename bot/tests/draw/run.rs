@@ -41,3 +41,11 @@ fn the_card_of_a_long_run_counts_steps_and_items() {
     view.run.as_mut().unwrap().progress = Some("3 of 5 pods ready".into());
     assert_eq!(progress(&view), "2 of 4 steps, 65 %; 1 of 2 items");
 }
+
+#[test]
+fn a_question_with_a_long_text_points_to_the_page_and_keeps_its_beginning() {
+    let show = json!(vec!["a line of the text"; 400]);
+    let card =
+        card(&with_question(QuestionKind::Approval { quorum: testing::quorum(1), show }, "needs approval"));
+    assert!(draw::text(&card, str::to_string).contains("read all 400 lines") && !card.keeps_end_of_code());
+}

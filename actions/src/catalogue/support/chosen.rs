@@ -45,3 +45,8 @@ pub(crate) async fn select_objects(cluster: &Cluster, target: &ObjectRef) -> Res
 pub(crate) fn count_fact(kind: &str, count: usize) -> (String, String) {
     (BlastRadius::OBJECTS.into(), format!("{count} {kind}{}", if count == 1 { "" } else { "s" }))
 }
+
+/// Returns `worker-1, worker-2`, or `12 nodes` if there are many.
+pub(crate) fn nodes_in_words(names: &[String]) -> String {
+    if names.len() > 3 { format!("{} nodes", names.len()) } else { names.join(", ") }
+}

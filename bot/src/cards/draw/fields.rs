@@ -10,13 +10,35 @@ use crate::cards::{
     field::{CardField, FieldRole},
     visible::without_markup,
 };
+use actions::objects::yaml;
 use ledger::{
-    Phase, PodChange, Request, RequestState, RequestView, StepRecord, StepState, Verdict, action_name,
+    Phase, PodChange, QuestionKind, Request, RequestState, RequestView, StepRecord, StepState, Verdict,
+    action_name,
 };
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Diffs above this size in bytes get a warning, because chats show only a part of them.
 const LONG_DIFF: usize = 3_000;
+
+/// Returns the value that a runbook shows to people before they approve the rest of its plan.
+pub fn value_to_approve(view: &RequestView) -> Option<String> {
+    match &view.asks()?.asks {
+        QuestionKind::Approval { show, .. } if !show.is_null() => Some(plain_value(show)),
+        _ => None,
+    }
+}
+
+/// Formats a value for people: a text as it is, a list of texts as lines, and the rest as YAML.
+fn plain_value(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(lines) if !lines.is_empty() && lines.iter().all(Value::is_string) => {
+            lines.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("\n")
+        }
+        _ => yaml(value).trim_end().to_string(),
+    }
+}
 
 /// The fields that approvers need for their decision come first. See `Card::key_field_count`.
 pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
@@ -46,6 +68,10 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     if request.state == RequestState::Awaiting && plan.diff.len() > LONG_DIFF {
         let lines = plan.diff.lines().count();
         all.push(warning(format!("Long diff: read all {lines} lines on the request's page")));
+    }
+    if let Some(value) = value_to_approve(view).filter(|value| value.len() > LONG_DIFF) {
+        let lines = value.lines().count();
+        all.push(warning(format!("Long text: read all {lines} lines on the request's page")));
     }
     let temporary = temporary_until(view);
     let waits_until = run.and_then(|run| run.waits_until).filter(|_| temporary.is_none());

@@ -10,11 +10,11 @@ mod steps;
 mod text;
 mod title;
 
-pub use fields::requester;
+pub use fields::{requester, value_to_approve};
 pub use incident::{end as incident_end, fix_result, incident, incident_details, notice, tone_and_status};
 pub use ledger::format_time as time;
 pub use line::{decided, ending, message, needs_approval, not_paged, recovery, result, storm_not_paged};
-pub use request::{alarm, details, plain_value, question, request};
+pub use request::{alarm, details, question, request};
 pub use state::{approved_by, cancelled_by, request_tone, state_words, status, view_tone};
 pub use steps::step;
 pub use text::text;

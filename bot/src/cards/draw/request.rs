@@ -2,7 +2,7 @@
 
 use super::{
     badge,
-    fields::fields,
+    fields::{fields, value_to_approve},
     head,
     state::{failed_verification, has_expired, sentence, status, temporary_until, view_tone},
     steps::{checks, steps},
@@ -18,13 +18,12 @@ use crate::{
         visible::without_backticks,
     },
 };
-use actions::{objects::yaml, words};
+use actions::words;
 use jiff::Timestamp;
 use ledger::{
     Decision, Phase, QuestionKind, Request, RequestState, RequestView, RunChoice, RunQuestion, Step,
     StepRecord, SubjectId,
 };
-use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// The card of a request, which chats keep up to date.
@@ -33,12 +32,9 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
     let plan = &request.plan;
     let past_time = has_expired(request, now);
     let asked = view.asks();
-    let code = match asked.map(|asked| &asked.asks) {
-        // The runbook shows this value to people before they approve the rest of its plan.
-        Some(QuestionKind::Approval { show, .. }) if !show.is_null() => {
-            Some(Code::plain(head(&plain_value(show))))
-        }
-        _ => match printed(view) {
+    let code = match value_to_approve(view) {
+        Some(value) => Some(Code::plain(head(&value))),
+        None => match printed(view) {
             output if !output.is_empty() => Some(Code::plain(head(&output))),
             _ if plan.diff.is_empty() => None,
             _ => Some(Code::diff(head(&plan.diff))),
@@ -72,17 +68,6 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         );
     }
     card
-}
-
-/// Formats a value for people: a text as it is, a list of texts as lines, and the rest as YAML.
-pub fn plain_value(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        Value::Array(lines) if !lines.is_empty() && lines.iter().all(Value::is_string) => {
-            lines.iter().filter_map(Value::as_str).collect::<Vec<_>>().join("\n")
-        }
-        _ => yaml(value).trim_end().to_string(),
-    }
 }
 
 /// The request with all its details at this moment, without buttons.

@@ -22,6 +22,8 @@ use std::collections::BTreeMap;
 /// contain no underscore.
 const ROOM: &str = "form_room";
 const KEY: &str = "form_key";
+/// Fields with which people confirm what they have read. A link must not fill them.
+const CONFIRMATIONS: [&str; 2] = ["typed", "code"];
 
 type FieldValues = BTreeMap<String, String>;
 
@@ -32,8 +34,9 @@ pub(super) async fn page(
     State(app): State<App>,
     viewer: Viewer,
     Path(name): Path<String>,
-    Query(values): Query<FieldValues>,
+    Query(mut values): Query<FieldValues>,
 ) -> Result<Markup, ErrorPage> {
+    values.retain(|name, _| !CONFIRMATIONS.contains(&name.as_str()));
     draw(&app, &viewer, &name, values, None, None).await
 }
 

@@ -89,7 +89,7 @@
   };
 
   // --- Another site can open a page under the pointer of somebody who keeps clicking. So buttons
-  // that decide work only after the first second without a click.
+  // that send a form work only after the first second without a click.
   let calm;
   const awaitCalm = () => {
     document.documentElement.classList.add("just-opened");

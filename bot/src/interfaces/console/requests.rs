@@ -9,8 +9,8 @@ use super::viewer::Viewer;
 use super::{address, zone};
 use crate::app::App;
 use crate::cards::{
-    Button, ButtonStyle, Card, CardField, ListedRequest,
-    draw::state_words,
+    Button, ButtonStyle, Card, CardField, Code, ListedRequest,
+    draw::{state_words, value_to_approve},
     request::{request_with_warnings, warn_of_takeover},
     visible,
 };
@@ -243,6 +243,8 @@ pub(super) async fn readable_card(
     let card = request_with_warnings(app, view, now).await;
     let Some(card) = app.card_for_person(&viewer.who(), card, now) else { return Ok(None) };
     let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.room.as_ref());
+    // Show the whole value, because a card cuts off long texts.
+    card.code = value_to_approve(view).map(Code::plain).or(card.code);
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
         warn_of_takeover(&mut card, &view.request, &incident);
         card.fields.insert(0, CardField::new("Open incident", incident.alert_names()));

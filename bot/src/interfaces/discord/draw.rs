@@ -49,8 +49,6 @@ const LINKS: usize = 1_500;
 /// The note in the footer of a shortened card.
 const CUT_WITH_LINK: &str = "Shortened; the title links to the whole card.";
 const CUT: &str = "Output shortened. Narrow the query, or open the console.";
-/// The first line of a shortened card that asks for approval. A note in the footer is easy to miss.
-const CUT_WARNING: &str = "**This card is shortened. Before you approve, read the request's page.**\n";
 
 /// Returns the body of a message. `address` returns the absolute URL of a console path.
 pub fn message(card: &Card, address: &dyn Fn(&str) -> String) -> Value {
@@ -101,7 +99,7 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
         // Shorten a long cluster name, but never the production mark.
         format!("{}{mark}", plain(&cluster.name, AUTHOR - mark.len()))
     });
-    let title = not_empty(line(&quoted(&card.title), TITLE));
+    let title = not_empty(fitted(line, &quoted(&card.title), TITLE, &mut cut));
     // Show only title and text of a finished card. Its button "Details" shows the rest.
     let is_short = card.is_line();
     let given = if is_short { Vec::new() } else { card.fields_without_log() };
@@ -111,9 +109,10 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
     left -= fields.iter().map(|(name, value)| length(name) + length(value)).sum::<usize>();
 
     let mut description = describe(card, key_fields, address, left, &mut cut);
-    if cut && card.buttons.iter().any(|button| button.id == "approve") {
-        let left = left.min(DESCRIPTION).saturating_sub(length(CUT_WARNING));
-        description = format!("{CUT_WARNING}{}", describe(card, key_fields, address, left, &mut cut));
+    if cut && card.asks_for_approval() {
+        let warning = format!("**{}**\n", Card::CUT_WARNING);
+        let left = left.min(DESCRIPTION).saturating_sub(length(&warning));
+        description = warning + &describe(card, key_fields, address, left, &mut cut);
     }
 
     let link = card.link.as_deref().map(address);
@@ -156,8 +155,8 @@ fn describe(
         description.add(|_| status);
     }
     if let Some(text) = &card.text {
-        *cut |= length(text) > description.left.min(TEXT);
-        description.add(|left| markdown(text, left.min(TEXT)));
+        *cut |= description.is_full();
+        description.add(|left| fitted(markdown, text, left.min(TEXT), cut));
     }
     for (label, command) in commands_without_button(card) {
         description.add(|left| format!("{}: send this command", line(label, LABEL.min(left / 2))));
@@ -179,10 +178,8 @@ fn describe(
         description.field(label, pod, cut);
     }
     if let Some(block) = card.code.as_ref().filter(|_| !is_short) {
-        let is_diff = block.language == CodeLanguage::Diff;
-        let language = if is_diff { "diff" } else { "" };
-        // Keep the end of a long log, because it matters most.
-        description.block(language, &block.text, !is_diff, cut);
+        let language = if block.language == CodeLanguage::Diff { "diff" } else { "" };
+        description.block(language, &block.text, card.keeps_end_of_code(), cut);
     }
     description.parts.join("\n")
 }
@@ -208,8 +205,12 @@ impl EmbedParts {
     /// Minimum remaining space for a further part.
     const MIN_PART_CHARS: usize = 60;
 
+    fn is_full(&self) -> bool {
+        self.left < Self::MIN_PART_CHARS
+    }
+
     fn add(&mut self, part: impl FnOnce(usize) -> String) {
-        if self.left < Self::MIN_PART_CHARS {
+        if self.is_full() {
             return;
         }
         let part = part(self.left - 1);
@@ -221,9 +222,10 @@ impl EmbedParts {
 
     fn field(&mut self, label: &str, value: &str, cut: &mut bool) {
         let label = format!("**{label}**: ");
-        *cut |= length(value) > self.left.saturating_sub(length(&label) + 1).min(FIELD_VALUE);
+        *cut |= self.is_full();
         self.add(|left| {
-            let value = without_code(value, left.saturating_sub(length(&label)).min(FIELD_VALUE));
+            let value =
+                fitted(without_code, value, left.saturating_sub(length(&label)).min(FIELD_VALUE), cut);
             label + &value
         });
     }
@@ -232,9 +234,7 @@ impl EmbedParts {
         if text.trim().is_empty() {
             return;
         }
-        if self.left < Self::MIN_PART_CHARS {
-            *cut = true;
-        }
+        *cut |= self.is_full();
         self.add(|left| {
             let (block, incomplete) = code(language, text, left, tail);
             *cut |= incomplete;
@@ -249,7 +249,8 @@ fn fields(given: &[CardField], cut: &mut bool) -> Vec<(String, String)> {
     for CardField { label: name, value, .. } in given {
         // Discord rejects empty names and values.
         let name = not_empty(line(name, FIELD_NAME.min(left / 2)));
-        let value = not_empty(without_code(value, FIELD_VALUE.min(left.saturating_sub(length(&name)))));
+        let room = FIELD_VALUE.min(left.saturating_sub(length(&name)));
+        let value = not_empty(fitted(without_code, value, room, cut));
         if fields.len() == FIELDS || left < EmbedParts::MIN_PART_CHARS {
             *cut = true;
             break;
@@ -258,6 +259,13 @@ fn fields(given: &[CardField], cut: &mut bool) -> Vec<(String, String)> {
         fields.push((name, value));
     }
     fields
+}
+
+/// Escapes a text to at most `limit` characters. Sets `cut` if it does not fit.
+fn fitted(escape: fn(&str, usize) -> String, text: &str, limit: usize, cut: &mut bool) -> String {
+    let fitted = escape(text, limit);
+    *cut |= fitted != escape(text, usize::MAX);
+    fitted
 }
 
 fn not_empty(text: String) -> String {

@@ -42,13 +42,23 @@ fn a_request_that_waits_for_approval() {
 fn a_request_whose_diff_does_not_fit_begins_with_a_warning() {
     let long = |label: &str| CardField::key(label, "x".repeat(1_100));
     let reason = Card { fields: vec![long("Reason")], ..awaiting() };
-    assert!(drawn(&reason).contains(CUT_WARNING.trim()));
+    // Each of these characters needs a backslash.
+    let escaped = "_".repeat(600);
+    let details = Card { fields: vec![CardField::new("Details", escaped.clone())], ..awaiting() };
+    let key = Card { fields: vec![CardField::key("Why", escaped.clone())], ..awaiting() };
+    let text = Card { text: Some(escaped.repeat(2)), ..awaiting() };
+    for card in [reason, details, key, text, Card { title: escaped, ..awaiting() }] {
+        assert!(drawn(&card).contains(Card::CUT_WARNING), "{card:?}");
+    }
     for count in 1..6 {
         let fields = vec![long("Changed shortly before"); count];
         let card = Card { fields, code: Some(Code::diff("+  a: 1\n".repeat(374))), ..awaiting() };
         let message = message(&card, &str::to_string);
         let description = message["embeds"][0]["description"].as_str().unwrap();
-        assert!(description.starts_with(CUT_WARNING) && length(description) <= DESCRIPTION, "{count}");
+        assert!(
+            description[2..].starts_with(Card::CUT_WARNING) && length(description) <= DESCRIPTION,
+            "{count}"
+        );
     }
 }
 

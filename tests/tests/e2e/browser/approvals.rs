@@ -49,6 +49,7 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
     let deployment = env.cluster.get("apps/v1", "Deployment", "checkout").await;
     assert_eq!(deployment["spec"]["replicas"], 3);
 
+    assert_a_new_page_ignores_clicks(&ann, &env).await;
     assert_phone_scrolls_to_the_start_of_an_answer(&bob, &env).await;
     assert_phone_scrolls_to_the_current_menu_entry(&bob, &env).await;
     ann.close().await;
@@ -62,6 +63,24 @@ async fn assert_page_updates_itself(approver: &Browser, request: &str) {
     // The menu counts the request, and still marks the current page.
     approver.find("#menu[data-count='1'] nav a[aria-current=page]").await;
     approver.screenshot("room-waiting-phone-dark.png").await;
+}
+
+/// Opens a filled form in a new window, as another site could, and keeps clicking on "Send".
+async fn assert_a_new_page_ignores_clicks(browser: &Browser, env: &Environment) {
+    let script = format!(
+        "window.other = open('{}');
+         window.clicks = setInterval(() => {{
+             const button = other.document.querySelector('form.fields button');
+             other.dispatchEvent(new Event('pointerdown'));
+             if (other.document.readyState == 'complete' && button)
+                 (window.seen ??= []).push(other.getComputedStyle(button).pointerEvents);
+         }}, 100);",
+        url(env, "/commands/restart?target=deploy/checkout")
+    );
+    browser.run_script(&script).await;
+    browser.wait_for_script("15 clicks", "return window.seen?.length > 15").await;
+    let seen = browser.run_script("clearInterval(clicks); other.close(); return [...new Set(seen)]").await;
+    assert_eq!(seen, json!(["none"]));
 }
 
 async fn assert_details_do_not_move_the_buttons(approver: &Browser) {

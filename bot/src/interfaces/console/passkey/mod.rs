@@ -12,11 +12,7 @@ use super::problem::ErrorPage;
 use super::requests::readable_card;
 use super::room::check_rate;
 use super::viewer::Viewer;
-use crate::{
-    app::App,
-    cards::{Code, draw::plain_value, visible},
-    commands::people::add_passkey,
-};
+use crate::{app::App, cards::visible, commands::people::add_passkey};
 use actions::gate::{Ballot, RunAnswer};
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
@@ -149,8 +145,10 @@ pub(super) async fn add(
             viewer.actor
         )));
     }
-    if add.new_id.len() > 1_400 {
-        return Err(ErrorPage::Bad("The id of this passkey is too long. Use another device.".into()));
+    if !(1..=1_400).contains(&add.new_id.len()) || URL_SAFE_NO_PAD.decode(&add.new_id).is_err() {
+        return Err(ErrorPage::Bad(
+            "The id of this passkey is too long or invalid. Use another device.".into(),
+        ));
     }
     if count >= MAX_PASSKEYS {
         return Err(ErrorPage::Bad(format!("A person can have at most {MAX_PASSKEYS} passkeys.")));
@@ -202,12 +200,6 @@ pub(super) async fn question(
     // The card and the digest come from the same view, so the person confirms what they read (G3).
     let (mut shown, clicks) = readable_card(&app, &viewer, &view, Timestamp::now()).await?.ok_or(NO_SUCH)?;
     shown.buttons.clear();
-    if let Some(RunQuestion { asks: QuestionKind::Approval { show, .. }, .. }) = asked
-        && !show.is_null()
-    {
-        // Show the whole value, because a card cuts off long texts.
-        shown.code = Some(Code::plain(plain_value(show)));
-    }
     let lacks_diff = shown.code.as_ref().is_none_or(|code| code.text != plan.diff);
     let rest = html! {
         input type="hidden" name="digest" value=(digest);

@@ -15,8 +15,8 @@ pub use form::form;
 use super::interaction::ACTION;
 use crate::{
     cards::{
-        Button, ButtonAction, ButtonStyle, Card, CardField, CodeLanguage, Piece, StepLineState, Table, draw,
-        pieces, quoted, visible,
+        Button, ButtonAction, ButtonStyle, Card, CardField, Piece, StepLineState, Table, draw, pieces,
+        quoted, visible,
     },
     interfaces::button::ButtonPayload,
 };
@@ -63,17 +63,34 @@ pub fn message(card: &Card, address: impl Fn(&str) -> String, picture: Option<&S
         let line = line::line(card, link, |details| button(card, details, &address));
         return Message { text: text(card, &address), blocks: vec![line] };
     }
+    let mut drawing = blocks(card, &address, picture, None);
+    if drawing.cut && card.asks_for_approval() {
+        drawing = blocks(card, &address, picture, Some(Card::CUT_WARNING));
+    }
+    Message { text: text(card, &address), blocks: drawing.blocks }
+}
+
+/// Draws a whole card, with an optional warning below its title.
+fn blocks(
+    card: &Card,
+    address: &impl Fn(&str) -> String,
+    picture: Option<&SlackFileId>,
+    warning: Option<&str>,
+) -> Drawing {
     let mut drawing = Drawing { blocks: Vec::new(), left: limit::MESSAGE, cut: false };
     drawing.head(card);
+    if let Some(warning) = warning {
+        drawing.paragraph(&format!("⚠ {warning}"), limit::SECTION);
+    }
     if let Some(text) = &card.text {
         drawing.text(text, TEXT_ROOM, prose);
     }
     let fields = card.fields_without_log();
     let (key_fields, details) = fields.split_at(card.key_field_count());
     drawing.fields(key_fields);
-    drawing.buttons(card, &address);
+    drawing.buttons(card, address);
     if let Some(incident) = card.short_incident() {
-        drawing.incident(&incident, &address);
+        drawing.incident(&incident, address);
     }
     drawing.fields(details);
     // Reserve space for the steps first. They appear below the log, but matter more than its
@@ -83,7 +100,7 @@ pub fn message(card: &Card, address: impl Fn(&str) -> String, picture: Option<&S
     drawing.left = below.left.saturating_sub(FOOTER_ROOM);
     if let Some(table) = &card.table {
         drawing.code(&table.columns(), VisiblePart::Beginning);
-        drawing.links(table, &address);
+        drawing.links(table, address);
     }
     drawing.picture(card, picture);
     if let Some(field) = card.log_field() {
@@ -92,13 +109,13 @@ pub fn message(card: &Card, address: impl Fn(&str) -> String, picture: Option<&S
     if let Some(code) = &card.code {
         drawing.code(
             &code.text,
-            if code.language == CodeLanguage::Diff { VisiblePart::Beginning } else { VisiblePart::End },
+            if card.keeps_end_of_code() { VisiblePart::End } else { VisiblePart::Beginning },
         );
     }
     drawing.cut |= below.cut;
     drawing.blocks.append(&mut below.blocks);
-    drawing.foot(card, &address);
-    Message { text: text(card, &address), blocks: drawing.blocks }
+    drawing.foot(card, address);
+    drawing
 }
 
 /// Returns a message that contains one sentence.
