@@ -162,8 +162,13 @@ impl Environment {
     }
 
     pub async fn under(policy: &str, name: &str, more: &str) -> Environment {
+        let fixed = || PolicyHandle::fixed(Policy::parse("policy.toml", policy).unwrap());
+        Environment::under_handle(fixed, name, more).await
+    }
+
+    pub async fn under_handle(policy: impl FnOnce() -> PolicyHandle, name: &str, more: &str) -> Environment {
         let shop = Shop::start().await;
-        let app = app(ledger(name).await, &format!("{}{more}", shop.config()), policy);
+        let app = app_under(ledger(name).await, &format!("{}{more}", shop.config()), policy);
         serve::start_workers(&app, &TaskTracker::new());
         Environment { app, shop }
     }

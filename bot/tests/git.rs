@@ -321,4 +321,10 @@ async fn the_policy_sends_people_to_the_manifests() {
         let said = refusal.await.unwrap().expect("a refusal").to_string();
         assert!(said.contains("opens no pull request"), "{said}");
     }
+
+    request.state = ledger::RequestState::Succeeded;
+    let stricter = POLICY.replace(r#"decide = "pull-request""#, r#"decide = "refuse""#);
+    let app = crate::environment::app(env.app.ledger.clone(), &env.shop.config(), &stricter);
+    let refusal = app.gate.refuses_pull_request(&request, &request.ask.actor, request.created_at);
+    assert!(refusal.await.unwrap().is_some(), "the requester has lost the right");
 }

@@ -5,6 +5,7 @@ use crate::{
     environment::{Environment, ROOM, actor, ops, served},
 };
 use actions::gate::Ballot;
+use actions::policy::PolicyHandle;
 use axum::{
     Json, Router,
     extract::State,
@@ -14,7 +15,7 @@ use axum::{
 };
 use bot::{access::guard, cards::Card, serve};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{DecisionOutcome, IncidentId, Investigation, Refusal, Verdict};
+use ledger::{DecisionOutcome, IncidentId, Investigation, Refusal, Verdict, testing::eventually};
 use serde_json::{Value, json};
 use std::{
     collections::VecDeque,
@@ -139,7 +140,7 @@ struct Case {
     env: Environment,
     server: Server,
     incident: IncidentId,
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
 }
 
 impl Case {
@@ -156,9 +157,11 @@ impl Case {
              model = \"{MODEL}\"\ntoken_file = \"{}\"\ninput_price = 10.0\noutput_price = 100.0\n{more}",
             file.display()
         );
-        let env = Environment::under(POLICY, name, &config).await;
+        let policy = folder.path().join("policy.toml");
+        std::fs::write(&policy, POLICY).unwrap();
+        let env = Environment::under_handle(|| PolicyHandle::load(&policy).unwrap(), name, &config).await;
         let incident = env.incident().await;
-        Case { env, server, incident, _folder: folder }
+        Case { env, server, incident, folder }
     }
 
     fn script(&self, turns: impl IntoIterator<Item = Turn>) {
@@ -378,4 +381,21 @@ async fn an_investigation_says_why_there_is_no_answer() {
     }
     let said = case.env.post("ann", &format!("why {}", case.incident)).await.unwrap();
     assert!(said.contains("10 times in an hour. Ask again after 2"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_person_who_leaves_a_group_during_an_investigation_gets_no_answer() {
+    let case = Case::new("investigate_left", TOKEN, "").await;
+    case.script([Turn::Silence]);
+    let (app, incident) = (&case.env.app, case.incident);
+    // The investigation times out five seconds from now.
+    let asked_at = Timestamp::now() - SignedDuration::from_secs(295);
+    let asked =
+        Investigation { key: "left".into(), incident, actor: actor("ann"), room: Some(ops()), asked_at };
+    app.ledger.begin_investigation(&asked, &[], 1).await.unwrap();
+    eventually("a call of the model", async || case.server.script.lock().unwrap().is_empty()).await;
+    std::fs::write(case.folder.path().join("policy.toml"), POLICY.replacen(r#"["sre"]"#, "[]", 1)).unwrap();
+    app.policy.reload().unwrap();
+    let card = case.env.titled("ops", "ann", "No answer").await;
+    assert!(card.table.is_none() && card.text.unwrap().contains("You have lost rights"));
 }

@@ -2,14 +2,15 @@
 
 use super::stored::with_facts;
 use super::{Gate, unknown_identity};
-use crate::identity;
+use crate::{identity, policy::Policy};
 use jiff::Timestamp;
-use ledger::{Actor, Ask, LedgerError, Refusal, Request};
+use ledger::{Actor, Ask, Decision, LedgerError, Refusal, Request};
 
 impl Gate {
     /// Returns why a person may not open the pull request, or `None` if they may.
     /// People may open it if they can cancel the request, or if a rule demands a pull request.
-    /// Nobody may open it for a change that was rejected.
+    /// Nobody may open it for a change that was rejected. The requester may not open it if the
+    /// policy now refuses them the change.
     pub async fn refuses_pull_request(
         &self,
         request: &Request,
@@ -28,10 +29,21 @@ impl Gate {
             let reason = format!("Petrel opens no pull request for a request in the state '{state}'.");
             return Ok(Some(Refusal::Policy { reason }));
         }
-        let Err(refusal) = self.may_cancel(&policy, &who, actor, request, now) else { return Ok(None) };
         let ask = Ask { actor: actor.clone(), person: who.person.clone(), ..request.ask.clone() };
-        let decision =
-            with_facts(&self.clusters, &who, &ask, &request.plan, now, |facts| policy.decide(facts).decision);
-        Ok((!decision.needs_pull_request()).then_some(refusal))
+        let decide = |policy: &Policy| {
+            with_facts(&self.clusters, &who, &ask, &request.plan, now, |facts| policy.decide(facts).decision)
+        };
+        if decide(&policy).needs_pull_request() {
+            return Ok(None);
+        }
+        // Requesters can always cancel, even if they may no longer ask for this change.
+        if who.person == request.ask.person
+            && let decision = decide(&policy.without_freezes())
+            && !decision.needs_pull_request()
+            && let Decision::Refuse { reason, .. } = decision
+        {
+            return Ok(Some(Refusal::Policy { reason }));
+        }
+        Ok(self.may_cancel(&policy, &who, actor, request, now).err())
     }
 }

@@ -8,6 +8,7 @@
 mod follow_up;
 mod report;
 
+use crate::access::is_direct_channel;
 use crate::app::App;
 use crate::cards::{Card, draw};
 use actions::catalogue::{AppliedProposal, DueStep, PlanError};
@@ -466,7 +467,11 @@ impl ProposalCheck<'_> {
 
     async fn show_request(&self, request: RequestId) -> Result<(), LedgerError> {
         let Some(room) = self.room_id() else { return Ok(()) };
-        self.app.ledger.show_request_in_room(request, room).await.map(drop)
+        match self.request.ask.room.as_ref().is_some_and(is_direct_channel) {
+            // Name the recipient, so that the card shows only what that person may read.
+            true => self.app.ledger.send_request_to_person(request, &self.request.ask.actor).await,
+            false => self.app.ledger.show_request_in_room(request, room).await.map(drop),
+        }
     }
 
     async fn record(&self, kind: &str, body: Value) -> Result<(), LedgerError> {

@@ -126,7 +126,16 @@ pub async fn investigate(
     if let Some(request) = &proposal {
         talk.extend_guard(Guard::request(request));
     }
-    let ModelConversation { results, used, guard, who, .. } = talk;
+    let ModelConversation { results, used, guard, who, agent, .. } = talk;
+    let has_same_rights = app.gate.who(&agent.actor).await?.is_some_and(|now| {
+        now.person == who.person && who.groups.iter().all(|group| now.groups.contains(group))
+    });
+    if !has_same_rights {
+        return Ok(InvestigationResult {
+            used,
+            ..nothing("You have lost rights during the investigation. Ask again.")
+        });
+    }
     let guard = Guard { requester: Some(who.person), ..Guard::all([guard]) };
     Ok(InvestigationResult { conclusion, results, proposal, used, guard })
 }
