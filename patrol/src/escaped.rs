@@ -31,8 +31,11 @@ static COLOUR: LazyLock<Regex> = LazyLock::new(|| {
 static GAP: LazyLock<Regex> =
     LazyLock::new(|| regex(&format!(r"{}|([\x00-\x08\x0b-\x1f\x7f-\x9f\ufeff\ufffd])", COLOUR.as_str())));
 
-/// Matches how JSON writes a control character, except `\n`.
-static ESCAPED_GAP: LazyLock<Regex> = LazyLock::new(|| regex(r"\\{1,4}(?:[tr]|u00[01][0-9A-Fa-f])"));
+/// Matches how JSON writes a character that is not printable ASCII, except `\n`. Group 1 is a letter
+/// such as `t`, and group 2 is a hexadecimal code.
+static UNPRINTABLE: LazyLock<Regex> = LazyLock::new(|| {
+    regex(r"\\{1,4}(?:([bfrt])|u((?i:00[0189a-f][0-9a-f]|0[1-9a-f][0-9a-f]{2}|[1-9a-f][0-9a-f]{3})))")
+});
 
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).unwrap_or_else(|error| unreachable!("{error}"))
@@ -45,6 +48,11 @@ pub struct DecodedText {
 }
 
 impl DecodedText {
+    /// Returns the position of a range in the original text, including whole escape sequences.
+    pub fn with_escapes(&self, range: Range<usize>) -> Range<usize> {
+        self.positions[range.start]..self.positions[range.end]
+    }
+
     /// Returns the position in the original text of a range that is not empty. The range ends at
     /// its last byte, so that a colour after it stays outside.
     pub fn original(&self, range: Range<usize>) -> Range<usize> {
@@ -78,15 +86,6 @@ pub fn with_gaps_as_spaces(text: &str) -> Option<String> {
             whole if gap.get(1).is_some() || is_between_words => " ".repeat(whole.len()),
             colour => colour.to_string(),
         }
-    });
-    (spaced != text).then(|| spaced.into_owned())
-}
-
-/// Replaces escaped control characters, such as `\t`, by white space of the same length. Returns
-/// `None` if the text has none.
-pub fn with_escaped_gaps_as_spaces(text: &str) -> Option<String> {
-    let spaced = ESCAPED_GAP.replace_all(text, |gap: &Captures<'_>| {
-        " ".repeat(gap[0].len() - 1) + if gap[0].ends_with('r') { "\n" } else { " " }
     });
     (spaced != text).then(|| spaced.into_owned())
 }
@@ -128,6 +127,38 @@ pub fn decode(original: &str) -> Option<DecodedText> {
         text.push_str(&original[done..whole.start()]);
         text.push(code.map_or('/', char::from));
         positions.extend(done..=whole.start());
+        done = whole.end();
+    }
+    if done == 0 {
+        return None;
+    }
+    text.push_str(&original[done..]);
+    positions.extend(done..=original.len());
+    Some(DecodedText { text, positions })
+}
+
+/// Decodes the escape sequences of JSON that [`decode`] leaves: control characters except `\n`, and
+/// characters beyond ASCII. Returns `None` if the text contains none.
+pub fn decode_unprintable(original: &str) -> Option<DecodedText> {
+    if !original.contains('\\') {
+        return None;
+    }
+    let (mut text, mut positions, mut done) = (String::new(), Vec::new(), 0);
+    for escape in UNPRINTABLE.captures_iter(original) {
+        let whole = escape.get(0)?;
+        let character = match escape.get(1).map(|letter| letter.as_str()) {
+            Some("b") => '\u{8}',
+            Some("f") => '\u{c}',
+            // A carriage return ends a line, as in progress messages.
+            Some("r") => '\n',
+            Some(_) => '\t',
+            // Half of a surrogate pair is no character, so it becomes another symbol.
+            None => u32::from_str_radix(&escape[2], 16).ok().and_then(char::from_u32).unwrap_or('•'),
+        };
+        text.push_str(&original[done..whole.start()]);
+        text.push(character);
+        positions.extend(done..whole.start());
+        positions.resize(text.len(), whole.start());
         done = whole.end();
     }
     if done == 0 {

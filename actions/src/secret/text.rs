@@ -49,9 +49,21 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
     })
 }
 
-/// Runs `search` on the text as it is, with spaces for raw and escaped control characters, and
-/// without colours. Merges the results.
+/// Runs `search` on the text, and again after decoding what JSON has escaped. Merges the results.
 fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usize>> {
+    let mut found = find_across_gaps(text, search);
+    if let Some(decoded) = escaped::decode_unprintable(text) {
+        let mut secrets = find_across_gaps(&decoded.text, search);
+        if let Some(joined) = escaped::decode_gaps(&decoded.text) {
+            secrets.extend(search(&joined.text).into_iter().map(|secret| joined.original(secret)));
+        }
+        found.extend(secrets.into_iter().map(|secret| decoded.with_escapes(secret)));
+    }
+    merged(found)
+}
+
+/// Runs `search` on the text as it is, with spaces for control characters, and without colours.
+fn find_across_gaps(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usize>> {
     let spaced = escaped::with_gaps_as_spaces(text);
     let mut found = Vec::new();
     for text in std::iter::once(text).chain(spaced.as_deref()) {
@@ -60,13 +72,10 @@ fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usi
             found.extend(search(&plain.text).into_iter().map(|secret| plain.original(secret)));
         }
     }
-    if let Some(unescaped) = escaped::with_escaped_gaps_as_spaces(text) {
-        found.extend(search(&unescaped));
-    }
     // `spaced` replaces a multi-byte character by several spaces, so widen each match.
     let whole =
         |secret: Range<usize>| text.floor_char_boundary(secret.start)..text.ceil_char_boundary(secret.end);
-    merged(found.into_iter().map(whole).collect())
+    found.into_iter().map(whole).collect()
 }
 
 /// Sorts the positions of secrets, and joins those that overlap.

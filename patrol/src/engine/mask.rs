@@ -21,7 +21,9 @@ type PersonalData = (Range<usize>, &'static str);
 
 /// Replaces personal data, and removes terminal colours.
 pub fn mask_personal_data(text: &str) -> String {
-    let text = escaped::without_colours(text);
+    // Search before removing colours, because that can join a number with the word before it.
+    let text = replace(text, numbers_between_gaps(text));
+    let text = escaped::without_colours(&text);
     // An escaped line break or tab ends a word. Each replacement keeps the positions valid.
     let words: Cow<'_, str> = match text.contains('\\') {
         true => text.replace("\\n", "\n\n").replace("\\r", "\n\n").replace("\\t", "\n\n").into(),
@@ -29,9 +31,27 @@ pub fn mask_personal_data(text: &str) -> String {
     };
     let mut found = find(&words);
     if let Some(decoded) = escaped::decode(&words) {
-        let original = |at: Range<usize>| decoded.positions[at.start]..decoded.positions[at.end];
-        found.extend(find(&decoded.text).into_iter().map(|(at, label)| (original(at), label)));
+        found.extend(find(&decoded.text).into_iter().map(|(at, label)| (decoded.with_escapes(at), label)));
     }
+    replace(&text, found)
+}
+
+/// Finds numbers next to colours, or next to characters that JSON has escaped.
+fn numbers_between_gaps(text: &str) -> Vec<PersonalData> {
+    let decoded = escaped::decode_unprintable(text);
+    let plain = decoded.as_ref().map_or(text, |decoded| &decoded.text);
+    let mut found = match (escaped::with_gaps_as_spaces(plain), &decoded) {
+        (Some(spaced), _) => numbers(&spaced),
+        (None, Some(_)) => numbers(plain),
+        (None, None) => Vec::new(),
+    };
+    if let Some(decoded) = &decoded {
+        found.iter_mut().for_each(|(at, _)| *at = decoded.with_escapes(at.clone()));
+    }
+    found
+}
+
+fn replace(text: &str, mut found: Vec<PersonalData>) -> String {
     found.sort_by_key(|(at, _)| at.start);
     let (mut shown, mut done) = (String::with_capacity(text.len()), 0);
     for (at, label) in found {
@@ -52,7 +72,13 @@ fn find(text: &str) -> Vec<PersonalData> {
     if text.contains('@') {
         found.extend(EMAIL.find_iter(text).map(|email| (email.range(), "(email)")));
     }
-    let text = text.as_bytes();
+    found.extend(numbers(text));
+    found
+}
+
+/// Finds the numbers of cards and bank accounts.
+fn numbers(text: &str) -> Vec<PersonalData> {
+    let (text, mut found) = (text.as_bytes(), Vec::new());
     for start in (0..text.len()).filter(|at| *at == 0 || !is_in_word(text[at - 1])) {
         let (length, label) = match text.split_at(start) {
             // Skip the digits after a decimal point.
@@ -133,6 +159,10 @@ mod tests {
             ("card 4111 1111 1111 1111 declined", "card (card) declined"),
             ("größe 2223-0031-2200-3222, 3782 822463 10005", "größe (card), (card)"),
             ("paid to DE89 3704 0044 0532 0130 00.", "paid to (account)."),
+            (r"card \u00ab4111111111111111\u00bb", r"card \u00ab(card)\u00bb"),
+            (r"ok\u00004111111111111111", r"ok\u0000(card)"),
+            (r"ok\u001b[0m4111111111111111", "ok(card)"),
+            ("ok\u{1b}[0m4111111111111111", "ok(card)"),
         ] {
             assert_eq!(mask_personal_data(text), shown);
         }
