@@ -48,6 +48,11 @@ fn numbers_between_gaps(text: &str) -> Vec<PersonalData> {
     if let Some(decoded) = &decoded {
         found.iter_mut().for_each(|(at, _)| *at = decoded.with_escapes(at.clone()));
     }
+    // Leave a number in an e-mail address, so that the later search finds the whole address.
+    if !found.is_empty() && text.contains('@') {
+        let emails: Vec<Range<usize>> = EMAIL.find_iter(text).map(|email| email.range()).collect();
+        found.retain(|(at, _)| !emails.iter().any(|email| email.start <= at.start && at.end <= email.end));
+    }
     found
 }
 
@@ -161,6 +166,7 @@ mod tests {
             ("paid to DE89 3704 0044 0532 0130 00.", "paid to (account)."),
             (r"card \u00ab4111111111111111\u00bb", r"card \u00ab(card)\u00bb"),
             (r"ok\u00004111111111111111", r"ok\u0000(card)"),
+            (r"\u00fc bob-4111111111111111@example.org", r"\u00fc (email)"),
             (r"ok\u001b[0m4111111111111111", "ok(card)"),
             ("ok\u{1b}[0m4111111111111111", "ok(card)"),
         ] {
