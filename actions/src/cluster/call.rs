@@ -171,6 +171,11 @@ impl Cluster {
         discovered.retain(|_, kind| !is_gone(kind));
     }
 
+    /// Waits until a run may check its verification. The turn ends when the result is dropped.
+    pub(crate) async fn turn_to_verify(&self) -> Option<tokio::sync::SemaphorePermit<'_>> {
+        self.0.checks.acquire().await.ok()
+    }
+
     /// Waits for a free slot and for a client. Sends nothing.
     pub(super) async fn ready(
         &self,

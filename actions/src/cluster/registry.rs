@@ -24,6 +24,9 @@ pub struct Clusters(Arc<ArcSwap<Vec<Cluster>>>);
 
 /// Maximum number of concurrent calls to one cluster. Other calls wait.
 const CALLS_AT_ONCE: usize = 32;
+/// Maximum number of runs that check their verification in one cluster at the same time. Otherwise
+/// many stuck rollouts would use all calls, and even a break-glass request could not be planned.
+const CHECKS_AT_ONCE: usize = 8;
 
 impl Clusters {
     /// Creates the registry without connecting, so that a dead cluster cannot prevent the start.
@@ -89,6 +92,7 @@ pub(super) struct Inner {
     /// The error of the last call that got no response.
     pub(super) last_failure: Mutex<String>,
     pub(super) turns: tokio::sync::Semaphore,
+    pub(super) checks: tokio::sync::Semaphore,
     pub(super) discovered: RwLock<HashMap<(String, String), KindLocation>>,
     /// Duration of the last call with a response. `u64::MAX` before the first one.
     pub(super) latency_ms: AtomicU64,
@@ -109,6 +113,7 @@ impl Cluster {
             breaker: Mutex::new(Breaker::new()),
             last_failure: Mutex::default(),
             turns: tokio::sync::Semaphore::new(CALLS_AT_ONCE),
+            checks: tokio::sync::Semaphore::new(CHECKS_AT_ONCE),
             discovered: RwLock::default(),
             latency_ms: AtomicU64::new(u64::MAX),
         };

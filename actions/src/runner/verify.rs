@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use ledger::Condition;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::{sync::SemaphorePermit, time::Instant};
 
 /// The kinds whose warning events Petrel stores during verification.
 const KINDS_WITH_WARNINGS: [&str; 5] = ["Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job"];
@@ -65,9 +65,12 @@ impl Attempt<'_> {
             {
                 return Ok(VerifyOutcome::Cancelled(by));
             }
+            let is_urgent = !may_wait || self.request().ask.break_glass;
+            let turn = if is_urgent { None } else { self.wait_for_turn().await? };
             // Ask before the check, because the repair's undo could follow a successful check.
             let may_return = self.may_fault_return(until).await?;
             let check = traced_check(&mut verifier, began.elapsed()).await;
+            drop(turn);
             if check.verdict.is_cluster_unreachable {
                 Box::pin(self.yield_to_better_connection()).await?;
             }
@@ -96,6 +99,20 @@ impl Attempt<'_> {
             }
             self.lease.pause(deadline.limit_pause(backoff.next(), now)).await?;
         }
+    }
+
+    /// Waits for a turn to check the cluster. Returns `None` instead if the run is cancelled.
+    async fn wait_for_turn(&self) -> Result<Option<SemaphorePermit<'_>>> {
+        // Keep the future across the pauses, so that it keeps its place in the queue.
+        let mut turn = std::pin::pin!(self.cluster.turn_to_verify());
+        while self.lease.cancelled().is_none() {
+            tokio::select! {
+                biased;
+                turn = &mut turn => return Ok(turn),
+                paused = self.lease.pause(Duration::from_secs(1)) => paused?,
+            }
+        }
+        Ok(None)
     }
 
     /// Returns true if this run is a drill, and another run holds its target. The undo of that run

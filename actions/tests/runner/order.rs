@@ -240,3 +240,29 @@ async fn a_full_replica_runs_only_break_glass_requests_and_undos() {
     env.end(temporary).await;
     assert_eq!((env.replicas("cart"), env.view(ordinary).await.request.state), (2, RequestState::Approved));
 }
+
+#[tokio::test]
+async fn only_some_stuck_rollouts_call_their_cluster_at_the_same_time() {
+    let env = Environment::new("runner_many_stuck").await;
+    let names: Vec<String> = (0..12).map(|number| format!("web-{number}")).collect();
+    for name in &names {
+        let mut stuck = deployment(name, 0, "shop/app:1");
+        stuck["spec"]["template"]["spec"]["nodeSelector"] = json!({"pool": "none"});
+        env.practice.apply(stuck);
+    }
+    env.practice.settled().await;
+    let _runner = env.runner_with("w1", Duration::from_secs(30)).await;
+    let mut ids = Vec::new();
+    for name in &names {
+        ids.push(env.ask(&format!("scale deploy/{name} 1")).await);
+    }
+    for id in ids {
+        env.until(id, &[RequestState::Verifying]).await;
+    }
+    // Each check now hangs in its first call.
+    let faults = env.practice.faults();
+    faults.latency(Duration::from_secs(60));
+    let before = faults.calls();
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(faults.calls() - before < 12, "{} calls", faults.calls() - before);
+}
