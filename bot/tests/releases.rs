@@ -5,7 +5,7 @@ use crate::environment::{Environment, POLICY, ROOM, Shop, actor, app, ledger, op
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bot::workers::{next_cluster, outbox};
 use bot::{app::App, cards::Card, interfaces::platform::ConsoleRooms, serve};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::testing::{self, PATIENCE, eventually};
 use ledger::{Ask, EntryFilter, Person, Request, RequestId, RequestOrigin, RunOutcome};
 use practice::{Practice, PracticeConfig};
@@ -156,16 +156,35 @@ async fn a_change_does_not_continue_if_the_identity_of_its_requester_belongs_to_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_does_not_continue_over_a_newer_change_on_the_next_cluster() {
-    for (name, break_glass, stops) in [("web", false, true), ("cart", true, true), ("cart", false, false)] {
-        let store = ledger(&format!("releases_then_{name}_{break_glass}")).await;
+    // The other change was typed this many seconds later. It may have begun on another cluster.
+    let cases = [
+        ("web", false, 1, None, true),
+        ("same-objects", false, 1, None, true),
+        ("cart", true, 1, None, true),
+        ("cart", false, 1, None, false),
+        ("web", false, 1, Some("dev"), true),
+        ("web", false, -60, Some("dev"), false),
+    ];
+    for (number, (name, break_glass, later, begun_on, stops)) in cases.into_iter().enumerate() {
+        let store = ledger(&format!("releases_then_newer_{number}")).await;
         let app = app(store.clone(), "[[room]]\nid = \"console:ops\"\n", POLICY);
         upgrade_before_prod_us(&app, "ann").await;
-        let (mut ask, mut plan) = (Ask { break_glass, ..testing::ask(name) }, testing::plan(name));
-        (ask.target.cluster, plan.target.cluster) = ("prod-us".into(), "prod-us".into());
-        let shown = testing::masked_plan(&plan);
-        let newer =
-            Request::new(RequestId::new(), ask, shown, testing::allow(), "p".into(), Timestamp::now());
-        store.submit(&newer, &plan, &[], &RequestOrigin::Other).await.unwrap();
+        let submit = async |cluster: &str, key: String, later: i64| {
+            let (mut ask, mut plan) = (Ask { break_glass, key, ..testing::ask(name) }, testing::plan(name));
+            (ask.target.cluster, plan.target.cluster) = (cluster.into(), cluster.into());
+            if name == "same-objects" {
+                plan.steps = testing::plan("web").steps;
+            }
+            let (shown, at) =
+                (testing::masked_plan(&plan), Timestamp::now() + SignedDuration::from_secs(later));
+            let request = Request::new(RequestId::new(), ask, shown, testing::allow(), "p".into(), at);
+            store.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
+            request.id
+        };
+        let first = submit(begun_on.unwrap_or("prod-us"), "first".into(), later).await;
+        if begun_on.is_some() {
+            submit("prod-us", format!("then {first}"), 2).await;
+        }
         let why = why_it_stops(&app).await.text.unwrap();
         assert_eq!(why.contains("a newer change"), stops, "{why}");
         app.stop.cancel();

@@ -65,6 +65,7 @@ mod written;
 
 pub(crate) use condition::trouble;
 pub use health::{TargetHealth, health};
+pub use recheck::CHANGED_IN_OUTAGE;
 pub use records::denial;
 pub use report::main_reasons;
 pub use worker::{Runner, RunnerConfig};

@@ -27,6 +27,10 @@ pub(super) const IMPACT_LASTS: SignedDuration = SignedDuration::from_secs(30);
 /// Maximum number of plans for one request. Without a limit, a request could be planned for ever.
 const MAX_PLANS: u32 = 5;
 
+/// The note of a rule's fix that the runner has cancelled. The rule's later steps then need approval.
+pub const CHANGED_IN_OUTAGE: &str =
+    "nothing was done: the target has changed while this fix waited after an outage of Petrel";
+
 /// The result of the check before the first change.
 enum Recheck {
     /// The approved plan is still valid. Contains the step's object, unless the step creates it.
@@ -118,16 +122,18 @@ impl Attempt<'_> {
     /// applies to the rollback of an edited autoscaler, and to a rule's fix from before an outage.
     async fn ensure_no_outdated_fix(&self, new_plan: &Plan) -> Result<()> {
         let request = self.request();
-        let cancelled = |why| Err(Exit::Ended(RunOutcome::Cancelled(format!("nothing was done: {why}"))));
+        let cancelled = |note: &str| Err(Exit::Ended(RunOutcome::Cancelled(note.into())));
         if request.ask.actor.kind() == "forecast"
             && new_plan.action == action_name::HPA
             && matches!(request.decision, Decision::Allow { .. })
             && new_plan.prior != self.plan().prior
         {
-            return cancelled("the autoscaler has changed since Petrel requested its rollback");
+            return cancelled(
+                "nothing was done: the autoscaler has changed since Petrel requested its rollback",
+            );
         }
         match self.lease.write(|| waiting::outage_since_fix(self.runner, request)).await?.0 {
-            Some(_) => cancelled("the target has changed while this fix waited after an outage of Petrel"),
+            Some(_) => cancelled(CHANGED_IN_OUTAGE),
             None => Ok(()),
         }
     }

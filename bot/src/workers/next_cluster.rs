@@ -12,7 +12,7 @@ use actions::{
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Ask, Decision, EntryFilter, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
-    Target, Ticker,
+    Target, Ticker, action_name,
 };
 use serde_json::json;
 use std::{collections::HashSet, time::Duration};
@@ -105,19 +105,13 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
 }
 
 /// Whether `next` could overwrite a change that somebody requested after the person typed their
-/// command: a change of the same release, or a break-glass change in its namespace.
+/// command: a change of the same release or objects, or a break-glass change in its namespace.
 async fn is_overtaken(app: &App, previous: &Request, next: &Ask) -> Result<bool, LedgerError> {
     use RequestState::{Approved, Running, Succeeded, Unknown, Verifying};
     if app.ledger.request_by_key(&next.key).await?.is_some() {
         return Ok(false);
     }
-    let before = |request: &Request| request.ask.key.strip_prefix(KEY_PREFIX)?.parse::<RequestId>().ok();
-    let mut first = previous.clone();
-    while let Some(id) = before(&first)
-        && let Some(view) = app.ledger.view(id).await?
-    {
-        first = view.request;
-    }
+    let typed_at = command_time(app, previous).await?;
     let filter = RequestFilter {
         states: vec![Approved, Running, Verifying, Succeeded, Unknown],
         cluster: Some(next.target.cluster.clone()),
@@ -125,10 +119,32 @@ async fn is_overtaken(app: &App, previous: &Request, next: &Ask) -> Result<bool,
         limit: MAX_SEARCHED,
         ..RequestFilter::default()
     };
-    // A request that continues an earlier `--then` is no newer decision.
-    let is_newer = |other: &&Request| other.created_at > first.created_at && before(other).is_none();
-    let conflicts = |other: &Request| other.ask.break_glass || other.ask.target.key() == next.target.key();
-    Ok(app.ledger.requests(&filter).await?.iter().filter(is_newer).any(conflicts))
+    // Assume that the same objects change on each cluster. A restart leaves nothing to overwrite.
+    let objects = previous.plan.objects();
+    for other in app.ledger.requests(&filter).await? {
+        let conflicts = other.ask.break_glass
+            || other.ask.target.key() == next.target.key()
+            || other.plan.action != action_name::RESTART
+                && other.plan.objects().iter().any(|theirs| {
+                    objects.iter().any(|ours| (&ours.kind, &ours.name) == (&theirs.kind, &theirs.name))
+                });
+        if conflicts && other.created_at > typed_at && command_time(app, &other).await? > typed_at {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns when a person typed the command of a request, which may have begun on another cluster.
+async fn command_time(app: &App, request: &Request) -> Result<Timestamp, LedgerError> {
+    let before = |request: &Request| request.ask.key.strip_prefix(KEY_PREFIX)?.parse::<RequestId>().ok();
+    let (mut typed_at, mut earlier) = (request.created_at, before(request));
+    while let Some(id) = earlier
+        && let Some(view) = app.ledger.view(id).await?
+    {
+        (typed_at, earlier) = (view.request.created_at, before(&view.request));
+    }
+    Ok(typed_at)
 }
 
 /// Builds the same request for the next cluster, which is the first one in `then`. The remaining

@@ -374,6 +374,23 @@ async fn a_rule_starts_again_if_its_alert_returns_while_it_cancels_its_request()
     assert_eq!(sim.reconcile_and_count_healings().await, 2);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_next_step_needs_approval_if_the_target_has_changed_during_an_outage() {
+    let (mut sim, shop) = (Simulation::new("healing_changed_in_outage").await, Shop::start().await);
+    sim.rules =
+        folder_with_rule(r#"on alert "Sick" { then [ restart(workload), scale(workload, replicas: 9) ] }"#);
+    // The database starts no run that has expired by its own clock.
+    sim.now = Timestamp::now();
+    start_restart(&mut sim, &shop).await;
+    let claim = sim.app.ledger.claim_runs("w", Duration::from_secs(60), 1, sim.now).await.unwrap().remove(0);
+    let outcome = RunOutcome::Cancelled(actions::runner::CHANGED_IN_OUTAGE.into());
+    sim.app.ledger.end_run(&claim.fence, &outcome, sim.now).await.unwrap();
+    sim.advance_minutes(1);
+    // The policy has no approvers, so it refuses a fix that needs approval.
+    let (_, handling) = sim.reconciled_incident().await;
+    assert!(handling.note.as_ref().is_some_and(|note| note.contains("by hand")), "{handling:?}");
+}
+
 /// Starts a rule with `verify` and `else`, and cancels its request as the runner would.
 async fn with_overtaken_request(name: &str, shop: &Shop) -> Simulation {
     let mut sim = Simulation::new(name).await;

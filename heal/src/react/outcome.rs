@@ -189,6 +189,10 @@ fn follow_up(
             let has_stayed = view.request.state == RequestState::Cancelled
                 && view.steps.iter().any(|step| step.state == StepState::Done);
             ending.acted |= *end == StepEnd::Done || has_stayed;
+            if view.request.note.as_deref() == Some(actions::runner::CHANGED_IN_OUTAGE) {
+                let why = "somebody may have repaired the target by hand while Petrel was down";
+                ending.approval_reason.get_or_insert_with(|| why.into());
+            }
             ending.rolled_back |= *end == StepEnd::Failed && view.request.state == RequestState::RolledBack;
         }
         StepEvent::Ended { note, about, .. } | StepEvent::Abandoned { note, about } => {
