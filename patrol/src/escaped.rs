@@ -31,8 +31,8 @@ static COLOUR: LazyLock<Regex> = LazyLock::new(|| {
 static GAP: LazyLock<Regex> =
     LazyLock::new(|| regex(&format!(r"{}|([\x00-\x08\x0b-\x1f\x7f-\x9f\ufeff\ufffd])", COLOUR.as_str())));
 
-/// Matches how JSON writes a character that is not printable ASCII, except `\n`. Group 1 is a letter
-/// such as `t`, and group 2 is a hexadecimal code.
+/// Matches how JSON writes a character that is not printable ASCII, except `\n`. Group 1 is a
+/// letter such as `t`, and group 2 is a hexadecimal code.
 static UNPRINTABLE: LazyLock<Regex> = LazyLock::new(|| {
     regex(r"\\{1,4}(?:([bfrt])|u((?i:00[0189a-f][0-9a-f]|0[1-9a-f][0-9a-f]{2}|[1-9a-f][0-9a-f]{3})))")
 });

@@ -27,7 +27,7 @@ pub(super) const IMPACT_LASTS: SignedDuration = SignedDuration::from_secs(30);
 /// Maximum number of plans for one request. Without a limit, a request could be planned for ever.
 const MAX_PLANS: u32 = 5;
 
-/// The note of a rule's fix that the runner has cancelled. The rule's later steps then need approval.
+/// The note of a rule's fix that the runner has cancelled. Later steps then need approval.
 pub const CHANGED_IN_OUTAGE: &str =
     "nothing was done: the target has changed while this fix waited after an outage of Petrel";
 

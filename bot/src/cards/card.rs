@@ -62,7 +62,7 @@ pub struct Card {
 }
 
 impl Card {
-    /// The first line of a shortened card that asks for approval. A note in the footer is easy to miss.
+    /// The first line of a shortened card that asks for approval. A footer is easy to miss.
     pub const CUT_WARNING: &str = "This card is shortened. Before you approve, read the request's page.";
 
     pub fn asks_for_approval(&self) -> bool {

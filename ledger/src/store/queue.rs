@@ -78,7 +78,7 @@ impl Ledger {
         self.claim(worker, lease, most, false, now).await
     }
 
-    /// Like [`Ledger::claim_runs`], but claims only break-glass requests and runs that have started.
+    /// Like [`Ledger::claim_runs`], but only for break-glass requests and runs that have started.
     pub async fn claim_runs_when_full(
         &self,
         worker: &str,
