@@ -42,11 +42,13 @@ impl Action for Drain {
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(plan(context))
+        Box::pin(plan(context, false))
     }
 }
 
-async fn plan(context: PlanContext<'_>) -> Result<Plan> {
+/// `even_if_empty` plans a drain also for cordoned nodes without pods. A runbook needs that step
+/// before it removes a node, because pods can arrive after the plan.
+pub(crate) async fn plan(context: PlanContext<'_>, even_if_empty: bool) -> Result<Plan> {
     let PlanContext { cluster, target, parameters, .. } = context;
     let object =
         |name: &str, uid: Option<String>| ObjectRef { uid, ..ObjectRef::new("v1", "Node", None, name) };
@@ -56,7 +58,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let pods = try_join_all(names.iter().map(|name| pods_to_move(cluster, name, &memory))).await?;
     let pods: Vec<Value> = pods.into_iter().flatten().collect();
     let is_open = |node: &&Value| node["spec"]["unschedulable"] != true;
-    if pods.is_empty() && !nodes.iter().any(|node| is_open(&node)) {
+    if !even_if_empty && pods.is_empty() && !nodes.iter().any(|node| is_open(&node)) {
         return Err(PlanError::Nothing(format!("there are no pods to move on {}", nodes_in_words(&names))));
     }
     let reference = |pod: &Value| {

@@ -67,7 +67,7 @@ use serde_json::Value;
 pub use action::{Action, PlanContext, PlanError, Result};
 pub(crate) use apply::restores_settings;
 pub use definition::{Definition, Targets, quote};
-pub(crate) use drain::lost_in_drain;
+pub(crate) use drain::{lost_in_drain, plan as plan_drain};
 pub(crate) use external::shorten_approval_timeout;
 pub(crate) use helm_predict::with_release_metadata;
 pub(crate) use helm_undo::{helm_undo_differs, is_refusal};
@@ -85,6 +85,7 @@ pub use support::proposed::proposal_plot;
 pub use support::watch::{AppliedProposal, DueStep};
 pub(crate) use support::{json_patch, loss};
 pub(crate) use temporary::temporarily;
+pub(crate) use workload::LiveTarget;
 
 /// Returns true if the action with this name is written in Rust, and is not a runbook.
 pub(crate) fn is_built_in(name: &str) -> bool {

@@ -6,7 +6,7 @@ use super::planned::{PlannedStep, Undo};
 use super::scope::Binding;
 use super::secret::MaskedValue;
 use super::value::require_value;
-use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, loss};
+use crate::catalogue::{Definition, Kind, LiveTarget, PlanContext, PlanError, Result, loss};
 use crate::cluster::{ClusterError, Verb, WriteMode};
 use crate::objects::{can_adopt, controller, diff_new, text, to_approve, would_adopt};
 use crate::{catalogue, host};
@@ -18,6 +18,18 @@ use serde_json::{Map, Value, json};
 
 /// Maximum length of generated names. A Job's name is also a label of its pods (63 characters).
 const LONGEST_NAME: usize = 63;
+
+/// Plans the check of a workload that already has the wanted pod template. An earlier run may have
+/// set it, and the next steps must not run while its pods crash.
+async fn wait_for_rollout(context: &PlanContext<'_>) -> Result<Vec<PlannedStep>> {
+    let workload = LiveTarget::read(context).await?;
+    let conditions = workload.rollout_conditions(Vec::new());
+    if conditions.is_empty() {
+        return Ok(Vec::new());
+    }
+    let within_s = workload.rollout_within_s(workload.replicas());
+    Ok(vec![PlannedStep::new(Step::Wait { conditions, within_s })])
+}
 
 /// Whether one of two fields contains the other.
 fn overlap(one: &str, other: &str) -> bool {
@@ -328,9 +340,15 @@ impl Planner<'_> {
         if is_changed && is_relative {
             return too_late();
         }
-        let plan = match action.plan(context).await {
+        let planned = match action.name() {
+            action_name::DRAIN => Box::pin(catalogue::plan_drain(context, true)).await,
+            _ => action.plan(context).await,
+        };
+        let changes_pods = matches!(action.name(), action_name::SET_IMAGE | action_name::SET_RESOURCES);
+        let plan = match planned {
             // The wanted state may be gone when this step is due.
             Err(PlanError::Nothing(_)) if is_changed => return too_late(),
+            Err(PlanError::Nothing(_)) if changes_pods => return wait_for_rollout(&context).await,
             // The object already has the wanted state, so the runbook needs no step for it.
             Err(PlanError::Nothing(_)) => return Ok(Vec::new()),
             plan => plan?,

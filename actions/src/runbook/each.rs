@@ -8,6 +8,7 @@ use super::secret::MaskedValue;
 use crate::catalogue::{PlanError, Result};
 use ledger::{Formula, ObjectRef, Step};
 use serde_json::Value;
+use std::collections::VecDeque;
 
 impl Planner<'_> {
     /// Plans a `for each` in groups of `at_once` items.
@@ -64,11 +65,18 @@ fn labelled_items(list: Binding) -> Option<Vec<(String, Binding)>> {
 /// Returns the first step of each list, then the second step of each list, and so on.
 /// Joins steps at the same position if [`PlannedStep::join`] allows it.
 fn interleave(lists: Vec<Vec<PlannedStep>>) -> Vec<PlannedStep> {
-    let mut lists: Vec<_> = lists.into_iter().map(Vec::into_iter).collect();
+    let mut lists: Vec<_> = lists.into_iter().map(VecDeque::from).collect();
     let mut planned = Vec::new();
     loop {
         let mut row: Vec<PlannedStep> = Vec::new();
-        for step in lists.iter_mut().filter_map(Iterator::next) {
+        // A node that is already cordoned has no cordon step. Its drain waits for the other
+        // cordons, so that its pods do not move to a node that is drained next.
+        let drains = |list: &VecDeque<PlannedStep>, index| {
+            list.get(index).is_some_and(|one| matches!(one.step, Step::Drain { .. }))
+        };
+        let has_cordon = lists.iter().any(|list| !drains(list, 0) && drains(list, 1));
+        let ready = lists.iter_mut().filter(|list| !(has_cordon && drains(list, 0)));
+        for step in ready.filter_map(VecDeque::pop_front) {
             let unjoined = match row.last_mut() {
                 Some(last) => last.join(step),
                 None => Some(step),

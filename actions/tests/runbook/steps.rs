@@ -372,3 +372,16 @@ async fn a_runbook_has_at_least_the_risk_of_the_actions_that_it_calls() {
         assert_eq!(plan.risk, risk, "{declared}, {replicas} replicas");
     }
 }
+
+#[tokio::test]
+async fn the_pods_of_an_image_that_is_already_set_are_checked_before_the_next_step() {
+    let environment = Environment::shop().await;
+    let image = [("container", "app"), ("image", "registry.example/checkout:1.41")];
+    let mut arguments = vec![(None, at("it"))];
+    arguments.extend(image.map(|(name, text)| (Some(name.into()), value(text))));
+    let set_image = Statement::Call { name: "set_image".into(), arguments, binds: None };
+    let release =
+        runbook("release", "Deployment", vec![set_image, set("it.spec.minReadySeconds", value(30))]);
+    let steps = plan(&environment, &release, "release deploy/checkout").await.unwrap().steps;
+    assert!(matches!(steps[..], [Step::Wait { .. }, Step::Patch { .. }]), "{steps:?}");
+}

@@ -24,6 +24,10 @@ struct CruiseControl {
     is_stuck: bool,
     /// Whether a topic has the replication factor 1.
     has_single_copy: bool,
+    /// Whether a broker lacks copies, which the cache shows only after a refresh.
+    has_outdated_cache: bool,
+    /// Whether the next refresh is not ready in time for its answer.
+    is_slow: bool,
     /// The number of replicas on broker 2.
     on_last_broker: u32,
 }
@@ -44,13 +48,17 @@ impl CruiseControl {
                 ok(json!({"ExecutorState": moved, "version": 1}))
             }
             ("GET", "state?substates=monitor&json=true") => {
+                if std::mem::take(&mut self.is_slow) {
+                    return (StatusCode::ACCEPTED, HeaderMap::new(), json!({"progress": [], "version": 1}));
+                }
                 self.refreshes += 1;
                 ok(json!({"MonitorState": {"state": "RUNNING"}, "version": 1}))
             }
             ("GET", "kafka_cluster_state?json=true") => {
                 let partition =
                     json!({"topic": "orders", "partition": 0, "in-sync": [0, 1], "out-of-sync": [2]});
-                let is_complete = self.copies.look(practice, "kafka", !self.is_stuck);
+                let is_complete = self.copies.look(practice, "kafka", !self.is_stuck)
+                    && !(self.has_outdated_cache && self.refreshes > 0);
                 let lacking = if is_complete { json!([]) } else { json!([partition]) };
                 let brokers = json!({"ReplicaCountByBrokerId": {"0": 9, "1": 9, "2": self.on_last_broker}});
                 let partitions = json!({"offline": [], "urp": lacking});
@@ -164,7 +172,7 @@ async fn brokers_restart_one_at_a_time_and_wait_for_their_copies() {
         assert_eq!(env.get("Pod", name)["spec"]["containers"][0]["resources"]["limits"]["memory"], "2Gi");
     }
     assert!(!cruise_control.lock().unwrap().copies.has_lost_data);
-    assert_eq!(cruise_control.lock().unwrap().refreshes, 3, "once after each broker");
+    assert!(cruise_control.lock().unwrap().refreshes >= 4, "at the start, and after each broker");
 
     // The first broker restarts, but never receives its data.
     cruise_control.lock().unwrap().is_stuck = true;
@@ -215,4 +223,28 @@ async fn a_rebuilt_broker_gets_a_new_disk_and_nothing_starts_while_copies_are_mi
         let refused = env.ask(line).await.unwrap_err();
         assert!(refused.contains(why), "{line}: {refused}");
     }
+}
+
+#[tokio::test]
+async fn an_outdated_cache_deletes_no_broker() {
+    let check = async |name: &str, line: &str| {
+        let (env, cruise_control) = environment(name, &[]).await;
+        cruise_control.lock().unwrap().has_outdated_cache = true;
+        cruise_control.lock().unwrap().is_slow = true;
+        let before = env.uid("Pod", "kafka-0");
+        let (state, note) = env.end(env.ask(line).await.unwrap()).await;
+        assert_eq!((state, env.uid("Pod", "kafka-0")), (RequestState::Failed, before), "{note}");
+    };
+    tokio::join!(
+        Box::pin(check("cc_cache_rebuild", "cruise-control-rebuild-broker pod/kafka-0")),
+        Box::pin(check("cc_cache_restart", "cruise-control-restart-brokers sts/kafka")),
+    );
+}
+
+#[tokio::test]
+async fn a_pod_that_names_the_disk_of_a_broker_is_not_rebuilt() {
+    let (env, _) = environment("cc_foreign_disk", &[]).await;
+    env.add_pod_with_claim("debug", "data-kafka-0");
+    let refused = env.ask("cruise-control-rebuild-broker pod/debug").await.unwrap_err();
+    assert!(refused.contains("Another pod uses this disk"), "{refused}");
 }

@@ -56,6 +56,7 @@ impl Elasticsearch {
                 ok(json!({"cluster_name": "logs", "status": if is_complete { "green" } else { "yellow" },
                     "timed_out": false, "number_of_nodes": self.copies.pods.len(), "relocating_shards": 0}))
             }
+            ("GET", "/_cat/nodes") => ok(json!([{"name": "es-0"}, {"name": "audit-es-0"}])),
             ("POST", "/_flush") if self.refuses_to_flush_after.is_some_and(|n| self.changes.len() > n) => {
                 let error = json!({"type": "cluster_block_exception", "reason": "blocked by: [FORBIDDEN/5/index read-only]"});
                 (StatusCode::FORBIDDEN, HeaderMap::new(), json!({"error": error, "status": 403}))
@@ -195,4 +196,21 @@ async fn a_failed_resize_enables_allocation_and_restarts_no_more_nodes() {
     assert_eq!(state, RequestState::Unknown, "{note}");
     assert_eq!(elasticsearch.lock().unwrap().settings, Map::new());
     env.assert_resize_has_stopped("es").await;
+}
+
+#[tokio::test]
+async fn only_the_own_disk_of_a_node_of_this_cluster_is_rebuilt() {
+    let (env, _) = environment("es_foreign_pod", Elasticsearch::default()).await;
+    env.add_pod_with_claim("debug", "data-es-0");
+    let mut other = env.get("StatefulSet", "es");
+    other["metadata"] = json!({"name": "audit", "namespace": "default"});
+    other["spec"]["selector"]["matchLabels"]["app"] = json!("audit");
+    other["spec"]["template"]["metadata"]["labels"]["app"] = json!("audit");
+    env.practice.apply(other);
+    env.practice.settled().await;
+    for (pod, why) in [("debug", "Another pod uses this disk"), ("audit-0", "No node of this Elasticsearch")]
+    {
+        let refused = env.ask(&format!("elasticsearch-rebuild-pod pod/{pod}")).await.unwrap_err();
+        assert!(refused.contains(why), "{pod}: {refused}");
+    }
 }

@@ -24,7 +24,10 @@ async fn environment(name: &str, single_copies: &'static str) -> Environment {
     };
     testing::eventually("the brokers", is_ready).await;
     let answer = move |_: Method, address: &str, _| {
-        let value = if address.contains("replicascount") { single_copies } else { "0" };
+        // Prometheus scrapes all brokers except `main-events-4`.
+        let is_scraped = address.contains("kubernetes_pod_name") && !address.contains("main-events-4");
+        let other = if is_scraped { "1" } else { "0" };
+        let value = if address.contains("replicascount") { single_copies } else { other };
         let sample = json!({"metric": {}, "value": [jiff::Timestamp::now().as_second(), value]});
         let is_selected = ["namespace", "default", "north"].iter().all(|word| address.contains(word));
         let result = if is_selected { json!([sample]) } else { json!([]) };
@@ -77,4 +80,11 @@ async fn a_stopped_rebuild_withdraws_its_request_and_keeps_its_lock_a_little_lon
     let view = env.until(id, |view| view.request.state.is_final() || cleanup(view) == 2).await;
     assert!(!is_marked());
     assert!(!view.request.state.is_final(), "{:?}", view.request.note);
+}
+
+#[tokio::test]
+async fn a_broker_without_metrics_is_not_rebuilt() {
+    let env = environment("kafka_no_metrics", "0").await;
+    let refused = env.ask("kafka-rebuild-broker pod/main-events-4").await.unwrap_err();
+    assert!(refused.contains("no metrics of this broker"), "{refused}");
 }

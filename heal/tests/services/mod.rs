@@ -188,6 +188,14 @@ impl Environment {
         assert_eq!(memory(&self.get("Pod", &format!("{name}-0"))), "2Gi");
     }
 
+    fn add_pod_with_claim(&self, name: &str, claim: &str) {
+        self.practice.apply(json!({
+            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "default"},
+            "spec": {"containers": [{"name": "app", "image": "x:1"}],
+                "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]},
+        }));
+    }
+
     fn uid(&self, kind: &str, name: &str) -> Value {
         self.get(kind, name)["metadata"]["uid"].clone()
     }

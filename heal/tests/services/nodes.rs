@@ -24,10 +24,11 @@ async fn environment(name: &str, failing: &'static [&'static str]) -> Environmen
     env
 }
 
-#[tokio::test]
-async fn removing_a_node_whose_machine_is_being_deleted_deletes_no_other_machine() {
-    const API: &str = "cluster.x-k8s.io/v1beta2";
-    let env = environment("nodes_deleting", &["none"]).await;
+const API: &str = "cluster.x-k8s.io/v1beta2";
+
+/// Creates an environment in which `node-7` names the Machine `old`, whose node is `node-9`.
+async fn with_machine(name: &str) -> Environment {
+    let env = environment(name, &["none"]).await;
     for definition in practice::definitions(Product::ClusterApi) {
         env.practice.apply(definition);
     }
@@ -42,12 +43,27 @@ async fn removing_a_node_whose_machine_is_being_deleted_deletes_no_other_machine
     }));
     let metadata = json!({"name": "old", "namespace": "default", "finalizers": ["example.org/stuck"],
         "labels": {"cluster.x-k8s.io/deployment-name": "workers"}});
-    env.practice.apply(json!({"apiVersion": API, "kind": "Machine", "metadata": metadata, "spec": machine}));
-    env.practice.delete(API, "Machine", Some("default"), "old");
+    env.practice.apply(json!({"apiVersion": API, "kind": "Machine", "metadata": metadata, "spec": machine,
+        "status": {"nodeRef": {"name": "node-9"}}}));
     let mut node = practice::node(7);
     node["metadata"]["annotations"] =
         json!({"cluster.x-k8s.io/machine": "old", "cluster.x-k8s.io/cluster-namespace": "default"});
     env.practice.apply(node);
+    env
+}
+
+#[tokio::test]
+async fn removing_a_node_does_not_delete_the_machine_of_another_node() {
+    let env = with_machine("nodes_foreign_machine").await;
+    let id = env.ask("node-remove node/node-7").await.unwrap();
+    let why = undone(&env, id).await;
+    assert!(why.contains("nodeRef"), "{why}");
+}
+
+#[tokio::test]
+async fn removing_a_node_whose_machine_is_being_deleted_deletes_no_other_machine() {
+    let env = with_machine("nodes_deleting").await;
+    env.practice.delete(API, "Machine", Some("default"), "old");
     let id = env.ask("node-remove node/node-7").await.unwrap();
     let steps = format!("{:?}", env.until(id, |_| true).await.request.plan.steps);
     assert!(!steps.contains("MachineDeployment"), "{steps}");
@@ -90,18 +106,27 @@ async fn a_machine_without_enough_space_does_not_join_and_others_do() {
 }
 
 #[tokio::test]
-async fn what_kubespray_could_not_finish_is_undone() {
+async fn a_join_that_kubespray_could_not_finish_is_undone() {
     let env = environment("nodes_join", &["scale.yml"]).await;
     let id = env.ask("node-add cm/inventory --machines node-7").await.unwrap();
     let why = undone(&env, id).await;
     assert!(why.contains("is \"Failed\""), "{why}");
+}
 
+#[tokio::test]
+async fn a_reset_that_has_begun_cannot_be_undone() {
     let env = environment("nodes_reset", &["remove-node.yml"]).await;
     env.practice.apply(practice::node(7));
     let id = env.ask("node-reset cm/inventory --machines node-7").await.unwrap();
-    undone(&env, id).await;
+    let view = env.until(id, |view| view.asks().is_some() || view.request.state.is_final()).await;
+    assert!(!view.request.plan.permanent_steps().is_empty(), "the card warns about that");
+    let ann = "console:ann".parse().unwrap();
+    env.gate.answer(RunAnswer::new(id, &ann, RunChoice::Undo), Timestamp::now()).await.unwrap();
+    env.ledger.cancel(id, &ann, None, None, Timestamp::now()).await.unwrap();
+    let (state, note) = env.end(id).await;
+    assert_ne!(state, RequestState::RolledBack, "{note}");
     let node = env.practice.get("v1", "Node", None, "node-7").unwrap();
-    assert_eq!(node["spec"]["unschedulable"], json!(null), "pods can run on it again");
+    assert_eq!(node["spec"]["unschedulable"], true);
 }
 
 #[tokio::test]
@@ -125,7 +150,7 @@ async fn the_policy_decides_about_the_nodes_and_the_jobs_carry_the_inventory() {
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "some", "namespace": "default"},
         "data": {"hosts.yaml": "all: {}"},
     }));
-    // The node has no pods, so `drain` has nothing to do once the node is cordoned.
+    // The node has no pods. A reset drains it even if it is cordoned, because pods can arrive.
     for (runbook, is_cordoned) in [("node-add", false), ("node-reset", false), ("node-reset", true)] {
         let mut node = practice::node(9);
         node["spec"]["unschedulable"] = is_cordoned.into();
@@ -134,7 +159,7 @@ async fn the_policy_decides_about_the_nodes_and_the_jobs_carry_the_inventory() {
         let request = env.until(id, |_| true).await.request;
         assert_eq!(request.state, RequestState::Refused, "{runbook}, cordoned: {is_cordoned}");
         let drains = request.plan.steps.iter().any(|step| matches!(step.for_display(), Step::Drain { .. }));
-        assert_eq!(drains, runbook == "node-reset" && !is_cordoned);
+        assert_eq!(drains, runbook == "node-reset");
         // The digest covers the steps.
         let pods = request.plan.steps.iter().filter_map(|step| match step.for_display() {
             Step::Create { body, .. } => Some(&body["spec"]["template"]),
@@ -222,6 +247,8 @@ async fn what_cannot_work_is_refused_before_anything_changes() {
         ("uncordon node/nobody", "does not exist"),
         ("restart-pods pod/nobody", "does not exist"),
         ("node-reset cm/inventory --machines nobody", "does not exist"),
+        ("node-reset cm/inventory --machines node-1,etcd", "treats this name as a group"),
+        ("node-add cm/inventory --machines a;reboot", "name"),
     ] {
         let refused = env.ask(line).await.unwrap_err();
         assert!(refused.contains(why), "{line}: {refused}");
@@ -289,4 +316,53 @@ async fn eck_changes_nothing_while_the_cluster_is_not_green() {
         let refused = env.ask(line).await.unwrap_err();
         assert!(refused.contains(why), "{line}: {refused}");
     }
+    let api = "elasticsearch.k8s.elastic.co/v1";
+    for (name, value) in [("eck.k8s.elastic.co/managed", "false"), ("common.k8s.elastic.co/pause", "true")] {
+        let mut paused = env.practice.get(api, "Elasticsearch", Some("default"), "logs").unwrap();
+        paused["metadata"]["annotations"] = json!({name: value});
+        env.practice.apply(paused);
+        for line in ["elasticsearch-rebuild-node pod/logs-es-hot-0", "elasticsearch-restart logs"] {
+            let refused = env.ask(line).await.unwrap_err();
+            assert!(refused.contains("ECK is paused"), "{line}: {refused}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_cordoned_node_is_drained_together_with_the_others() {
+    let env = environment("nodes_order", &["never"]).await;
+    let mut cordoned = practice::node(7);
+    cordoned["spec"]["unschedulable"] = true.into();
+    env.practice.apply(cordoned);
+    env.practice.apply(practice::node(8));
+    let id = env.ask("node-reset cm/inventory --machines node-7,node-8").await.unwrap();
+    let plan = env.until(id, |_| true).await.request.plan;
+    let steps: Vec<_> = plan.steps.iter().map(|step| step.for_display()).collect();
+    assert!(
+        matches!(steps[..], [Step::Patch { .. }, Step::Drain { nodes, .. }, ..] if nodes.len() == 2),
+        "{steps:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_node_that_names_the_claim_of_another_node_is_not_even_drained() {
+    let env = environment("nodes_foreign_claim", &["never"]).await;
+    for mut definition in practice::definitions(Product::Karpenter) {
+        // Without this annotation, no simulated operator runs.
+        definition["metadata"]["annotations"] = json!({});
+        env.practice.apply(definition);
+    }
+    env.practice.settled().await;
+    let class = json!({"group": "example.org", "kind": "NodeClass", "name": "default"});
+    let claim = env.practice.apply(json!({"apiVersion": "karpenter.sh/v1", "kind": "NodeClaim",
+        "metadata": {"name": "other"}, "spec": {"nodeClassRef": class, "requirements": []},
+        "status": {"nodeName": "node-9"}}));
+    let mut node = practice::node(7);
+    node["metadata"]["labels"]["karpenter.sh/nodepool"] = json!("spot");
+    node["metadata"]["ownerReferences"] = json!([{"apiVersion": "karpenter.sh/v1", "kind": "NodeClaim",
+        "name": "other", "uid": claim["metadata"]["uid"]}]);
+    env.practice.apply(node);
+    let (state, note) = env.end(env.ask("node-remove node/node-7").await.unwrap()).await;
+    assert!(state == RequestState::Failed && note.contains("nodeName"), "{note}");
+    assert_eq!(env.practice.get("v1", "Node", None, "node-7").unwrap()["spec"]["unschedulable"], json!(null));
 }

@@ -57,8 +57,9 @@ impl Runbooks {
         }
         let trouble = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&trouble);
-        let answer = move || async move {
-            let value = if seen.load(SeqCst) { "0.5" } else { "0" };
+        let answer = move |address: axum::http::Uri| async move {
+            let counts_scraped_pods = address.to_string().contains("kubernetes_pod_name");
+            let value = if counts_scraped_pods || seen.load(SeqCst) { "1" } else { "0" };
             let sample = json!({"metric": {}, "value": [jiff::Timestamp::now().as_second(), value]});
             Json(json!({"status": "success", "data": {"resultType": "vector", "result": [sample]}}))
         };
