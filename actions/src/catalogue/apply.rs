@@ -190,7 +190,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     })
 }
 
-/// Fails if another request is still applying one of the file's objects. "Nothing to do" could then
+/// Fails if another request is still changing one of the file's objects. "Nothing to do" could then
 /// be wrong: that request may be undone. Also, a dry run removes no fields from a new object until
 /// that request ends, because Petrel marks them as applied only then.
 async fn ensure_none_is_being_applied(context: &PlanContext<'_>) -> Result<()> {
@@ -201,8 +201,10 @@ async fn ensure_none_is_being_applied(context: &PlanContext<'_>) -> Result<()> {
             is_same_scope && one.kind == object.kind && one.name == object.name
         })
     };
-    let others = overlap::running_on_target(context).await?;
-    let steps = others.iter().flat_map(|other| other.plan.steps.iter());
+    let others = overlap::running_in_cluster(context, ledger::RequestFilter::default()).await?;
+    // A temporary change lasts long, and the answer warns about it.
+    let lasting = others.iter().filter(|other| other.plan.flow.undo != UndoWhen::Always);
+    let steps = lasting.flat_map(|other| other.plan.steps.iter());
     match steps.filter_map(|step| step.for_display().object()).find(is_in_file) {
         Some(ObjectRef { kind, name, .. }) => Err(PlanError::Occupied(format!(
             "another request is still applying {kind} {name}; try again when it has ended"

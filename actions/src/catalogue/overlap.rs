@@ -119,7 +119,10 @@ pub(super) async fn running_on_target(context: &PlanContext<'_>) -> Result<Vec<R
 
 /// Returns the other requests that match `filter` and are running in the target's cluster.
 /// Includes all targets, because a runbook can change more objects than its target.
-async fn running_in_cluster(context: &PlanContext<'_>, filter: RequestFilter) -> Result<Vec<Request>> {
+pub(super) async fn running_in_cluster(
+    context: &PlanContext<'_>,
+    filter: RequestFilter,
+) -> Result<Vec<Request>> {
     let Some(ledger) = context.ledger else { return Ok(Vec::new()) };
     let states = vec![RequestState::Running, RequestState::Verifying];
     let cluster = Some(context.target.cluster.clone());
@@ -157,10 +160,12 @@ pub(crate) async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Res
              request a lasting change, or end the drill with `cancel {id}`"
         )));
     }
+    // The undo lacks fields that already have the wanted value.
+    let ours = || plan.steps.iter().chain(&plan.undo);
     let overlaps = |other: &&Request| {
         let mut theirs = other.plan.steps.iter().map(|step| step.for_display());
         (other.plan.flow.undo == UndoWhen::Always || other.plan.is_drill())
-            && theirs.any(|theirs| plan.undo.iter().any(|undo| write_the_same(undo, theirs)))
+            && theirs.any(|theirs| ours().any(|ours| write_the_same(ours, theirs)))
     };
     let others = running_in_cluster(context, RequestFilter::default()).await?;
     let Some(other) = others.iter().find(overlaps) else { return Ok(()) };

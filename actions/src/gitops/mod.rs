@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, ClusterError, RbacResource, Right, Verb, may};
 use crate::json::items;
 use crate::objects::controller;
 use fields::overrides;
-use futures::future::join_all;
+use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use ledger::{ObjectRef, PatchKind, Plan, Step, has_placeholder};
 use owner::{MAX_WAIT_S, Owner, RevertPrediction, Tool, leaves_settings_unknown};
@@ -22,8 +22,8 @@ pub use pause::{PauseError, pause, resume, reverts_after_pause, sync_condition, 
 
 /// Maximum time to look for warnings, because people wait for the plan.
 const WITHIN: Duration = Duration::from_secs(2);
-/// Maximum number of changes in a plan that are checked for warnings.
-const MAX_CHECKED_CHANGES: usize = 20;
+/// Number of changes in a plan that are checked at the same time.
+const CHECKS_AT_ONCE: usize = 20;
 /// Maximum number of owners above an object. A Deployment of an operator has one or two.
 const MAX_OWNERS: usize = 4;
 
@@ -56,15 +56,15 @@ pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
     if plan.steps.iter().any(|step| matches!(step, Step::Suspend { .. })) {
         return;
     }
-    let changes: Vec<(&ObjectRef, &Value)> =
-        plan.steps.iter().filter_map(change).take(MAX_CHECKED_CHANGES).collect();
+    let changes: Vec<(&ObjectRef, &Value)> = plan.steps.iter().filter_map(change).collect();
     let until = Instant::now() + WITHIN;
     let asked = changes.iter().map(|(object, change)| async move {
         let predicted = timeout_at(until, predict_revert(cluster, object, change)).await;
         predicted.unwrap_or_else(|_| Some(unknown_revert("the cluster is too slow")))
     });
+    let predicted: Vec<_> = stream::iter(Vec::from_iter(asked)).buffered(CHECKS_AT_ONCE).collect().await;
     let mut objects: BTreeMap<String, Vec<&ObjectRef>> = BTreeMap::new();
-    for (warning, (object, _)) in join_all(asked).await.into_iter().zip(&changes) {
+    for (warning, (object, _)) in predicted.into_iter().zip(&changes) {
         if let Some(RevertPrediction { warning, in_manifests, within_s }) = warning {
             objects.entry(warning).or_default().push(object);
             plan.blast.in_manifests |= in_manifests;

@@ -11,7 +11,6 @@ use serde_json::Value;
 pub(super) const HASH_LABEL: &str = "pod-template-hash";
 /// Annotation with the earlier revision numbers of a reused ReplicaSet, such as `1,3`.
 const EARLIER_NUMBERS: &str = "deployment.kubernetes.io/revision-history";
-const MAX_REVISIONS: u32 = 500;
 
 #[derive(Clone)]
 pub struct PodRevision {
@@ -57,7 +56,8 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
     let selector = Selector::of(&workload["spec"]["selector"]).unwrap_or_default().to_string();
     let is_deployment = workload["kind"] == "Deployment";
     let kind = if is_deployment { "ReplicaSet" } else { "ControllerRevision" };
-    let history = cluster.list("apps/v1", kind, namespace, Some(&selector), None, MAX_REVISIONS).await?;
+    // Read all revisions. The list is sorted by name, so a part of it can lack the newest ones.
+    let history = cluster.list("apps/v1", kind, namespace, Some(&selector), None, u32::MAX).await?;
     let mut revisions: Vec<PodRevision> = history
         .iter()
         .filter(|object| controller(object).is_some_and(|owner| owner["uid"] == workload["metadata"]["uid"]))

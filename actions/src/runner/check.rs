@@ -18,8 +18,6 @@ use ledger::{Condition, ObjectRef};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Maximum number of ReplicaSets to read. A Deployment keeps ten old ones by default.
-const MAX_REPLICA_SETS: u32 = 1_000;
 /// Minimum time between two listings of the pods during a rollout. Pod problems that last less than
 /// this do not matter.
 const PODS_EVERY: Duration = Duration::from_secs(2);
@@ -436,7 +434,7 @@ async fn replica_sets_of(
     match (object.kind.as_str(), Selector::of(&workload["spec"]["selector"])) {
         ("Deployment", Some(selector)) => {
             let (namespace, selector) = (object.namespace.as_deref(), selector.to_string());
-            cluster.list("apps/v1", "ReplicaSet", namespace, Some(&selector), None, MAX_REPLICA_SETS).await
+            cluster.list("apps/v1", "ReplicaSet", namespace, Some(&selector), None, u32::MAX).await
         }
         _ => Ok(Vec::new()),
     }

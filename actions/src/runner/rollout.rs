@@ -22,8 +22,6 @@ const REVISION_HASH: &str = "/metadata/labels/controller-revision-hash";
 /// A pod that is not ready after this time blocks its StatefulSet.
 const POD_START_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const PARTITION: &str = "/spec/updateStrategy/rollingUpdate/partition";
-/// Maximum number of ControllerRevisions to read.
-const MAX_REVISIONS: u32 = 500;
 /// Maximum number of nodes that a message names.
 const MAX_NAMED_NODES: usize = 10;
 
@@ -201,7 +199,7 @@ impl Attempt<'_> {
         let labels = Selector::of(&workload["spec"]["selector"]).map(|selector| selector.to_string());
         let revisions = self
             .cluster
-            .list("apps/v1", "ControllerRevision", namespace, labels.as_deref(), None, MAX_REVISIONS)
+            .list("apps/v1", "ControllerRevision", namespace, labels.as_deref(), None, u32::MAX)
             .await
             .ok()?;
         let owned = revisions.iter().filter(|revision| {

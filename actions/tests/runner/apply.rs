@@ -87,6 +87,17 @@ async fn a_file_does_not_count_as_applied_while_another_request_still_verifies_i
 }
 
 #[tokio::test]
+async fn a_file_does_not_count_as_applied_while_set_image_still_verifies_its_image() {
+    let env = Environment::new("runner_apply_after_image").await;
+    let _runner = env.runner("w1").await;
+    applied(&env, &[deployment("web", 1, "shop/app:1")]).await;
+    let id = env.ask("set-image deploy/web app=shop/app:missing").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    let outcome = apply(&env, &[deployment("web", 1, "shop/app:missing")]).await;
+    assert!(format!("{outcome:?}").contains("still applying Deployment web"), "{outcome:?}");
+}
+
+#[tokio::test]
 async fn a_formula_in_a_file_is_plain_data() {
     const ROUTE: &str = "gateway.networking.k8s.io/v1";
     let env = Environment::new("runner_apply_formula").await;

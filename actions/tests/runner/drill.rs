@@ -149,19 +149,25 @@ async fn a_fault_that_stays_in_paused_pods_ends_as_unknown() {
         // Deployment would remove the faulty pods.
         env.deployment("checkout", 4).await;
         let before = template(&env);
-        let id = env.ask(&format!("drill {fault} deploy/checkout --for 20s")).await;
+        // After its end, the drill waits this long for the faulty pods to go.
+        let id = env.ask(&format!("drill {fault} deploy/checkout --for 40s")).await;
         let _runner = env.runner("w1").await;
         let is_broken = |pod: &Value| {
             let container = &pod["status"]["containerStatuses"][0];
             container["restartCount"].as_u64() > Some(0) || container.to_string().contains("ImagePull")
         };
-        eventually("a broken pod", || async { pods(&env).await.iter().any(is_broken) }).await;
+        eventually("broken pods in place of an old one", || async {
+            let (broken, others): (Vec<_>, Vec<_>) = pods(&env).await.into_iter().partition(is_broken);
+            !broken.is_empty() && others.len() < 4
+        })
+        .await;
         let mut paused = env.get("Deployment", "checkout").expect("it");
         paused["spec"]["paused"] = json!(true);
         if is_repaired {
             paused["spec"]["template"]["spec"] = before.clone();
         }
         env.practice.apply(paused);
+        env.cancel(id).await;
         let note = env.ends(id, RequestState::Unknown).await;
         assert!(note.contains("is paused, so its pods keep the change"), "{fault}: {note}");
         assert_eq!(template(&env), before, "{fault}");

@@ -448,6 +448,29 @@ async fn a_sync_to_another_cluster_is_not_paused() {
 }
 
 #[tokio::test]
+async fn the_last_of_many_changes_gets_its_warning_too() {
+    let env = Environment::new("runner_gitops_many").await;
+    let mut file = Vec::new();
+    for index in 0..20 {
+        let mut settings = super::apply::settings(json!({"LEVEL": "info"}));
+        settings["metadata"] = json!({"name": format!("settings-{index}"), "namespace": NAMESPACE});
+        env.practice.apply(settings.clone());
+        settings["data"]["LEVEL"] = json!("debug");
+        file.push(settings);
+    }
+    apply(&env, "helm", "web", json!({"annotations": {"meta.helm.sh/release-name": "web"}})).await;
+    file.push(deployment("web", 2, "shop/app:2"));
+    let ask = super::apply::ask_to_apply(&file);
+    // On a busy machine, the search for warnings can reach its time limit.
+    eventually("the warning", || async {
+        let explained = env.gate().explain(&ask, Timestamp::now()).await.expect("an answer");
+        let Explanation::Decided(plan, _) = explained else { panic!("{explained:?}") };
+        plan.blast.notes.iter().any(|note| note.contains("helm upgrade"))
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_change_that_is_reverted_after_its_verification_has_failed() {
     let env = Environment::new("runner_second_look").await;
     apply(&env, "argocd-controller", "checkout", json!({})).await;

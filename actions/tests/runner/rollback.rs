@@ -240,3 +240,27 @@ async fn a_revision_that_a_list_may_have_shortened_is_not_restored() {
     let why = env.refused("rollback deploy/checkout").await;
     assert!(why.contains("ReplicaSet checkout-old is too large"), "{why}");
 }
+
+#[tokio::test]
+async fn a_rollback_finds_the_previous_release_among_hundreds() {
+    let env = Environment::new("runner_rollback_history").await;
+    for image in ["shop/app:1", "shop/app:2", "shop/app:3"] {
+        let mut workload = deployment("checkout", 1, image);
+        workload["spec"]["revisionHistoryLimit"] = json!(i32::MAX);
+        env.practice.apply(workload);
+        env.practice.settled().await;
+    }
+    // These ReplicaSets have the same labels, and come first in the list.
+    for index in 0..500 {
+        let mut old = deployment("checkout", 0, "shop/app:0");
+        let owner = json!({"apiVersion": "example.org/v1", "kind": "Other", "name": "other", "uid": "1",
+            "controller": true});
+        old["kind"] = json!("ReplicaSet");
+        old["metadata"]["name"] = json!(format!("a-{index}"));
+        old["metadata"]["labels"] = old["spec"]["selector"]["matchLabels"].clone();
+        old["metadata"]["ownerReferences"] = json!([owner]);
+        env.practice.apply(old);
+    }
+    let plan = env.plan_at("rollback deploy/checkout", Timestamp::now()).await.1.expect("a plan");
+    assert!(plan.diff.contains("shop/app:2"), "{}", plan.diff);
+}

@@ -314,6 +314,15 @@ async fn a_second_temporary_change_of_the_same_field_is_refused() {
 }
 
 #[tokio::test]
+async fn a_second_temporary_change_cannot_rely_on_a_value_of_the_first() {
+    let env = environment("steps_temporary_same_value").await;
+    let _runner = env.runner("w1").await;
+    paused(&env, env.ask("set-resources deploy/checkout --limits cpu=2 --for 1h").await).await;
+    let why = env.refused("set-resources deploy/checkout --limits cpu=2,memory=1Gi --for 4h").await;
+    assert!(why.contains("has already changed this temporarily"), "{why}");
+}
+
+#[tokio::test]
 async fn a_lasting_change_warns_that_a_temporary_value_will_not_stay() {
     let env = environment("steps_temporary_warning").await;
     let _runner = env.runner("w1").await;
