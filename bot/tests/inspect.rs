@@ -2,7 +2,6 @@
 
 use crate::environment::{Environment, ROOM};
 use bot::cards::Card;
-use jiff::Timestamp;
 use ledger::{incident::Incident, testing::eventually};
 use serde_json::json;
 
@@ -45,7 +44,6 @@ async fn findings_end_when_their_cluster_is_no_longer_configured() {
     env.said("ann", "inspect --only endpoints").await;
     eventually("an incident", async || open().await == 1).await;
     app.clusters.replace(Vec::new());
-    heal::inspection::end_removed(&app.healer, Timestamp::now()).await.unwrap();
     eventually("its end", async || open().await == 0).await;
 }
 

@@ -212,6 +212,17 @@ async fn unexpected_load_ends_the_schedule_and_requests_one_rollback() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_that_has_no_plan_for_some_time_is_reported() {
+    let mut shop = Shop::new("watch_no_rollback").await;
+    shop.surge.store(shop.begun.as_second(), SeqCst);
+    shop.env.faults().deny_writes(403);
+    shop.look(6).await;
+    shop.look(7).await;
+    let card = shop.env.titled("ops", "ann", "the load differed from the forecast").await;
+    assert!(card.text.as_ref().unwrap().contains("cannot plan the rollback"), "{card:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_floor_that_a_person_set_is_kept() {
     let mut shop = Shop::new("watch_hand").await;
     let mut hpa = shop.hpa();

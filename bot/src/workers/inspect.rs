@@ -60,15 +60,22 @@ pub async fn recheck(app: &App, cluster: &Cluster) -> Result<(), InspectionError
 }
 
 async fn run_when_due(app: &App) {
-    if let Err(error) = end_removed(&app.healer, Timestamp::now()).await {
-        tracing::warn!(%error, "cannot close the inspection findings of clusters that are no longer configured");
-    }
+    let mut known_clusters = None;
     let mut done = LastRuns::new();
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     // Dropping the tasks stops them. An inspection that still runs skips its next scheduled time.
     let (mut tasks, mut running) = (JoinSet::new(), HashMap::<_, AbortHandle>::new());
     let mut locks = HashMap::<String, Arc<Mutex<()>>>::new();
     while ticker.next().await {
+        let clusters = Some(app.clusters.names());
+        if clusters != known_clusters {
+            match end_removed(&app.healer, Timestamp::now()).await {
+                Ok(_) => known_clusters = clusters,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot close the findings of removed clusters; trying again")
+                }
+            }
+        }
         while tasks.try_join_next().is_some() {}
         running.retain(|_, task| !task.is_finished());
         for (cluster, selection) in claim_due(app, &mut done, Utc::now()).await {

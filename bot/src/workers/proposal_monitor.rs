@@ -23,7 +23,10 @@ use ledger::{
     Actor, Ask, EntryFilter, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
     RoomId, Ticker, action_name,
 };
-use report::{ReportReason, failed_floor_card, measurements_entry, refused_rollback_card, report_card};
+use report::{
+    ReportReason, failed_floor_card, measurements_entry, refused_rollback_card, report_card,
+    unplanned_rollback_card,
+};
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
@@ -43,7 +46,7 @@ const LONGEST_FORECAST: SignedDuration = SignedDuration::from_hours(168);
 /// ended. This matters if no replica was running at the end.
 const RESTORE_GRACE_PERIOD: SignedDuration = SignedDuration::from_hours(24 * 30);
 const RECORD_INTERVAL: SignedDuration = SignedDuration::from_hours(1);
-/// Petrel tells the room if it has failed for this long to plan a change of `minReplicas`.
+/// Petrel tells the room if it has failed for this long to plan a rollback or a floor.
 const REPORT_NO_PLAN_AFTER: SignedDuration = SignedDuration::from_mins(3);
 
 // The kinds of the audit log entries that this module writes.
@@ -67,6 +70,8 @@ struct Monitor {
     /// The last requested floor.
     requested_floor: Option<DueStep>,
     failing_floor: Option<FailingFloor>,
+    /// When Petrel first failed to plan the rollback.
+    rollback_fails_since: Option<Timestamp>,
     open_requests: Vec<OpenFloorRequest>,
 }
 
@@ -256,6 +261,7 @@ impl ProposalCheck<'_> {
             recorded_at: self.request.updated_at,
             requested_floor: None,
             failing_floor: None,
+            rollback_fails_since: None,
             open_requests: Vec::new(),
         }))
     }
@@ -287,6 +293,7 @@ impl ProposalCheck<'_> {
                 self.request_rollback(monitor, &why).await?;
                 return Ok(ControlFlow::Continue(()));
             } else {
+                monitor.rollback_fails_since = None;
                 self.record_measurements_if_due(monitor).await?;
             }
         }
@@ -364,7 +371,15 @@ impl ProposalCheck<'_> {
             SubmitOutcome::Rejected(Rejection::Refused(refusal)) => {
                 self.post(&key, refused_rollback_card(self.request, why, &refusal.to_string())).await?;
             }
-            SubmitOutcome::Rejected(_) => return Ok(()),
+            SubmitOutcome::Rejected(Rejection::NoChange(_)) => return Ok(()),
+            SubmitOutcome::Rejected(rejection) => {
+                let since = *monitor.rollback_fails_since.get_or_insert(self.now);
+                if self.now.duration_since(since) >= REPORT_NO_PLAN_AFTER {
+                    let card = unplanned_rollback_card(self.request, why, &rejection.reason());
+                    self.post(&format!("{key}/no-plan"), card).await?;
+                }
+                return Ok(());
+            }
         }
         monitor.phase = MonitorPhase::LimitExceeded;
         self.post_measurements(monitor, ReportReason::Rollback).await?;

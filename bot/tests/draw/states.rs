@@ -94,6 +94,18 @@ fn asking_about_a_failed_step() {
 }
 
 #[test]
+fn people_are_warned_before_they_skip_a_step_that_later_changes_may_rely_on() {
+    let mut view = with_failed_second_step();
+    view.request.plan.steps.extend_from_within(..1);
+    assert!(shown(view.clone()).contains("the later steps still run. Check"));
+    let deletion =
+        ledger::Step::Delete { object: ledger::testing::object("data"), grace_period_seconds: None };
+    let plan = ledger::Plan { steps: vec![deletion], ..ledger::testing::plan("data") };
+    view.request.plan.steps.extend(ledger::testing::masked_plan(&plan).plan.steps);
+    assert!(shown(view).contains("some cannot be undone"));
+}
+
+#[test]
 fn asking_for_approval_of_the_rest() {
     let quorum = Quorum { groups: vec!["kafka".into()], ..testing::quorum(1) };
     let question = QuestionKind::Approval { quorum, show: json!({"dataToMoveMB": 512}) };

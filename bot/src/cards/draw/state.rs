@@ -5,7 +5,7 @@ use crate::cards::{card::Tone, visible::without_backticks};
 use actions::{runner::main_reasons, shorten::truncate_chars};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Decision, Phase, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure,
+    Actor, Decision, MaskedPlan, Phase, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure,
     RunQuestion, Step, StepState, Tally, Verdict,
     request_note::{KEPT, without_console},
     tally,
@@ -142,7 +142,7 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
             format!("{note}Starts after earlier requests for the same objects. Type `requests` to see them.")
         }
         RequestState::Running | RequestState::Verifying => match (&request.cancel, view.asks()) {
-            (_, Some(asked)) => without_backticks(&question_text(asked)),
+            (_, Some(asked)) => without_backticks(&question_text(request, asked)),
             // Report a failing undo even if somebody has cancelled the temporary change.
             _ if view.run.as_ref().is_some_and(|run| run.undo_is_late) => progress().unwrap_or_default(),
             (Some(by), None) => format!("{}. It stops at the next safe point.", cancelled_by(request, by)),
@@ -269,16 +269,29 @@ fn summary(request: &Request, report: &str) -> String {
     format!("{before}The change failed its check {outcome}.\n{reasons}")
 }
 
+/// Warns that a failed step may be the safety check or the backup for the steps after it.
+fn skip_warning(plan: &MaskedPlan, failed: u32) -> &'static str {
+    let later = || plan.steps.iter().skip(failed as usize + 1).map(|step| step.for_display());
+    let permanent = plan.permanent_steps();
+    let own = plan.steps.get(failed as usize).map(|step| step.for_display());
+    // Nobody can skip an approval.
+    if matches!(own, Some(Step::Approve { .. })) || !later().any(Step::is_change) {
+        ""
+    } else if later().any(|step| permanent.contains(&step)) {
+        "\nIf you skip this step, the later steps still run, and some cannot be undone. Check that they are safe without it."
+    } else {
+        "\nIf you skip this step, the later steps still run. Check that they are safe without it."
+    }
+}
+
 /// Describes the decision that a started run needs. The buttons of the card are the possible
 /// answers.
-fn question_text(asked: &RunQuestion) -> String {
+fn question_text(request: &Request, asked: &RunQuestion) -> String {
     match &asked.asks {
         QuestionKind::Failure { why } => {
-            format!(
-                "Step {} failed: {}. How should the run continue?",
-                asked.step + 1,
-                why.trim_end_matches('.')
-            )
+            let (number, why) = (asked.step + 1, why.trim_end_matches('.'));
+            let warning = skip_warning(&request.plan, asked.step);
+            format!("Step {number} failed: {why}. How should the run continue?{warning}")
         }
         QuestionKind::Denied { why } => {
             format!(

@@ -87,6 +87,18 @@ pub(super) fn refused_rollback_card(request: &Request, exceeded_limit: &str, ref
     }
 }
 
+/// Tells people that Petrel cannot plan the rollback of a proposal.
+pub(super) fn unplanned_rollback_card(request: &Request, exceeded_limit: &str, error: &str) -> Card {
+    let error = without_backticks(error.trim_end_matches('.'));
+    Card {
+        guard: Guard::all([Guard::request(request), guard::no_plan("hpa", &request.plan.target).into()]),
+        text: Some(format!(
+            "Petrel cannot plan the rollback of this change: {error}. Petrel keeps trying. Check the autoscaler now."
+        )),
+        ..Card::titled(Tone::Urgent, format!("{}: {exceeded_limit}", request.plan.summary))
+    }
+}
+
 /// Asks people to retry a change of `minReplicas`. `why` must be a whole sentence.
 pub(super) fn failed_floor_card(request: &Request, floor: DueStep, why: &str) -> Card {
     let plan = &request.plan;
