@@ -114,3 +114,13 @@ async fn the_audit_log_can_be_filtered_by_person_cluster_and_date() {
     assert_eq!(shown("cluster=staging").await, [false, false]);
     assert_eq!(shown("until=2020-01-01").await, [false, false]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_search_that_can_read_all_rows_is_not_repeated_automatically() {
+    let env = Environment::under(POLICY, "audit_search", &config()).await;
+    let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
+    for page in ["/audit?kind=", "/requests?text="] {
+        assert!(ann.get(page).await.text.contains("data-refresh"), "{page}");
+        assert!(!ann.get(&format!("{page}vote")).await.text.contains("data-refresh"), "{page}");
+    }
+}

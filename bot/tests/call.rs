@@ -127,6 +127,7 @@ async fn page_and_resolve(database: &str, path: &str, forged_key: Option<&str>) 
         &bob.person,
         id,
         &Intervention::TakeOver,
+        "0",
         Timestamp::now(),
     )
     .await
@@ -277,7 +278,9 @@ async fn no_recovery_is_reported_if_the_problem_has_returned() {
     for name in ["checkout", "cart"] {
         report_about(&app, name, "firing", began).await;
         let id = app.ledger.incidents(true, 1).await.unwrap().pop().unwrap().0.id;
-        intervene(&app.healer, &actor, &bob, id, &Intervention::TakeOver, Timestamp::now()).await.unwrap();
+        intervene(&app.healer, &actor, &bob, id, &Intervention::TakeOver, "1", Timestamp::now())
+            .await
+            .unwrap();
         report_about(&app, name, "resolved", began).await;
     }
     report_about(&app, "checkout", "firing", Timestamp::now()).await;

@@ -238,12 +238,16 @@ impl Environment {
 
     /// Returns the reply to a command in the room `ops` without delivering cards.
     pub async fn reply(&self, person: &str, line: &str) -> Reply {
+        self.reply_with_key(person, line, &RequestId::new().to_string()).await
+    }
+
+    pub async fn reply_with_key(&self, person: &str, line: &str, key: &str) -> Reply {
         let (id, now) = (RequestId::new(), Timestamp::now());
         let incoming = IncomingCommand {
             id,
             actor: &actor(person),
             room: Some(&ops()),
-            key: &id.to_string(),
+            key,
             text: line,
             now,
             sent_at: None,

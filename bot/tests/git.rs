@@ -201,6 +201,29 @@ async fn the_merge_of_a_merge_request_on_gitlab_makes_a_temporary_change_permane
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pull_request_is_stored_even_if_the_caller_disconnects() {
+    let called = Arc::new(tokio::sync::Notify::new());
+    let report_call = called.clone();
+    let host = move |state, method, uri, headers, body| {
+        report_call.notify_one();
+        answer(state, method, uri, headers, body)
+    };
+    let address = served(Router::new().fallback(host).with_state(Shared::default())).await;
+    let (config, _folder) = config_with_token_file("github", &address);
+    let env = Environment::with("git_disconnect", &config).await;
+    let card = env.ask("scale deploy/checkout 6 --for 1h").await;
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    let id = env.card("ops", "In effect").await.subject.unwrap().as_request();
+    let line = format!("pull-request {}", id.short());
+    tokio::select! {
+        biased;
+        () = called.notified() => {}
+        reply = env.said("ann", &line) => panic!("{reply}"),
+    }
+    eventually("the pull request", async || env.app.ledger.view(id).await.unwrap()?.pull_request).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_branch_on_gitlab_is_not_mistaken_for_missing_manifests() {
     let (address, _repository) = host().await;
     let (config, _folder) = config_with_token_file("gitlab", &address);

@@ -162,7 +162,7 @@ impl Simulation {
 
     async fn intervene(&self, actor: &Actor, intervention: Intervention) -> Reply {
         let id = self.open_incident().await.id;
-        intervene(&self.app, actor, id, &intervention, self.now).await.unwrap()
+        intervene(&self.app, actor, id, &intervention, &RequestId::new().to_string(), self.now).await.unwrap()
     }
 
     async fn unblock(&self, actor: &Actor) -> Reply {
@@ -172,12 +172,15 @@ impl Simulation {
 
     /// Types a command. Returns the reply in its `Debug` form.
     async fn say(&self, person: &str, line: &str) -> String {
-        let id = RequestId::new();
+        self.say_with_key(person, line, &RequestId::new().to_string()).await
+    }
+
+    async fn say_with_key(&self, person: &str, line: &str, key: &str) -> String {
         let incoming = IncomingCommand {
-            id,
+            id: RequestId::new(),
             actor: &actor(person),
             room: None,
-            key: &id.to_string(),
+            key,
             text: line,
             now: self.now,
             sent_at: None,

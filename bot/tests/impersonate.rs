@@ -98,7 +98,7 @@ async fn a_person_who_may_only_read_an_object_cannot_accept_its_drift() {
     let (ledger, target) = (&env.app.ledger, Target::new("prod-eu", Some("shop"), "Deployment", "checkout"));
     let newest = async || ledger.versions(&VersionFilter::of(&target, 1)).await.unwrap().pop();
     let first = eventually("a version", newest).await;
-    ledger.accept_version(&first, &actor("ann"), &Person("ann".into()), Timestamp::now()).await.unwrap();
+    ledger.accept_version(&first, &actor("ann"), &Person("ann".into()), "1", Timestamp::now()).await.unwrap();
     let mut changed = env.object("apps/v1", "Deployment", "checkout");
     changed["spec"]["template"]["spec"]["containers"][0]["image"] = "evil:1".into();
     env.apply(changed);

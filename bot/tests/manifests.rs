@@ -120,6 +120,13 @@ async fn people_restore_or_accept_a_change_that_nobody_approved() {
     assert_eq!(env.post("ann", "versions deploy/checkout").await, None);
     let versions = env.titled("ops", "ann", "Versions of Deployment checkout").await.table.expect("a table");
     assert!(versions.rows.iter().any(|row| row[2].starts_with("ann, request")), "{versions:?}");
+
+    // A command that arrives twice does not accept a newer change.
+    for image in ["shop/checkout:seen", "shop/checkout:unseen"] {
+        change_by_hand(&env, image).await;
+        env.reply_with_key("ann", "drift accept deploy/checkout", "1").await;
+    }
+    assert_eq!(env.records("drift.accepted").await.len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -152,7 +159,7 @@ async fn people_can_accept_a_change_of_a_kind_that_cannot_be_restored() {
         .await
     };
     let (first, ann) = (change("50", 1).await, ledger::Person("ann".into()));
-    ledger.accept_version(&first, &testing::actor("ann"), &ann, jiff::Timestamp::now()).await.unwrap();
+    ledger.accept_version(&first, &testing::actor("ann"), &ann, "1", jiff::Timestamp::now()).await.unwrap();
     change("60", 2).await;
     let answer = env.said("ann", "drift accept resourcequota/pods").await;
     assert!(answer.contains("ann accepted version 2"), "{answer}");

@@ -49,7 +49,11 @@ struct Cluster(Environment);
 
 impl Cluster {
     async fn new(name: &str) -> Cluster {
-        let env = Environment::under(POLICY, name, CONFIG).await;
+        Cluster::under(POLICY, name).await
+    }
+
+    async fn under(policy: &str, name: &str) -> Cluster {
+        let env = Environment::under(policy, name, CONFIG).await;
         let manifest = manifest::at("https://petrel.example.org", "UEVN");
         let objects: Vec<Value> = serde_saphyr::from_multiple(&manifest).unwrap();
         env.apply(objects[0].clone());
@@ -187,6 +191,21 @@ async fn an_operation_is_a_request_of_the_person_who_created_it() {
     let done = cluster.reaches("more", "succeeded").await;
     assert_eq!(done["status"]["conditions"][0]["status"], "True");
     assert_eq!(cluster.0.replicas(), 7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delayed_operation_does_not_overwrite_a_newer_break_glass_change() {
+    let allow = r#"decide = "allow" }, { name = "urgent", action = "break-glass", decide = "allow""#;
+    let policy = POLICY.replace(r#"decide = "approve", from = ["sre"]"#, allow);
+    let cluster = Cluster::under(&policy, "operations_overtaken").await;
+    let delay = fill_queue_of_bob();
+    cluster.0.apply(cluster.admit("bob", more_replicas("late"), Value::Null).await.unwrap());
+    cluster.0.said("ann", "break-glass scale deploy/checkout 9 -n shop -c prod-eu --why outage").await;
+    eventually("the emergency change", async || cluster.0.replicas() == 9).await;
+    drop(delay);
+    let late = cluster.reaches("late", "failed").await;
+    assert!(late["status"]["message"].to_string().contains("newer break-glass change"), "{late}");
+    assert_eq!(cluster.0.replicas(), 9);
 }
 
 #[tokio::test(flavor = "multi_thread")]

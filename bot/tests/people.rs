@@ -368,6 +368,20 @@ async fn a_session_that_ends_during_the_command_gets_no_code() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_is_handled_even_if_the_browser_disconnects() {
+    let (ledger, owner_url) = testing::fresh("people_disconnect").await;
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let bob = Browser::sign_in(serve::router(app(ledger.clone(), CONSOLE, SEVERAL_CHATS)), "bob").await;
+    let csrf = bob.csrf().await;
+    let form = [("csrf", csrf.as_str()), ("key", "12345678"), ("room", "ops"), ("text", "whoami")];
+    let (command, connection) = futures::future::abortable(Box::pin(bob.post("/say", &form, "text/html")));
+    let answer = testing::interrupt_command(&owner_url, command, async { connection.abort() }).await;
+    assert!(answer.is_err());
+    let filter = ledger::EntryFilter { kind: Some("query.".into()), limit: 1, ..Default::default() };
+    testing::eventually("the command", async || ledger.entries(&filter).await.unwrap().pop()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_person_who_is_unlinked_while_their_form_arrives_reads_nothing() {
     let app = app(ledger("people_slow_form").await, CONSOLE, SEVERAL_CHATS);
     let (eve, ledger) = ("console:eve".parse().unwrap(), app.ledger.clone());

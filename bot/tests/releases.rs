@@ -158,33 +158,28 @@ async fn a_change_does_not_continue_if_the_identity_of_its_requester_belongs_to_
 async fn a_change_does_not_continue_over_a_newer_change_on_the_next_cluster() {
     // The other change was typed this many seconds later. It may have begun on another cluster.
     let cases = [
-        ("web", false, 1, None, true),
-        ("same-objects", false, 1, None, true),
-        ("cart", true, 1, None, true),
-        ("cart", false, 1, None, false),
-        ("web", false, 1, Some("dev"), true),
-        ("web", false, -60, Some("dev"), false),
+        ("web", false, 1, false, true),
+        ("same-objects", false, 1, false, true),
+        ("cart", true, 1, false, true),
+        ("cart", false, 1, false, false),
+        ("web", false, 1, true, true),
+        ("web", false, -60, true, false),
     ];
-    for (number, (name, break_glass, later, begun_on, stops)) in cases.into_iter().enumerate() {
+    for (number, (name, break_glass, later, has_begun_elsewhere, stops)) in cases.into_iter().enumerate() {
         let store = ledger(&format!("releases_then_newer_{number}")).await;
         let app = app(store.clone(), "[[room]]\nid = \"console:ops\"\n", POLICY);
         upgrade_before_prod_us(&app, "ann").await;
-        let submit = async |cluster: &str, key: String, later: i64| {
-            let (mut ask, mut plan) = (Ask { break_glass, key, ..testing::ask(name) }, testing::plan(name));
-            (ask.target.cluster, plan.target.cluster) = (cluster.into(), cluster.into());
-            if name == "same-objects" {
-                plan.steps = testing::plan("web").steps;
-            }
-            let (shown, at) =
-                (testing::masked_plan(&plan), Timestamp::now() + SignedDuration::from_secs(later));
-            let request = Request::new(RequestId::new(), ask, shown, testing::allow(), "p".into(), at);
-            store.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
-            request.id
-        };
-        let first = submit(begun_on.unwrap_or("prod-us"), "first".into(), later).await;
-        if begun_on.is_some() {
-            submit("prod-us", format!("then {first}"), 2).await;
+        let after = |seconds| Timestamp::now() + SignedDuration::from_secs(seconds);
+        let (sent_at, at) =
+            if has_begun_elsewhere { (Some(after(later)), after(2)) } else { (None, after(later)) };
+        let (mut ask, mut plan) = (Ask { break_glass, sent_at, ..testing::ask(name) }, testing::plan(name));
+        (ask.target.cluster, plan.target.cluster) = ("prod-us".into(), "prod-us".into());
+        if name == "same-objects" {
+            plan.steps = testing::plan("web").steps;
         }
+        let shown = testing::masked_plan(&plan);
+        let request = Request::new(RequestId::new(), ask, shown, testing::allow(), "p".into(), at);
+        store.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
         let why = why_it_stops(&app).await.text.unwrap();
         assert_eq!(why.contains("a newer change"), stops, "{why}");
         app.stop.cancel();

@@ -77,7 +77,7 @@ async fn drifted_from(ledger: &Ledger) -> Option<u32> {
 
 async fn accept(ledger: &Ledger, version: &ObjectVersion) {
     let (actor, person): (Actor, _) = ("console:ann".parse().unwrap(), Person("ann".into()));
-    assert!(ledger.accept_version(version, &actor, &person, at(3)).await.unwrap());
+    assert!(ledger.accept_version(version, &actor, &person, "1", at(3)).await.unwrap());
 }
 
 #[tokio::test]
@@ -243,7 +243,7 @@ async fn only_signed_versions_are_approved_or_can_be_restored() {
 
     let versions = ledger.versions(&VersionFilter::of(&cart(), 1)).await.unwrap();
     let (actor, person): (Actor, _) = ("console:ann".parse().unwrap(), Person("ann".into()));
-    assert!(ledger.accept_version(&versions[0], &actor, &person, at(3)).await.unwrap());
+    assert!(ledger.accept_version(&versions[0], &actor, &person, "1", at(3)).await.unwrap());
     change("cart:4", None, 4).await;
     assert_eq!(approved().await, Some(3));
     forge(3, "config = '{}'").await;

@@ -249,6 +249,27 @@ async fn caps_count_requests_of_the_last_hour_and_running_ones_but_no_dry_runs()
 }
 
 #[tokio::test]
+async fn a_list_of_open_requests_does_not_read_the_ended_ones() {
+    let (ledger, sql) = fresh_with_sql("openlist").await;
+    submitted(&ledger, "old", Decision::refuse("default".into(), "no rule allows it".into())).await;
+    let copies = "insert into request select copy.* from request r, generate_series(1, 3000) n,
+        json_populate_record(r, json_build_object('id', md5(n::text)::uuid, 'key', n)) copy";
+    write(&sql, copies).await;
+    write(&sql, "analyze request").await;
+    let open = submitted(&ledger, "checkout", needs(1)).await;
+    let filter = RequestFilter { states: RequestState::OPEN.into(), limit: 50, ..RequestFilter::default() };
+    for _ in 0..100 {
+        assert_eq!(ledger.requests(&filter).await.unwrap(), std::slice::from_ref(&open));
+    }
+    // Postgres updates its statistics when the connections end.
+    ledger.close().await;
+    let scans = "select seq_scan + idx_scan from pg_stat_user_tables where relname = 'request'";
+    testing::eventually("the statistics", async || count(&sql, scans).await >= 100).await;
+    let rows = "select seq_tup_read + idx_tup_fetch from pg_stat_user_tables where relname = 'request'";
+    assert!(count(&sql, rows).await < 50_000);
+}
+
+#[tokio::test]
 async fn the_database_refuses_invalid_states() {
     let (ledger, sql) = fresh_with_sql("refuses").await;
     let denied = submitted(&ledger, "denied", needs(1)).await;

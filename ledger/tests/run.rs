@@ -261,6 +261,11 @@ async fn runs_on_the_same_node_exclude_each_other_however_their_targets_are_writ
     assert_eq!(ids(&claims), [first, free]);
     let node = |name: &str| Target { name: name.into(), ..claims[0].request.plan.target.clone() };
     assert_eq!(ledger.running_beside(single, &node("a")).await.unwrap()[0].id, first);
+    for (names, is_busy) in [("a", true), ("z,a", true), ("z", false)] {
+        let (ann, counts) = (Person("ann".into()), CountSelection::default());
+        let activity = ledger.activity(&ann, "drain", &node(names), counts, at(2)).await.unwrap();
+        assert_eq!(activity.target_busy == Some(first), is_busy, "{names}");
+    }
     assert!(ledger.is_locked(&node("a")).await.unwrap() && !ledger.is_locked(&node("c")).await.unwrap());
     ledger.end_run(&claims[0].fence, &failed(), at(3)).await.unwrap();
     assert_eq!(ids(&claim().await), [single, selector]);
@@ -304,6 +309,20 @@ async fn a_run_locks_the_objects_that_it_changes_but_not_against_break_glass() {
         held = claim().await;
         assert_eq!(ids(&held), [next]);
     }
+}
+
+#[tokio::test]
+async fn runs_do_not_drain_a_node_and_run_a_program_on_it_at_the_same_time() {
+    let (ledger, _) = fresh("hosts").await;
+    let node = ObjectRef { kind: "Node".into(), namespace: None, ..object("a") };
+    let drain = Step::Drain { nodes: vec![node.clone()], within_s: 60, force: false };
+    let program = Step::OnHost { node, command: vec!["reboot".into()], at_once: 1 };
+    for (name, step) in [("checkout", drain), ("cart", program)] {
+        let plan = Plan { steps: vec![step], ..plan(name) };
+        let request = Request::new(RequestId::new(), ask(name), masked_plan(&plan), allow(), "p".into(), NOW);
+        store(&ledger, &request, &plan).await;
+    }
+    assert_eq!(ledger.claim_runs("w1", LEASE, 9, at(2)).await.unwrap().len(), 1);
 }
 
 #[tokio::test]

@@ -60,7 +60,7 @@ impl Facts<'_> {
     pub(super) fn each(&self) -> Vec<Ask> {
         let Facts { asked: RequestFacts { ask, .. }, plan } = self;
         let steps = plan.steps.iter().flat_map(|step| step.for_display().with_inner());
-        let changed = steps.flat_map(changed_objects).map(|object| {
+        let changed = steps.flat_map(Step::affects).map(|object| {
             Target::new(&plan.target.cluster, object.namespace.as_deref(), kind_of(object), &object.name)
         });
         let mut targets: Vec<Target> = Vec::new();
@@ -91,16 +91,6 @@ impl Facts<'_> {
             asks.push(ask.clone());
         }
         asks
-    }
-}
-
-/// Returns the objects that a step changes, and the nodes that it drains or runs a program on.
-/// Omits evicted pods, and the GitOps owner that a temporary change pauses.
-fn changed_objects(step: &Step) -> Vec<&ObjectRef> {
-    match step {
-        Step::Drain { nodes, .. } => nodes.iter().collect(),
-        Step::OnHost { node, .. } => vec![node],
-        step => step.changes(),
     }
 }
 

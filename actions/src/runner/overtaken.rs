@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use ledger::{
     Decision, PatchKind, Phase, Plan, RequestFilter, RequestState, RequestView, RunOutcome, Step, StepState,
 };
+use serde_json::json;
 
 /// Maximum number of break-glass requests that Petrel compares with a plan.
 const MAX_COMPARED: u32 = 1_000;
@@ -21,17 +22,17 @@ impl Attempt<'_> {
         let filter = RequestFilter {
             states: vec![Running, Verifying, Succeeded, Failed, Unknown, Cancelled],
             cluster: Some(plan.target.cluster.clone()),
-            break_glass_since: Some(request.created_at),
+            break_glass_since: Some(request.asked_at()),
             limit: MAX_COMPARED,
             ..RequestFilter::default()
         };
         let mut others = self.lease.write(|| ledger.requests(&filter)).await?;
         // Of two break-glass requests, the newer one wins.
-        others.retain(|other| !request.ask.break_glass || other.created_at > request.created_at);
+        others.retain(|other| !request.ask.break_glass || other.asked_at() > request.asked_at());
         if others.is_empty() {
             return Ok(());
         }
-        let approved_at = self.first_vote_or_creation().await?;
+        let approved_at = self.approved_at().await?;
         for other in others {
             let Some(view) = self.lease.write(|| ledger.view(other.id)).await? else { continue };
             let conflicts = |theirs: &Step| plan.steps.iter().any(|ours| may_overwrite(ours, theirs));
@@ -44,14 +45,14 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Returns the time of the request's first vote, or of its creation if it needs no votes.
-    async fn first_vote_or_creation(&self) -> Result<Timestamp> {
+    /// Returns the time of the first vote, or `asked_at` if the request needs no votes.
+    async fn approved_at(&self) -> Result<Timestamp> {
         let (ledger, request) = (&self.runner.ledger, self.request());
         if matches!(request.decision, Decision::Allow { .. }) {
-            return Ok(request.created_at);
+            return Ok(request.asked_at());
         }
         let view = self.lease.write(|| ledger.view(request.id)).await?;
-        Ok(view.and_then(|view| Some(view.votes.first()?.at)).unwrap_or(request.created_at))
+        Ok(view.and_then(|view| Some(view.votes.first()?.at)).unwrap_or(request.asked_at()))
     }
 }
 
@@ -78,5 +79,38 @@ fn may_overwrite(one: &Step, other: &Step) -> bool {
     };
     let share_an_object =
         || one.changes().iter().any(|ours| other.changes().iter().any(|theirs| ours.is_same(theirs)));
-    write_the_same(one, other) || (writes_all(one) || writes_all(other)) && share_an_object()
+    write_the_same(one, other)
+        || (writes_all(one) || writes_all(other)) && share_an_object()
+        || needed_cordons(other).any(|cordon| may_overwrite(one, &cordon))
+}
+
+/// Returns the cordons that a drain relies on. A plan has no cordon step for a node that is
+/// already cordoned.
+fn needed_cordons(step: &Step) -> impl Iterator<Item = Step> {
+    let nodes = if let Step::Drain { nodes, .. } = step { nodes.as_slice() } else { &[] };
+    nodes.iter().map(|node| Step::Patch {
+        object: node.clone(),
+        kind: PatchKind::Merge,
+        body: json!({"spec": {"unschedulable": true}}),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::ObjectRef;
+
+    #[test]
+    fn an_uncordon_overwrites_a_drain_of_a_node_that_was_already_cordoned() {
+        let node = |name| ObjectRef::new("v1", "Node", None, name);
+        let drain = Step::Drain { nodes: vec![node("a")], within_s: 60, force: false };
+        let patch = |name, spec| Step::Patch {
+            object: node(name),
+            kind: PatchKind::Merge,
+            body: json!({ "spec": spec }),
+        };
+        assert!(may_overwrite(&patch("a", json!({"unschedulable": null})), &drain));
+        assert!(!may_overwrite(&patch("b", json!({"unschedulable": null})), &drain));
+        assert!(!may_overwrite(&patch("a", json!({"taints": []})), &drain));
+    }
 }

@@ -119,7 +119,7 @@ pub(super) fn seen(
 /// removes its own field manager at the end of the run.
 pub(super) fn missed_request(object: &Value) -> Option<RequestId> {
     let request = request_of_key(object["metadata"]["annotations"][STEP_ANNOTATION].as_str()?)?;
-    let created_s = i64::try_from(request.0.get_timestamp()?.to_unix().0).ok()?;
+    let created_s = request.created_at()?.as_second();
     let is_older = |entry: &Value| time(entry).is_some_and(|at| at.as_second() < created_s);
     let entries = object["metadata"]["managedFields"].as_array()?;
     entries.iter().all(|entry| !configures(entry) || is_older(entry)).then_some(request)

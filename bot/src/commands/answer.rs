@@ -39,7 +39,7 @@ pub struct IncomingCommand<'a> {
     /// The command line, followed by the attached file if there is one.
     pub text: &'a str,
     pub now: Timestamp,
-    /// When the person sent the chat message, which may be long before `now`.
+    /// When the person sent the message or created the `Operation`. That may be long before `now`.
     pub sent_at: Option<Timestamp>,
 }
 
@@ -146,7 +146,9 @@ async fn execute(
     {
         return Ok(Reply::private(refusal));
     }
-    if let Some((line, sent_at)) = must_be_recent(&command).zip(caller.sent_at)
+    // An `Operation` has `sent_at` but no room, and may wait longer.
+    if caller.room.is_some()
+        && let Some((line, sent_at)) = must_be_recent(&command).zip(caller.sent_at)
         && let Some(refusal) = app.gate.refuse_late_change(&caller.actor, line, sent_at, caller.now).await?
     {
         return Ok(Reply::Refused(refusal));

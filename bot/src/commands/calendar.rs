@@ -7,9 +7,10 @@ use crate::app::App;
 use crate::calendar::{CalendarEntry, maintenance_access};
 use crate::cards::{Card, CardField, FieldRole, Table, Tone, draw, visible::without_markup};
 use actions::policy::{Access, IncidentAction, PlannedStart, Scope};
+use actions::secret::hide_typed;
 use jiff::SignedDuration;
 use ledger::incident::{Matcher, Silence};
-use ledger::{HealingEntry, entry_kind};
+use ledger::{Digest, HealingEntry, LedgerError, entry_kind};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -69,17 +70,17 @@ pub async fn handle_maintenance(app: &App, caller: &Caller, command: &OwnLine) -
     };
     let matcher = Matcher { cluster: Some(cluster), namespace, ..Matcher::default() };
     if command.matches.get_flag("end") {
-        return end_maintenance(app, caller, &matcher, &place, card).await;
+        return end_maintenance(app, caller, command, &matcher, &place, card).await;
     }
     let lasts = command.matches.get_one::<SignedDuration>("lasts").copied().unwrap_or_default();
     let planned = command.matches.get_one::<PlannedStart>(AT).map(|at| policy.planned_start(*at, caller.now));
     let from = planned.transpose()?.unwrap_or(caller.now);
     let (why, by) = (command.why().unwrap_or_default(), &caller.who.person.0);
-    let silence = Silence::new(Uuid::now_v7(), matcher, from, lasts, by, &why)
+    let silence = Silence::new(silence_id(caller, command, 0), matcher, from, lasts, by, &why)
         .map_err(|refusal| error_reply("Cannot announce this maintenance".into(), refusal.to_string()))?;
-    let entry = entry(caller, entry_kind::MAINTENANCE_ANNOUNCED, &silence);
-    app.ledger.store_silence(&silence, entry, caller.now).await?;
-    app.refresh_maintenance(caller.now).await?;
+    if !store(app, caller, entry_kind::MAINTENANCE_ANNOUNCED, std::slice::from_ref(&silence)).await? {
+        return Ok(already_handled(card));
+    }
     let begins = (from > caller.now)
         .then(|| CardField::new("From", draw::time(from)).with_role(FieldRole::PlannedTime));
     let fields = [CardField::new("Until", draw::time(silence.until)), CardField::new("By", by.clone())];
@@ -96,6 +97,7 @@ pub async fn handle_maintenance(app: &App, caller: &Caller, command: &OwnLine) -
 async fn end_maintenance(
     app: &App,
     caller: &Caller,
+    command: &OwnLine,
     matcher: &Matcher,
     place: &str,
     card: Card,
@@ -108,12 +110,39 @@ async fn end_maintenance(
         let text = "`calendar` lists maintenance of all clusters.".into();
         return Err(error_reply(format!("There is no maintenance of {place}"), text));
     }
-    for silence in standing {
-        let end = silence.ended(Uuid::now_v7(), &caller.who.person.0);
-        let entry = entry(caller, entry_kind::MAINTENANCE_ENDED, &end);
-        app.ledger.store_silence(&end, entry, caller.now).await?;
+    let end = |(index, silence): (usize, &Silence)| {
+        silence.ended(silence_id(caller, command, index), &caller.who.person.0)
+    };
+    let ends: Vec<Silence> = standing.iter().enumerate().map(end).collect();
+    if !store(app, caller, entry_kind::MAINTENANCE_ENDED, &ends).await? {
+        return Ok(already_handled(card));
     }
-    app.refresh_maintenance(caller.now).await?;
     let what = if has_begun { "has ended" } else { "is cancelled" };
     Ok(Reply::public(Card { title: format!("The maintenance of {place} {what}"), ..card }))
+}
+
+/// Returns the id of a command's silence with this index. The inbox or an API client can repeat a
+/// command, which then gets the same ids. Otherwise a second `--end` would cancel planned
+/// maintenance.
+fn silence_id(caller: &Caller, command: &OwnLine, index: usize) -> Uuid {
+    let Digest(hash) = Digest::of(&json!([caller.key, hide_typed(&command.canonical), index]));
+    Uuid::from_bytes(std::array::from_fn(|at| hash[at]))
+}
+
+/// Stores silences with log entries of this kind. Returns false if the command is a repetition.
+async fn store(
+    app: &App,
+    caller: &Caller,
+    kind: &'static str,
+    silences: &[Silence],
+) -> Result<bool, LedgerError> {
+    let entries: Vec<_> = silences.iter().map(|silence| entry(caller, kind, silence)).collect();
+    let is_new = app.ledger.store_silences(silences, &entries, caller.now).await?;
+    app.refresh_maintenance(caller.now).await?;
+    Ok(is_new)
+}
+
+fn already_handled(card: Card) -> Reply {
+    let text = "Petrel has already run this command. `calendar` shows the current maintenance.";
+    Reply::public(Card { text: Some(text.into()), ..card })
 }

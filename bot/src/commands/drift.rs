@@ -211,7 +211,16 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     }
     app.gate.check_right_to_patch(&caller.who.person, &ask.target).await?;
     let newest = &drift.newest;
-    let stored = app.ledger.accept_version(newest, &caller.actor, &caller.who.person, caller.now).await?;
+    // A repeated command must not accept a newer version, which the person has not seen.
+    let key = format!("drift:{}", Digest::of(&json!([caller.key, ask.target.key()])));
+    if app.ledger.is_key_used(&key).await? {
+        return Ok(Reply::private(Card {
+            text: Some("The object has changed again. `drift` shows the current differences.".into()),
+            ..Card::titled(Tone::Neutral, "Petrel has already run this command")
+        }));
+    }
+    let stored =
+        app.ledger.accept_version(newest, &caller.actor, &caller.who.person, &key, caller.now).await?;
     Ok(match stored {
         true => Reply::public(Card {
             guard: Guard::configuration(&drift.target()),

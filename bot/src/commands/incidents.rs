@@ -94,7 +94,7 @@ pub async fn take(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let back = command.matches.get_flag("back");
     let intervention = if back { Intervention::HandBack } else { Intervention::TakeOver };
     let id = find_id(app, caller, command).await?;
-    Ok(intervene(app, &caller.actor, id, &intervention, caller.now).await?)
+    Ok(intervene(app, &caller.actor, id, &intervention, &caller.key, caller.now).await?)
 }
 
 pub async fn silence(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
@@ -106,13 +106,13 @@ pub async fn silence(app: &App, caller: &Caller, command: &OwnLine) -> CommandRe
         true => Intervention::EndSilence,
         false => Intervention::Silence { lasts, why },
     };
-    Ok(intervene(app, &caller.actor, id, &intervention, caller.now).await?)
+    Ok(intervene(app, &caller.actor, id, &intervention, &caller.key, caller.now).await?)
 }
 
 pub async fn resolve(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let intervention = Intervention::Resolve { why: command.why().unwrap_or_default() };
     let id = find_id(app, caller, command).await?;
-    Ok(intervene(app, &caller.actor, id, &intervention, caller.now).await?)
+    Ok(intervene(app, &caller.actor, id, &intervention, &caller.key, caller.now).await?)
 }
 
 pub async fn unblock(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {

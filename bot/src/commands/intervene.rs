@@ -16,6 +16,7 @@ pub async fn intervene(
     actor: &Actor,
     id: IncidentId,
     intervention: &Intervention,
+    key: &str,
     now: Timestamp,
 ) -> Result<Reply, LedgerError> {
     let action = match intervention {
@@ -28,7 +29,7 @@ pub async fn intervene(
         Allowed::Yes(who, _) => who,
         Allowed::No(reply) => return Ok(reply),
     };
-    Ok(match people::intervene(&app.healer, actor, &who.person, id, intervention, now).await? {
+    Ok(match people::intervene(&app.healer, actor, &who.person, id, intervention, key, now).await? {
         InterventionOutcome::Done => {
             // The cards of a waiting fix warn of a takeover, also in rooms without the incident.
             if let Some(fix) = app.ledger.incident(id).await?.and_then(|(_, handling)| handling.request) {
@@ -36,6 +37,10 @@ pub async fn intervene(
             }
             Reply::private(Card::titled(Tone::Good, confirmation_text(intervention, id)))
         }
+        InterventionOutcome::Repeated => Reply::private(Card {
+            text: Some(format!("`incident {}` shows the current state.", id.short())),
+            ..Card::titled(Tone::Good, "Petrel has already run this command")
+        }),
         InterventionOutcome::NotFound => Reply::private_error(no_such_incident()),
         InterventionOutcome::Refused(refusal) => Reply::private_error(Card {
             text: Some(refusal.to_string()),

@@ -161,6 +161,7 @@ pub fn ask_from_person(
         room: caller.room.clone(),
         line: typed.to_string(),
         not_before: command.at.map(|at| policy.planned_start(at, caller.now)).transpose()?,
+        sent_at: caller.sent_at,
         ..ask_without_room(&caller.actor, caller.key.clone(), command)
     })
 }

@@ -7,10 +7,10 @@ use crate::app::App;
 use crate::cards::{Card, Tone, visible::without_backticks};
 use actions::git;
 use jiff::Timestamp;
-use ledger::{Actor, LedgerError, PullState, Refusal, RequestId};
+use ledger::{Actor, LedgerError, PullRequest, PullState, Refusal, Request, RequestId};
 use std::time::Duration;
 
-/// Maximum duration of the command. Each manifest needs several calls to the Git host.
+/// How long the command waits. Each manifest needs several calls to the Git host.
 const GIT_HOST_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub async fn handle_command(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
@@ -31,19 +31,12 @@ pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Re
     let opened = match view.pull_request {
         Some(known) => Ok(known),
         None => {
-            let link = app.config.address(&format!("/requests/{id}"));
-            let opening = async {
-                let cluster = app.clusters.get(&view.request.plan.target.cluster);
-                let cluster = cluster.map_err(|error| error.to_string())?;
-                git::open(&app.config.git, &cluster, &view.request, &link).await
-            };
-            let late =
-                |_| Err(format!("the Git host did not answer within {} s", GIT_HOST_TIMEOUT.as_secs()));
-            let opened = tokio::time::timeout(GIT_HOST_TIMEOUT, opening).await.unwrap_or_else(late);
-            if let Ok(pull) = &opened {
-                app.ledger.store_pull_request(id, pull, actor.as_str(), now).await?;
+            // A separate task stores the pull request even if the caller disconnects.
+            let task = tokio::spawn(open_and_store(app.clone(), view.request, actor.clone(), now));
+            match tokio::time::timeout(GIT_HOST_TIMEOUT, task).await {
+                Ok(Ok(opened)) => opened?,
+                _ => Err("the Git host is slow; the card shows the pull request if it opens later".into()),
             }
-            opened
         }
     };
     let (tone, title, text) = match opened {
@@ -59,4 +52,22 @@ pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Re
         Err(why) => (Tone::Bad, "Cannot open the pull request", without_backticks(&why)),
     };
     Ok(Reply::private(Card { text: Some(text), ..Card::titled(tone, title) }))
+}
+
+/// Returns the new pull request, or why the Git host has not opened it.
+async fn open_and_store(
+    app: App,
+    request: Request,
+    actor: Actor,
+    now: Timestamp,
+) -> Result<Result<PullRequest, String>, LedgerError> {
+    let link = app.config.address(&format!("/requests/{}", request.id));
+    let opened = match app.clusters.get(&request.plan.target.cluster) {
+        Ok(cluster) => git::open(&app.config.git, &cluster, &request, &link).await,
+        Err(error) => Err(error.to_string()),
+    };
+    if let Ok(pull) = &opened {
+        app.ledger.store_pull_request(request.id, pull, actor.as_str(), now).await?;
+    }
+    Ok(opened)
 }

@@ -158,6 +158,10 @@ pub async fn work(app: App) {
 }
 
 async fn rescue(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
+    // Do not try again after an answer, which may have told the person that nothing changed.
+    if app.ledger.is_key_used(&key(inbound)).await? {
+        return app.ledger.mark_handled(inbound).await;
+    }
     // Show the command in the console room, because the dead process may not have shown it.
     if let ChatEvent::Line { text } = &inbound.event
         && inbound.room.platform() == "console"
@@ -386,8 +390,9 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
         Ok(seen) => answer(app, actor, request, choice, Some(seen), reason.as_deref(), now).await,
         Err(_) => Ok(Reply::Refused(Refusal::PlanChanged)),
     };
-    let about_incident =
-        async |intervention| intervene(app, actor, subject.as_incident(), &intervention, now).await;
+    let about_incident = async |intervention| {
+        intervene(app, actor, subject.as_incident(), &intervention, &key(inbound), now).await
+    };
     // Pass clicks of unknown people on to the gate too. The gate refuses their votes and
     // cancellations, and records the attempt.
     match action {

@@ -22,8 +22,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 /// The kind of the audit log entry for a change that does not continue on the next cluster.
 const STOPPED: &str = "then.stopped";
-/// The key of a request for a next cluster is this prefix, and the id of the previous request.
-const KEY_PREFIX: &str = "then ";
 /// Maximum number of requests of the next cluster that Petrel searches for a newer change.
 const MAX_SEARCHED: u32 = 1_000;
 
@@ -55,7 +53,8 @@ pub async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -
 /// Requests the change on the next cluster, unless the audit log says that the rollout has stopped.
 /// Repeated calls create only one request.
 async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), LedgerError> {
-    let Some(ask) = next(&request.ask, &format!("{KEY_PREFIX}{}", request.id)) else { return Ok(()) };
+    let Some(ask) = next(&request.ask, &format!("then {}", request.id)) else { return Ok(()) };
+    let ask = Ask { sent_at: Some(request.asked_at()), ..ask };
     let (room, cluster) = (ask.room.clone(), ask.target.cluster.clone());
     // If the next request fails, its error can name objects of the next cluster. So readers of the
     // error need access to both clusters.
@@ -111,7 +110,6 @@ async fn is_overtaken(app: &App, previous: &Request, next: &Ask) -> Result<bool,
     if app.ledger.request_by_key(&next.key).await?.is_some() {
         return Ok(false);
     }
-    let typed_at = command_time(app, previous).await?;
     let filter = RequestFilter {
         states: vec![Approved, Running, Verifying, Succeeded, Unknown],
         cluster: Some(next.target.cluster.clone()),
@@ -128,23 +126,11 @@ async fn is_overtaken(app: &App, previous: &Request, next: &Ask) -> Result<bool,
                 && other.plan.objects().iter().any(|theirs| {
                     objects.iter().any(|ours| (&ours.kind, &ours.name) == (&theirs.kind, &theirs.name))
                 });
-        if conflicts && other.created_at > typed_at && command_time(app, &other).await? > typed_at {
+        if conflicts && other.asked_at() > previous.asked_at() {
             return Ok(true);
         }
     }
     Ok(false)
-}
-
-/// Returns when a person typed the command of a request, which may have begun on another cluster.
-async fn command_time(app: &App, request: &Request) -> Result<Timestamp, LedgerError> {
-    let before = |request: &Request| request.ask.key.strip_prefix(KEY_PREFIX)?.parse::<RequestId>().ok();
-    let (mut typed_at, mut earlier) = (request.created_at, before(request));
-    while let Some(id) = earlier
-        && let Some(view) = app.ledger.view(id).await?
-    {
-        (typed_at, earlier) = (view.request.created_at, before(&view.request));
-    }
-    Ok(typed_at)
 }
 
 /// Builds the same request for the next cluster, which is the first one in `then`. The remaining

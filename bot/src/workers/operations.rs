@@ -54,7 +54,8 @@ struct Submission {
 }
 
 impl Submissions {
-    fn start(&mut self, app: App, id: RequestId, actor: Actor, key: String, text: String) {
+    fn start(&mut self, app: App, operation: &Operation, text: String) {
+        let (id, actor, key) = (operation.id, operation.actor.clone(), key_of(operation));
         let turn = self.turns.entry(actor.clone()).or_default().clone();
         let stop = CancellationToken::new();
         let keep_waiting = Some(stop.clone().drop_guard());
@@ -65,7 +66,9 @@ impl Submissions {
                 turn = turn.lock() => turn,
             };
             let (actor, key, text, now) = (&actor, &key, &text, Timestamp::now());
-            let incoming = IncomingCommand { id, actor, room: None, key, text, now, sent_at: None };
+            // The time in the id comes from Petrel's clock, unlike `creationTimestamp`.
+            let sent_at = id.created_at();
+            let incoming = IncomingCommand { id, actor, room: None, key, text, now, sent_at };
             Ok(Some(answer_command(&app, incoming).await?))
         });
         self.tasks.insert(id, Submission { task, keep_waiting });
@@ -246,12 +249,11 @@ async fn follow(
     submissions: &mut Submissions,
 ) -> Result<Option<Value>> {
     let Operation { id, actor, line } = operation;
-    let key = format!("{actor}:{id}");
     let time = |name: &str| object["metadata"][name].as_str()?.parse::<Timestamp>().ok();
     let is_deleted = time("deletionTimestamp").is_some();
     let is_old = time("creationTimestamp").is_some_and(|at| at < oldest);
     submissions.seen.insert(*id);
-    if let Some(request) = app.ledger.request_by_key(&key).await? {
+    if let Some(request) = app.ledger.request_by_key(&key_of(operation)).await? {
         return follow_request(app, &request, is_deleted).await.map(Some);
     }
     // A failover or a restore can lose a request whose change Petrel has already made.
@@ -276,7 +278,7 @@ async fn follow(
             bail!("{actor} may create {PER_MINUTE} Operations per minute")
         }
         None => match line {
-            Ok(line) => submissions.start(app.clone(), *id, actor.clone(), key, line.clone()),
+            Ok(line) => submissions.start(app.clone(), operation, line.clone()),
             Err(why) => return Ok(Some(ended("Invalid", why))),
         },
     }
@@ -290,6 +292,11 @@ async fn follow(
     };
     submissions.refusals.insert(*id, status.clone());
     Ok(Some(status))
+}
+
+/// Returns the idempotency key of an object's request.
+fn key_of(operation: &Operation) -> String {
+    format!("{}:{}", operation.actor, operation.id)
 }
 
 /// Cancels the request of a deleted object. Returns the status of the object.

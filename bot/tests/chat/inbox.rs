@@ -71,6 +71,19 @@ async fn events_of_a_dead_process_are_handled_once_by_another() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_whose_failure_was_reported_does_not_run_after_a_crash() {
+    let env = Environment::new("chat_rescue_answered").await;
+    let ledger = &env.app.ledger;
+    let event = ledger.receive(&typed_by_ann("1", RESTART), "other", LEASE, Timestamp::now()).await;
+    let event = event.unwrap().unwrap();
+    let failure = bot::cards::draw::json(&inbox::retry_card());
+    ledger.post(&format!("inbox:{}", event.id), &ops(), None, &failure).await.unwrap();
+    ledger.end_claim_after(&event, Duration::ZERO).await.unwrap();
+    eventually("an empty inbox", async || ledger.gauges().await.unwrap().unhandled_inbox_messages == 0).await;
+    assert_eq!(request_count(ledger).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_event_stays_in_the_inbox_until_its_private_answer_is_stored() {
     let ledger = environment::ledger("chat_private_answer").await;
     let app = environment::app(ledger.clone(), "[[room]]\nid = \"console:ops\"\n", environment::POLICY);

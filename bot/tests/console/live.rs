@@ -152,7 +152,7 @@ async fn the_page_of_an_incident_updates_itself() {
     );
     assert!(!first.contains(HOSTILE));
     let bob: Actor = "console:bob".parse().unwrap();
-    intervene(&console.app, &bob, id, &Intervention::TakeOver, Timestamp::now()).await.unwrap();
+    intervene(&console.app, &bob, id, &Intervention::TakeOver, "1", Timestamp::now()).await.unwrap();
     live.until("who has it", |html| html.contains("bob took over")).await;
     alert(&console, began, true).await;
     live.until("its end", |html| html.contains("No active alerts")).await;

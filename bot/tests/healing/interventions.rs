@@ -183,3 +183,16 @@ async fn a_person_resolves_an_incident_until_its_alert_is_repeated() {
     let line = format!("resolve {} --why over", sim.open_incident().await.id);
     sim.expect_reply("bob", &line, "a rule is handling the incident").await;
 }
+
+#[tokio::test]
+async fn a_command_that_arrives_twice_does_not_undo_what_others_have_done_meanwhile() {
+    let sim = Simulation::with_firing_alert("healing_repeated").await;
+    let id = sim.open_incident().await.id.short();
+    let [take, back] = [format!("take {id}"), format!("take {id} --back")];
+    sim.expect_reply("bob", &take, "You took over").await;
+    sim.say_with_key("bob", &back, "1").await;
+    sim.expect_reply("joe", &take, "You took over").await;
+    let second = sim.say_with_key("bob", &back, "1").await;
+    assert!(second.contains("has already run this command"), "{second}");
+    assert_eq!(sim.open_incident().await.attended_by(), Some("joe"));
+}

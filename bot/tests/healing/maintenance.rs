@@ -62,6 +62,20 @@ async fn nothing_is_healed_during_maintenance_until_somebody_ends_it() {
     assert!(!format!("{entries:?}").contains("hunter22"), "the audit log keeps no secret");
 }
 
+#[tokio::test]
+async fn a_command_that_arrives_twice_ends_no_other_maintenance() {
+    let sim = Simulation::new("healing_maintenance_twice").await;
+    sim.expect_reply("bob", r#"maintenance 1h --at "in 5h" -c dead --why disks"#, "Maintenance of").await;
+    for (line, key) in [(BEGIN_IN_CLUSTER, "1"), (END_IN_CLUSTER, "2")] {
+        sim.say_with_key("bob", line, key).await;
+        let second = sim.say_with_key("bob", line, key).await;
+        assert!(second.contains("has already run this command"), "{second}");
+    }
+    let calendar = sim.say("bob", "calendar").await;
+    assert!(calendar.contains("disks") && !calendar.contains("database upgrade"), "{calendar}");
+    assert_eq!(audit_entries(&sim).await.len(), 3);
+}
+
 async fn reconcile_and_count_commands(sim: &Simulation) -> usize {
     sim.reconcile().await;
     let filter = EntryFilter { kind: Some("script.".into()), limit: 9, ..EntryFilter::default() };

@@ -507,3 +507,23 @@ async fn a_slow_prometheus_does_not_discard_the_other_evidence() {
     let seen = async || env.app.ledger.incidents(true, 1).await.unwrap().pop()?.1.seen;
     assert!(eventually("the evidence", seen).await.pod.is_some());
 }
+
+#[tokio::test]
+async fn many_warnings_do_not_hide_a_critical_alert_of_the_same_name() {
+    let mut sim = Simulation::new("healing_many_alerts").await;
+    let rule = super::RESTART_RULE.replace(r#"on alert "Sick""#, r#"on alert "Sick" where severity == 5"#);
+    std::fs::write(sim.rules.path().join("a.heal"), rule).unwrap();
+    sim.restart();
+    let alert = |disk: u32, severity: &str, start: Timestamp| {
+        let mut labels = alert_labels("dead");
+        (labels["disk"], labels["severity"]) = (disk.to_string().into(), severity.into());
+        json!({"status": "firing", "startsAt": start, "labels": labels})
+    };
+    let warnings: Vec<_> = (0..21).map(|disk| alert(disk, "warning", sim.now)).collect();
+    environment::report(&sim.app, json!(warnings), sim.now).await;
+    let note = sim.reconciled_incident().await.1.note.unwrap();
+    assert!(note.contains("the 20 alerts that Petrel has checked"), "{note}");
+    sim.advance_minutes(2);
+    environment::report(&sim.app, json!([alert(21, "critical", sim.now)]), sim.now).await;
+    assert_eq!(sim.reconcile_and_count_healings().await, 1);
+}

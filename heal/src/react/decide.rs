@@ -86,7 +86,12 @@ impl Decider<'_> {
                 note.get_or_insert_with(|| why_not(&judgement));
             }
         }
-        let note = note.unwrap_or_else(|| "no healing rule matches the alerts so far".into());
+        let note = note.unwrap_or_else(|| match alerts.len() {
+            checked if checked < incident.active as usize => {
+                format!("no healing rule matches the {checked} alerts that Petrel has checked")
+            }
+            _ => "no healing rule matches the alerts so far".into(),
+        });
         HealingDecision::Wait(self.change(Handling { note: Some(note), ..handling.clone() }, wait))
     }
 

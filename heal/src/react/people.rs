@@ -5,7 +5,9 @@ use crate::healer::Healer;
 use crate::intake::lost_end;
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Group, HealingResult, IncidentRefusal, Matcher, Silence};
-use ledger::{Actor, HealingChange, HealingEntry, HealingState, IncidentId, Person, Result, entry_kind};
+use ledger::{
+    Actor, Digest, HealingChange, HealingEntry, HealingState, IncidentId, Person, Result, entry_kind,
+};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -30,33 +32,43 @@ pub enum Intervention {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InterventionOutcome {
     Done,
+    /// Petrel has already applied this command.
+    Repeated,
     NotFound,
     Refused(IncidentRefusal),
 }
 
+/// Applies an intervention once for each idempotency key. A repetition changes nothing, because
+/// other people may have acted meanwhile.
 pub async fn intervene(
     healer: &Healer,
     actor: &Actor,
     person: &Person,
     id: IncidentId,
     intervention: &Intervention,
+    key: &str,
     now: Timestamp,
 ) -> Result<InterventionOutcome> {
-    let mut events = Vec::new();
-    if matches!(intervention, Intervention::Resolve { .. }) {
-        events = lost_end::ends_of_external_alerts(healer, id).await?;
-        if events.is_empty() {
-            return Ok(InterventionOutcome::Refused(IncidentRefusal::NothingToResolve));
+    let resolves = matches!(intervention, Intervention::Resolve { .. });
+    let events = if resolves { lost_end::ends_of_external_alerts(healer, id).await? } else { Vec::new() };
+    let command = Digest::of(&json!([key, format!("{intervention:?}")]));
+    let decide = |mut state: HealingState| {
+        let commands = &mut state.handling.commands;
+        if commands.contains(&command) {
+            return (None, InterventionOutcome::Repeated);
         }
-    }
-    let none = history_window(&healer.rules.current(), Vec::new(), now);
-    let done = healer
-        .ledger
-        .change_incident(id, &none, now, |state| match apply(state, actor, person, intervention, now) {
+        if resolves && events.is_empty() {
+            return (None, InterventionOutcome::Refused(IncidentRefusal::NothingToResolve));
+        }
+        commands.drain(..commands.len().saturating_sub(MAX_INTERVENTIONS - 1));
+        commands.push(command);
+        match apply(state, actor, person, intervention, now) {
             Ok(change) => (Some(HealingChange { events, ..change }), InterventionOutcome::Done),
             Err(refusal) => (None, InterventionOutcome::Refused(refusal)),
-        })
-        .await?;
+        }
+    };
+    let none = history_window(&healer.rules.current(), Vec::new(), now);
+    let done = healer.ledger.change_incident(id, &none, now, decide).await?;
     Ok(done.unwrap_or(InterventionOutcome::NotFound))
 }
 

@@ -41,6 +41,9 @@ pub struct Ask {
     pub approval_reason: Option<String>,
     /// The planned start. The run must start within [`crate::APPROVAL_LASTS_S`] after this time.
     pub not_before: Option<Timestamp>,
+    /// When the person sent the chat message, created the `Operation`, or typed the command with
+    /// `--then`. That can be long before Petrel creates the request.
+    pub sent_at: Option<Timestamp>,
 }
 
 impl Ask {
@@ -79,6 +82,7 @@ impl Ask {
             dry_run: false,
             approval_reason: None,
             not_before: None,
+            sent_at: None,
         }
     }
 }

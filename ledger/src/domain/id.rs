@@ -18,6 +18,12 @@ macro_rules! id {
                 Self(Uuid::now_v7())
             }
 
+            /// Returns when Petrel created the id, to the millisecond.
+            pub fn created_at(&self) -> Option<jiff::Timestamp> {
+                let (seconds, nanos) = self.0.get_timestamp()?.to_unix();
+                jiff::Timestamp::new(i64::try_from(seconds).ok()?, i32::try_from(nanos).ok()?).ok()
+            }
+
             /// Returns the last eight characters, which people read and type. The beginning of a
             /// UUIDv7 is a timestamp, so only its random end distinguishes ids.
             pub fn short(&self) -> String {

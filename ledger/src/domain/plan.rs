@@ -149,9 +149,7 @@ impl<S: AsRef<Step>> Plan<S> {
                 Step::Wait { .. } | Step::Approve { .. } | Step::Notify { .. } | Step::OnStop { .. } => {
                     reads.extend(step.reads());
                 }
-                Step::Drain { nodes, .. } => objects.extend(nodes.iter().cloned()),
-                Step::OnHost { node, .. } => drop(objects.insert(node.clone())),
-                step => objects.extend(step.changes().into_iter().cloned()),
+                step => objects.extend(step.affects().into_iter().cloned()),
             }
         }
         objects.extend(reads.into_iter().filter_map(|read| match read {

@@ -76,6 +76,11 @@ impl Request {
         request.apply_decision(now)
     }
 
+    /// Returns when the requester asked for the change, which can be long before `created_at`.
+    pub fn asked_at(&self) -> Timestamp {
+        self.ask.sent_at.map_or(self.created_at, |sent_at| sent_at.min(self.created_at))
+    }
+
     /// Returns false for a dry run, and for a change that was rejected or withdrawn. A refusal that
     /// demands a pull request allows one.
     pub fn allows_pull_request(&self) -> bool {

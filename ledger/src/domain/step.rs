@@ -179,6 +179,16 @@ impl Step {
         }
     }
 
+    /// Returns the objects that the step changes, and the nodes that it drains or runs a program
+    /// on. Omits evicted pods, and the GitOps owner that a temporary change pauses.
+    pub fn affects(&self) -> Vec<&ObjectRef> {
+        match self {
+            Step::Drain { nodes, .. } => nodes.iter().collect(),
+            Step::OnHost { node, .. } => vec![node],
+            step => step.changes(),
+        }
+    }
+
     /// Whether the result of the step cannot be read back from a single Kubernetes object.
     pub fn is_outside(&self) -> bool {
         matches!(

@@ -114,7 +114,7 @@ fn locked_keys(request: &Request) -> Option<Vec<String>> {
 fn other_objects(request: &Request, targets: &[String]) -> Option<Vec<String>> {
     let target = &request.plan.target;
     let steps = request.plan.steps.iter().flat_map(|step| step.for_display().with_inner());
-    let mut keys: BTreeSet<String> = (steps.filter(|step| step.is_change()).flat_map(Step::changes))
+    let mut keys: BTreeSet<String> = (steps.filter(|step| step.is_change()).flat_map(Step::affects))
         .map(|object| {
             Target::new(&target.cluster, object.namespace.as_deref(), &object.kind, &object.name).key()
         })

@@ -5,7 +5,7 @@ use super::entry_body::body_text;
 use super::object_version::{SignedVersion, config_hash};
 use super::rows::check_each_row;
 use crate::store::time::{timestamp, utc};
-use crate::{Actor, Ledger, ObjectVersion, Person, RequestId, Result, Target, differences, sql};
+use crate::{Actor, CardId, Ledger, ObjectVersion, Person, RequestId, Result, Target, differences, sql};
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -163,12 +163,14 @@ impl Ledger {
         .await
     }
 
-    /// Records that a person accepts a version. Returns `false` if the version no longer exists.
+    /// Records that a person accepts a version, and marks the idempotency key as used. Returns
+    /// `false` if the version no longer exists.
     pub async fn accept_version(
         &self,
         version: &ObjectVersion,
         by: &Actor,
         person: &Person,
+        key: &str,
         now: Timestamp,
     ) -> Result<bool> {
         let ObjectVersion { cluster, kind, namespace, name, .. } = version;
@@ -192,7 +194,9 @@ impl Ledger {
         let query = sqlx::query!(
             "/* inventory.accept */ with accepted as (
                  update object_version set accepted_by = $6, accept_signature = $7
-                 where cluster = $1 and kind = $2 and namespace = $3 and name = $4 and number = $5 returning number)
+                 where cluster = $1 and kind = $2 and namespace = $3 and name = $4 and number = $5 returning number),
+             -- See `use_key`.
+             used as (insert into card (id, said, key) select $11, '{}', $12 from accepted on conflict (key) do nothing)
              insert into entry (at, kind, actor, body) select $8, 'drift.accepted', $9, $10::text::json from accepted",
             cluster,
             kind,
@@ -203,7 +207,9 @@ impl Ledger {
             self.keys.sign("accepted version", &signed),
             utc(now),
             by.as_str(),
-            body_text(&body)
+            body_text(&body),
+            CardId::new().0,
+            key
         );
         let accepted = query.execute(&self.pool).await.map_err(sql("accept a version"))?;
         Ok(accepted.rows_affected() > 0)

@@ -75,6 +75,8 @@ struct StoredDecision {
     cluster_labels: Option<BTreeMap<String, String>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     healing_rule: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sent_at: Option<Timestamp>,
 }
 
 impl RequestRow {
@@ -86,6 +88,7 @@ impl RequestRow {
             oidc_groups: ask.oidc_groups.clone(),
             cluster_labels: ask.cluster_labels.clone(),
             healing_rule: ask.healing_rule.clone(),
+            sent_at: ask.sent_at,
         };
         let mut row = RequestRow {
             id: request.id.0,
@@ -142,7 +145,7 @@ impl RequestRow {
     /// caller must check their signatures first.
     fn request(self) -> Result<Request> {
         let unreadable = |error: &dyn std::fmt::Display| corrupt("read a request", error);
-        let StoredDecision { decision, oidc_groups, cluster_labels, healing_rule } =
+        let StoredDecision { decision, oidc_groups, cluster_labels, healing_rule, sent_at } =
             read(self.decision.get())?;
         let ask = Ask {
             key: self.key,
@@ -168,6 +171,7 @@ impl RequestRow {
             dry_run: self.dry_run,
             approval_reason: self.approval_reason,
             not_before: self.not_before,
+            sent_at,
         };
         let state = RequestState::named(&self.state);
         let failure = self.failure.as_deref().and_then(RunFailure::named);

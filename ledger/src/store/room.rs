@@ -329,9 +329,10 @@ impl Ledger {
              cross join lateral (
                  select id, place, author, only_for, text, card::text, request, guard::text, at, edited_at, key, card_id, signature
                  from room_message
-                 where place = p.place and id > coalesce(r.message, 0)
+                 -- With `place = p.place`, Postgres reads the messages of all rooms by their id.
+                 where (place, id) > (p.place, coalesce(r.message, 0)) and place <= p.place
                    and (only_for is null or only_for = $2) and author is distinct from $2
-                 order by id desc limit {limit}) m",
+                 order by place desc, id desc limit {limit}) m",
         )))
         .bind(rooms)
         .bind(reader.as_str());

@@ -34,6 +34,8 @@ pub struct RequestFilter {
     pub break_glass_since: Option<Timestamp>,
     /// Words that the command, the summary, the note or the reason must contain.
     pub text: Option<String>,
+    /// Selects requests that were created after this time.
+    pub after: Option<Timestamp>,
     /// Selects older requests, for paging.
     pub before: Option<Timestamp>,
     /// Maximum number of requests, newest first.
@@ -260,13 +262,23 @@ impl Ledger {
         if !filter.states.is_empty() {
             let states: Vec<&str> = filter.states.iter().map(|state| state.as_str()).collect();
             query.push(" and state = any(").push_bind(states).push(")");
+            // The state has no index. Without this condition, Postgres reads all ended requests.
+            if !filter.states.iter().any(|state| state.is_final()) {
+                query.push(
+                    " and id = any(array(select id from request where expires_at is not null
+                          union select request from run where ended_at is null))",
+                );
+            }
         }
         if let Some(ids) = &filter.ids {
             let ids: Vec<uuid::Uuid> = ids.iter().map(|id| id.0).collect();
             query.push(" and id = any(").push_bind(ids).push(")");
         }
-        if !filter.targets.is_empty() {
-            query.push(" and target = any(").push_bind(&filter.targets).push(")");
+        match filter.targets.as_slice() {
+            [] => {}
+            // With `any`, Postgres may read all requests instead of the index of targets.
+            [one] => _ = query.push(" and target = ").push_bind(one),
+            several => _ = query.push(" and target = any(").push_bind(several).push(")"),
         }
         let person = filter.person.as_ref().map(|person| &person.0);
         let equal = [
@@ -282,6 +294,9 @@ impl Ledger {
         }
         if let Some(before) = before {
             query.push(" and created_at < ").push_bind(before);
+        }
+        if let Some(after) = filter.after {
+            query.push(" and created_at > ").push_bind(utc(after));
         }
         if let Some(since) = filter.break_glass_since {
             query.push(" and break_glass and (state in ('running', 'verifying') or updated_at >= ");
@@ -351,6 +366,10 @@ impl Ledger {
         // Make PostgreSQL skip the counts that the caller does not need, with limit 0 or a false
         // condition. Stop the other counts at 10,000, because no cap is higher.
         let most = |wanted: bool| if wanted { 10_000 } else { 0 };
+        // A target can name several objects, as in `node/a,b`.
+        let names = target.name.split(',').chain([target.name.as_str()]);
+        let keys: Vec<String> =
+            names.map(|name| Target { name: name.into(), ..target.clone() }.key()).collect();
         let query = sqlx::query!(
             r#"select
                 (select count(*) from (select from request
@@ -364,8 +383,10 @@ impl Ledger {
                       and created_at < $5::timestamptz + interval '2 hours' and not dry_run limit $8) c) as "cluster_last_hour!",
                 running.person as "person_running!", running.action as "action_running!", running.cluster as "cluster_running!",
                 coalesce(
-                    (select request from run where target = $4 and started_at is not null and ended_at is null and not aside),
-                    (select request from run where target = $4 and started_at is null and ended_at is null and waits_for is null
+                    (select request from run where (target = any($4) or targets && $4)
+                         and started_at is not null and ended_at is null and not aside limit 1),
+                    (select request from run where (target = any($4) or targets && $4)
+                         and started_at is null and ended_at is null and waits_for is null
                      order by queued_at limit 1)) as target_busy
                from (select count(*) filter (where person = $1) as person,
                             count(*) filter (where cluster = $3 and action = $2) as action,
@@ -375,7 +396,7 @@ impl Ledger {
             person.0,
             action,
             target.cluster,
-            target.key(),
+            &keys,
             utc(now - SignedDuration::from_hours(1)),
             most(counted.person_last_hour),
             most(counted.action_last_hour),

@@ -27,7 +27,7 @@ use ledger::{Actor, DecisionOutcome, Person, Refusal, RequestFilter, RequestId, 
 /// Executes one command.
 ///
 /// A change returns a request, a query returns a card. Calls with the same `Idempotency-Key` create
-/// only one request, so clients can safely retry them. A different command with a used key is
+/// only one request, so clients can safely retry them. A different change with a used key is
 /// refused with an error.
 #[utoipa::path(
     post, path = "/api/v1/ask", request_body = AskBody,
@@ -125,6 +125,7 @@ pub(super) async fn requests(
         limit: query.limit.unwrap_or(50).clamp(1, 200),
         only_temporary: false,
         break_glass_since: None,
+        after: None,
     };
     let found = app.requests_for(&who, filter, Timestamp::now()).await?;
     let older = found.older.and_then(|at| Timestamp::from_microsecond(at).ok()).map(|at| at.to_string());

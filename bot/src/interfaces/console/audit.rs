@@ -60,6 +60,11 @@ pub(super) async fn list(
         before: asked.before,
         limit: PAGE,
     };
+    // These filters have no index, so a search can read the whole log. Do not repeat it.
+    let is_search = request.is_none()
+        && [&asked.person, &asked.cluster, &asked.until, &asked.actor, &asked.kind]
+            .iter()
+            .any(|text| given(text).is_some());
     let found = app.entries_for(&who, filter, now).await?;
     let ids = Some(found.rows.iter().filter_map(|entry| entry.request).collect());
     let about = RequestFilter { ids, limit: PAGE, ..RequestFilter::default() };
@@ -99,7 +104,7 @@ pub(super) async fn list(
                 label { span { "Request" } input name="request" value=(asked.request) placeholder="1f3c9a2b" maxlength="36"; }
                 button.button { "Filter" }
             }
-            div id="live" data-refresh="5" { (entries(&found.rows, &requests, &incidents)) }
+            div id="live" data-refresh=[(!is_search).then_some(5)] { (entries(&found.rows, &requests, &incidents)) }
             nav.pages aria-label="pages" {
                 @if asked.before.is_some() { a href="/audit" { "Newest" } }
                 @if let Some(older) = &older { a href=(older) rel="next" { "Older" } }

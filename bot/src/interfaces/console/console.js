@@ -175,17 +175,20 @@
 
   // --- Lists.
   if (list) {
-    setInterval(async () => {
+    const update = async () => {
       // Skip the update while the reader selects text.
       if (document.hidden || !getSelection().isCollapsed) return;
-      const answer = await fetch(location.href).catch(() => null);
-      if (answer?.status === 401) return location.reload();
-      if (!answer?.ok) return;
+      const answer = await fetch(location.href, { signal: AbortSignal.timeout(60_000) });
+      if (answer.status === 401) return location.reload();
+      if (!answer.ok) return;
       const fresh = find("[data-refresh]", new DOMParser().parseFromString(await answer.text(), "text/html"));
       if (!fresh || fresh.outerHTML === listed) return;
       listed = fresh.outerHTML;
       replace(find("[data-refresh]"), fresh);
-    }, list.dataset.refresh * 1000);
+    };
+    // Wait for each answer, so that a slow server does not get more and more calls.
+    const updateLater = () => setTimeout(() => update().then(updateLater, updateLater), list.dataset.refresh * 1000);
+    updateLater();
   }
 
   // --- Tasks for the reader: shows them in the menu, in the title, and as notifications if the

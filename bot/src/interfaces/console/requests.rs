@@ -126,7 +126,8 @@ pub(super) async fn list(
         html! {
             h1 { "Requests" }
             (filter(&app, &viewer, &asked))
-            div id="live" data-refresh="5" {
+            // Do not repeat a search for words, because it can read all requests.
+            div id="live" data-refresh=[asked.text.trim().is_empty().then_some(5)] {
                 @if rows.is_empty() {
                     p.empty { @if asked.is_empty() { "No requests yet." } @else { "No requests match." } }
                 }

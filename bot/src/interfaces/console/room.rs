@@ -194,17 +194,22 @@ async fn handle(
     inbound: Option<ClaimedEvent>,
 ) -> Result<Option<Card>, ErrorPage> {
     let Some(inbound) = inbound else { return Ok(None) };
-    let for_task = app.clone();
-    // Use a separate task, which continues if the browser closes the connection.
-    match tokio::spawn(async move { inbox::handle(&for_task, &inbound).await }).await {
-        Ok(InboxOutcome::Shown) => Ok(None),
+    match inbox::handle(app, &inbound).await {
+        InboxOutcome::Shown => Ok(None),
         // A sign-out during the command may have missed this new link code.
-        Ok(InboxOutcome::Private(card)) if card.has_secret && viewer.renewed(app).await?.is_none() => {
+        InboxOutcome::Private(card) if card.has_secret && viewer.renewed(app).await?.is_none() => {
             Err(ErrorPage::SignedOut)
         }
-        Ok(InboxOutcome::Private(card)) => Ok(Some(card)),
-        Err(_) => Err(ErrorPage::Died),
+        InboxOutcome::Private(card) => Ok(Some(card)),
     }
+}
+
+/// Receives and handles an event in a task that continues if the browser closes the connection.
+/// Otherwise the event could stay in the inbox, and take effect a minute later.
+async fn in_own_task<T: Send + 'static>(
+    work: impl Future<Output = Result<T, ErrorPage>> + Send + 'static,
+) -> Result<T, ErrorPage> {
+    tokio::spawn(work).await.unwrap_or(Err(ErrorPage::Died))
 }
 
 /// Handles `POST /say`.
@@ -305,16 +310,20 @@ pub(super) async fn send(
 ) -> Result<Sent, ErrorPage> {
     let key = key(viewer, sent)?;
     check_length(text)?;
-    let now = Timestamp::now();
-    let event = ChatEvent::Line { text: text.to_string() };
-    let inbound = receive(app, viewer, &key, room, &event, now).await?;
-    // Show the command before its answer. The key prevents a second message after a retry.
-    let guard = json!(line::guard(app, room, text));
-    // Omit the attached file, which can contain secrets.
-    let shown = grammar::attached(text).line;
-    let line = app.ledger.store_room_line(&key, room, &viewer.actor, shown, &guard, now).await?;
-    let request = inbound.as_ref().map(|inbound| RequestId(inbound.id.0));
-    Ok(Sent { line, request, whisper: handle(app, viewer, inbound).await? })
+    let (app, viewer, room, text) = (app.clone(), viewer.clone(), room.clone(), text.to_string());
+    in_own_task(async move {
+        let now = Timestamp::now();
+        let event = ChatEvent::Line { text: text.clone() };
+        let inbound = receive(&app, &viewer, &key, &room, &event, now).await?;
+        // Show the command before its answer. The key prevents a second message after a retry.
+        let guard = json!(line::guard(&app, &room, &text));
+        // Omit the attached file, which can contain secrets.
+        let shown = grammar::attached(&text).line;
+        let line = app.ledger.store_room_line(&key, &room, &viewer.actor, shown, &guard, now).await?;
+        let request = inbound.as_ref().map(|inbound| RequestId(inbound.id.0));
+        Ok(Sent { line, request, whisper: handle(&app, &viewer, inbound).await? })
+    })
+    .await
 }
 
 /// Returns the room's page after a command, for browsers without JavaScript.
@@ -365,8 +374,14 @@ pub(super) async fn click(
         return Err(ErrorPage::Bad(format!("A reason can have at most {REASON} characters.")));
     }
     let event = ChatEvent::Click { button: form.button, subject, digest: form.digest, reason, typed };
-    let inbound = receive(&app, &viewer, &key, &room, &event, Timestamp::now()).await?;
-    let private = handle(&app, &viewer, inbound).await?;
+    let private = {
+        let (app, viewer) = (app.clone(), viewer.clone());
+        in_own_task(async move {
+            let inbound = receive(&app, &viewer, &key, &room, &event, Timestamp::now()).await?;
+            handle(&app, &viewer, inbound).await
+        })
+        .await?
+    };
     if wants_json(&headers) {
         return Ok(Json(json!({ "notice": private.map(|card| notice(&card).into_string()) })).into_response());
     }

@@ -177,6 +177,8 @@ async fn requests(
 ) -> Result<Vec<SearchResult>, LedgerError> {
     let filter = RequestFilter {
         text: Some(text.into()),
+        // This search runs while a person types, and reads every request of its period.
+        after: Some(now - jiff::SignedDuration::from_hours(30 * 24)),
         limit: MAX_RESULTS_PER_KIND as u32,
         ..RequestFilter::default()
     };

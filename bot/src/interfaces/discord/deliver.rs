@@ -325,14 +325,9 @@ fn is_to_person(delivery: &Delivery) -> bool {
     delivery.only_for.as_ref().is_some_and(|actor| delivery.room == RoomId::direct(actor))
 }
 
-fn made_at(delivery: &Delivery) -> Option<Timestamp> {
-    let (seconds, nanos) = delivery.card.0.get_timestamp()?.to_unix();
-    Timestamp::new(i64::try_from(seconds).ok()?, i32::try_from(nanos).ok()?).ok()
-}
-
 /// Whether a message is as new as the card or newer. Returns true if its id contains no time.
 fn is_later(id: &str, delivery: &Delivery) -> bool {
-    match (snowflake::created_at(id), made_at(delivery)) {
+    match (snowflake::created_at(id), delivery.card.created_at()) {
         // Allow a difference of one minute between the clocks.
         (Some(at), Some(made)) => at.duration_since(made) > SignedDuration::from_secs(-60),
         _ => true,
@@ -413,7 +408,7 @@ mod tests {
     fn a_message_that_is_older_than_the_card_does_not_show_it() {
         let delivery = delivery("discord:1:2");
         let snowflake = |ms: i64| (u64::try_from(ms - 1_420_070_400_000).unwrap() << 22).to_string();
-        let now = made_at(&delivery).unwrap().as_millisecond();
+        let now = delivery.card.created_at().unwrap().as_millisecond();
         assert!(is_later(&snowflake(now + 5), &delivery));
         assert!(!is_later(&snowflake(now - 3_600_000), &delivery));
         assert!(is_later("m1", &delivery));

@@ -57,6 +57,9 @@ impl From<DeliveryError> for Stopped {
     }
 }
 
+/// Maximum number of file ids to remember. Petrel uploads a forgotten picture again.
+const MAX_FILES: usize = 10_000;
+
 pub struct Slack {
     api: Arc<SlackApi>,
     /// Contains the pictures of cards.
@@ -95,7 +98,11 @@ impl Slack {
         let stored = stored.inspect_err(|error| tracing::warn!(%error, "cannot read a picture")).ok()??;
         match self.api.upload(&stored.alt, &stored.png).await {
             Ok(file) => {
-                self.files.lock().unwrap_or_else(PoisonError::into_inner).insert(id, file.clone());
+                let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+                if files.len() >= MAX_FILES {
+                    files.clear();
+                }
+                files.insert(id, file.clone());
                 Some(file)
             }
             Err(failure) => {

@@ -43,6 +43,9 @@ pub struct Handling {
     /// What people did with the incident and when, oldest first: `ann took over`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub interventions: Vec<(Timestamp, String)>,
+    /// Digests of the commands behind the last interventions, so that no command runs twice.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<crate::Digest>,
 }
 
 /// Evidence from the cluster and its metrics, collected soon after the incident opened.

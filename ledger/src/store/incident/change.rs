@@ -123,10 +123,7 @@ impl Ledger {
                 (select coalesce(json_agg(s), '[]')::text from silence s where until > $5) as "silences!",
                 (select coalesce(json_agg(alert), '[]')::text from trouble as alert
                     where going_on and cluster = $3 and name = any ($6)) as "nodes_down!",
-                (select coalesce(json_agg(alert), '[]')::text from (select * from trouble as alert
-                    where incident = $7 and going_on
-                    order by row_number() over (partition by name order by began_at, fingerprint), began_at, fingerprint
-                    limit 20) as alert) as "alerts!""#,
+                (select coalesce(json_agg(alert), '[]')::text from first_alerts($7) as alert) as "alerts!""#,
             incident.group_key,
             utc(since.attempts.unwrap_or(now)),
             incident.cluster,

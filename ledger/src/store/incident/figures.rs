@@ -94,8 +94,10 @@ impl Ledger {
     /// Returns statistics for each rule, based on healings since a time.
     pub async fn rule_figures(&self, since: Timestamp) -> Result<Vec<RuleFigures>> {
         let query = sqlx::query!(
-            r#"select row_to_json(a)::text as "attempt!", a.result, row_to_json(i)::text as "incident!"
-               from attempt a join incident i on i.id = a.incident where a.at >= $1"#,
+            r#"select row_to_json(a)::text as "attempt!", a.result,
+                   -- A join would read all incidents.
+                   (select row_to_json(i)::text from incident i where i.id = a.incident) as incident
+               from attempt a where a.at >= $1"#,
             utc(since)
         );
         let mut rows = query.fetch(&self.pool);
@@ -103,7 +105,7 @@ impl Ledger {
         while let Some(row) = rows.try_next().await.map_err(sql("read statistics about rules"))? {
             let attempt = self.parse_or_ignore::<AttemptRow>("attempt", &row.attempt);
             let attempt = attempt.and_then(|attempt| attempt.attempt(self));
-            let incident = self.signed_incidents(&[row.incident]).pop();
+            let incident = self.signed_incidents(row.incident.as_slice()).pop();
             let Some((attempt, (incident, _))) = attempt.zip(incident) else { continue };
             let (figures, durations) = rules.entry(attempt.rule).or_default();
             figures.begun += 1;

@@ -165,13 +165,10 @@ impl Ledger {
     }
 
     /// Returns up to 20 active alerts of an incident, each with its last firing event. The oldest
-    /// alert of each name comes first, so that many alerts with one name hide no others.
+    /// alert of each name and severity comes first, so that many similar alerts hide no others.
     pub async fn alerts(&self, id: IncidentId) -> Result<Vec<(Alert, Event)>> {
         let query = sqlx::query_scalar!(
-            r#"select row_to_json(alert)::text as "alert!" from trouble as alert
-               where incident = $1 and going_on
-               order by row_number() over (partition by name order by began_at, fingerprint), began_at, fingerprint
-               limit 20"#,
+            r#"select row_to_json(alert)::text as "alert!" from first_alerts($1) as alert"#,
             id.0
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read alerts"))?;

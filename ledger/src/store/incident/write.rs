@@ -176,7 +176,8 @@ async fn end_attempt(
     query.execute(tx).await.map(drop).map_err(sql("end a healing"))
 }
 
-async fn write_silence(tx: &mut PgConnection, keys: &Keys, silence: &Silence) -> Result<()> {
+/// Returns false if a silence with this id exists.
+async fn write_silence(tx: &mut PgConnection, keys: &Keys, silence: &Silence) -> Result<bool> {
     let (id, until, doc) = (silence.id, silence.until, document(silence));
     let query = sqlx::query!(
         "insert into silence (id, doc, until, signature) values ($1, $2::text::json, $3, $4) on conflict (id) do nothing",
@@ -185,23 +186,33 @@ async fn write_silence(tx: &mut PgConnection, keys: &Keys, silence: &Silence) ->
         utc(until),
         keys.sign("silence", &signed::silence(id, until, &doc))
     );
-    query.execute(tx).await.map(drop).map_err(sql("write a silence"))
+    Ok(query.execute(tx).await.map_err(sql("write a silence"))?.rows_affected() > 0)
 }
 
 impl Ledger {
-    /// Stores a silence that belongs to no single incident, with its log entry. Makes the open
-    /// incidents of its cluster due at once.
-    pub async fn store_silence(&self, silence: &Silence, entry: HealingEntry, now: Timestamp) -> Result<()> {
+    /// Stores silences of a cluster that belong to no single incident, with their log entries.
+    /// Makes the cluster's open incidents due at once. Stores nothing and returns false if one of
+    /// the ids exists.
+    pub async fn store_silences(
+        &self,
+        silences: &[Silence],
+        entries: &[HealingEntry],
+        now: Timestamp,
+    ) -> Result<bool> {
         let db_error = sql("store a silence");
-        let cluster = silence.matcher.cluster.as_deref();
+        let cluster = silences.first().and_then(|silence| silence.matcher.cluster.as_deref());
         let mut tx = self.begin().await.map_err(db_error)?;
         // Take the lock of `change_incident`, so that every later decision sees the silence.
         let query =
             sqlx::query("select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce($1, '')))")
                 .bind(cluster);
         query.execute(&mut *tx).await.map_err(db_error)?;
-        write_silence(&mut tx, &self.keys, silence).await?;
-        record_all(&mut tx, &[entry], now).await?;
+        for silence in silences {
+            if !write_silence(&mut tx, &self.keys, silence).await? {
+                return Ok(false);
+            }
+        }
+        record_all(&mut tx, entries, now).await?;
         // Lock incidents in the same order as `apply_event_batch` to avoid deadlocks.
         let query = sqlx::query(
             "/* silence.wake */ update incident set due_at = least(due_at, $2) where id in
@@ -212,6 +223,6 @@ impl Ledger {
         query.execute(&mut *tx).await.map_err(db_error)?;
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Incident);
-        Ok(())
+        Ok(true)
     }
 }
