@@ -59,7 +59,9 @@ impl Ledger {
             r#"/* inventory.drift */ with newest as (
                  select distinct on (v.cluster, v.kind, v.namespace, v.name) v.*, o.uid
                  from object_version v join known_object o on o.cluster = v.cluster and o.kind = v.kind
-                     and o.namespace = v.namespace and o.name = v.name and o.gone_at is null
+                     and o.namespace = v.namespace and o.name = v.name
+                     -- `is true` hides the index of existing objects, with which this join can be quadratic.
+                     and (o.gone_at is null) is true
                  where v.cluster = any ($1) and ($2::text is null or v.namespace = $2)
                      and ($3::uuid is null or o.uid = $3)
                  order by v.cluster, v.kind, v.namespace, v.name, v.number desc)
