@@ -202,8 +202,9 @@ async fn ensure_none_is_being_applied(context: &PlanContext<'_>) -> Result<()> {
         })
     };
     let others = overlap::running_in_cluster(context, ledger::RequestFilter::default()).await?;
-    // A temporary change lasts long, and the answer warns about it.
-    let lasting = others.iter().filter(|other| other.plan.flow.undo != UndoWhen::Always);
+    // Temporary changes and drills last long, and end by themselves.
+    let lasting =
+        others.iter().filter(|other| other.plan.flow.undo != UndoWhen::Always && !other.plan.is_drill());
     let steps = lasting.flat_map(|other| other.plan.steps.iter());
     match steps.filter_map(|step| step.for_display().object()).find(is_in_file) {
         Some(ObjectRef { kind, name, .. }) => Err(PlanError::Occupied(format!(

@@ -114,17 +114,20 @@ async fn a_join_that_kubespray_could_not_finish_is_undone() {
 }
 
 #[tokio::test]
-async fn a_reset_that_has_begun_cannot_be_undone() {
+async fn the_undo_of_a_reset_removes_its_job_but_keeps_the_cordon() {
     let env = environment("nodes_reset", &["remove-node.yml"]).await;
     env.practice.apply(practice::node(7));
     let id = env.ask("node-reset cm/inventory --machines node-7").await.unwrap();
-    let view = env.until(id, |view| view.asks().is_some() || view.request.state.is_final()).await;
+    let view = env.until(id, |view| view.asks().is_some()).await;
     assert!(!view.request.plan.permanent_steps().is_empty(), "the card warns about that");
     let ann = "console:ann".parse().unwrap();
     env.gate.answer(RunAnswer::new(id, &ann, RunChoice::Undo), Timestamp::now()).await.unwrap();
-    env.ledger.cancel(id, &ann, None, None, Timestamp::now()).await.unwrap();
-    let (state, note) = env.end(id).await;
-    assert_ne!(state, RequestState::RolledBack, "{note}");
+    let (_, note) = env.end(id).await;
+    let job = view.request.plan.steps.iter().find_map(|step| match step.for_display() {
+        Step::Create { object, .. } => Some(&object.name),
+        _ => None,
+    });
+    assert_eq!(env.practice.get("batch/v1", "Job", Some("default"), job.unwrap()), None, "{note}");
     let node = env.practice.get("v1", "Node", None, "node-7").unwrap();
     assert_eq!(node["spec"]["unschedulable"], true);
 }
