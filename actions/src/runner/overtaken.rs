@@ -84,8 +84,8 @@ fn may_overwrite(one: &Step, other: &Step) -> bool {
         || needed_cordons(other).any(|cordon| may_overwrite(one, &cordon))
 }
 
-/// Returns the cordons that a drain relies on. A plan has no cordon step for a node that is
-/// already cordoned.
+/// Returns the cordons that a drain relies on.
+/// A plan has no cordon step for a node that is already cordoned.
 fn needed_cordons(step: &Step) -> impl Iterator<Item = Step> {
     let nodes = if let Step::Drain { nodes, .. } = step { nodes.as_slice() } else { &[] };
     nodes.iter().map(|node| Step::Patch {

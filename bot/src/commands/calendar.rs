@@ -122,8 +122,8 @@ async fn end_maintenance(
 }
 
 /// Returns the id of a command's silence with this index. The inbox or an API client can repeat a
-/// command, which then gets the same ids. Otherwise a second `--end` would cancel planned
-/// maintenance.
+/// command, which then gets the same ids.
+/// Otherwise a second `--end` would cancel planned maintenance.
 fn silence_id(caller: &Caller, command: &OwnLine, index: usize) -> Uuid {
     let Digest(hash) = Digest::of(&json!([caller.key, hide_typed(&command.canonical), index]));
     Uuid::from_bytes(std::array::from_fn(|at| hash[at]))

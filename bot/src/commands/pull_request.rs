@@ -28,17 +28,36 @@ pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Re
     if let Some(refusal) = app.gate.refuses_pull_request(&view.request, actor, now).await? {
         return Ok(Reply::Refused(refusal));
     }
-    let opened = match view.pull_request {
-        Some(known) => Ok(known),
-        None => {
-            // A separate task stores the pull request even if the caller disconnects.
-            let task = tokio::spawn(open_and_store(app.clone(), view.request, actor.clone(), now));
-            match tokio::time::timeout(GIT_HOST_TIMEOUT, task).await {
-                Ok(Ok(opened)) => opened?,
-                _ => Err("the Git host is slow; the card shows the pull request if it opens later".into()),
-            }
-        }
+    if let Some(known) = view.pull_request {
+        return Ok(reply(Ok(known)));
+    }
+    // A separate task stores the pull request even if the caller disconnects.
+    let task = tokio::spawn(open_and_store(app.clone(), view.request, actor.clone(), now));
+    match tokio::time::timeout(GIT_HOST_TIMEOUT, task).await {
+        Ok(Ok(answer)) => answer,
+        _ => Ok(reply(Err("the Git host is slow; the card shows the pull request if it opens later".into()))),
+    }
+}
+
+async fn open_and_store(
+    app: App,
+    request: Request,
+    actor: Actor,
+    now: Timestamp,
+) -> Result<Reply, LedgerError> {
+    let link = app.config.address(&format!("/requests/{}", request.id));
+    let opened = match app.clusters.get(&request.plan.target.cluster) {
+        Ok(cluster) => git::open(&app.config.git, &cluster, &request, &link).await,
+        Err(error) => Err(error.to_string()),
     };
+    if let Ok(pull) = &opened {
+        app.ledger.store_pull_request(request.id, pull, actor.as_str(), now).await?;
+    }
+    Ok(reply(opened))
+}
+
+/// Describes a pull request, or why the Git host has not opened it.
+fn reply(opened: Result<PullRequest, String>) -> Reply {
     let (tone, title, text) = match opened {
         Ok(pull) => match pull.state {
             PullState::Open => (Tone::Good, "The pull request is open", pull.url),
@@ -51,23 +70,5 @@ pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Re
         },
         Err(why) => (Tone::Bad, "Cannot open the pull request", without_backticks(&why)),
     };
-    Ok(Reply::private(Card { text: Some(text), ..Card::titled(tone, title) }))
-}
-
-/// Returns the new pull request, or why the Git host has not opened it.
-async fn open_and_store(
-    app: App,
-    request: Request,
-    actor: Actor,
-    now: Timestamp,
-) -> Result<Result<PullRequest, String>, LedgerError> {
-    let link = app.config.address(&format!("/requests/{}", request.id));
-    let opened = match app.clusters.get(&request.plan.target.cluster) {
-        Ok(cluster) => git::open(&app.config.git, &cluster, &request, &link).await,
-        Err(error) => Err(error.to_string()),
-    };
-    if let Ok(pull) = &opened {
-        app.ledger.store_pull_request(request.id, pull, actor.as_str(), now).await?;
-    }
-    Ok(opened)
+    Reply::private(Card { text: Some(text), ..Card::titled(tone, title) })
 }
