@@ -278,6 +278,21 @@ async fn a_slow_message_delays_no_other_intake() {
     assert_eq!(call(&app, request.body(body).unwrap()).await, (200, "{}".into()));
 }
 
+#[tokio::test]
+async fn simultaneous_messages_of_many_intakes_do_not_block_the_database_connections() {
+    let names = ["a", "b", "c", "d", "e", "f"];
+    let app = app("otlp_many", &names.map(|name| INTAKE.replace("collector", name)).concat()).await;
+    let calls = names.map(|name| {
+        let request = Request::post(format!("/hook/otlp/{name}/v1/logs"))
+            .header("authorization", format!("Bearer {}", token("COLLECTOR")))
+            .header("content-type", "application/json");
+        call(&app, request.body(Body::from(logs("order placed", &[]).to_string())).unwrap())
+    });
+    for (status, answer) in futures::future::join_all(calls).await {
+        assert_eq!(status, 200, "{answer}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_large_message_is_read_in_the_queue_of_its_intake() {
     let app = app("otlp_queue", INTAKE).await;

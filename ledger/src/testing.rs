@@ -42,6 +42,18 @@ pub async fn allow_one_write_per_worker(owner_url: &str) {
     execute_as_owner(owner_url, trigger.into()).await;
 }
 
+/// Makes [`Ledger::wake_run`] take a tenth of a second.
+pub async fn slow_down_wakes(owner_url: &str) {
+    let trigger = "
+        create function sleep_briefly() returns trigger language plpgsql as $$ begin
+            perform pg_sleep(0.1);
+            return new;
+        end $$;
+        create trigger slow_wake before update on run for each row
+        when (old.waits_for is not null and new.waits_for is null) execute function sleep_briefly()";
+    execute_as_owner(owner_url, trigger.into()).await;
+}
+
 /// Deletes the seals after position `seq` with their entries, like a failover that loses commits.
 pub async fn lose_entries_after(owner_url: &str, seq: i64) {
     let statements = format!(

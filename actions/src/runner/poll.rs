@@ -6,14 +6,13 @@ use super::live;
 use super::worker::Runner;
 use crate::identity;
 use crate::runner::lease::Result;
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
 use ledger::{DueRun, LedgerError, RunId, Ticker};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio::task::{self, JoinSet};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -37,39 +36,38 @@ pub(super) async fn preempt_waiting_runs(runner: Arc<Runner>, stop: Cancellation
 pub(super) async fn wake(runner: Arc<Runner>, stop: CancellationToken) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
     let mut places: HashMap<String, Arc<Semaphore>> = HashMap::new();
-    let (mut checks, mut in_progress) = (FuturesUnordered::new(), HashSet::new());
-    loop {
-        tokio::select! {
-            Some(run) = checks.next() => {
-                in_progress.remove(&run);
+    // Each check needs its own task. A future in this task would keep its database connection
+    // without making progress, while `due_runs` waits for a connection.
+    let mut checks = JoinSet::new();
+    let mut in_progress: HashMap<task::Id, RunId> = HashMap::new();
+    while ticker.next().await {
+        let due = runner.ledger.due_runs().await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read waiting runs; trying again");
+            Vec::new()
+        });
+        while let Some(ended) = checks.try_join_next_with_id() {
+            in_progress.remove(&ended.map_or_else(|error| error.id(), |(task, ())| task));
+        }
+        for due in due {
+            let run = due.run;
+            if in_progress.values().any(|checked| *checked == run) {
+                continue;
             }
-            goes_on = ticker.next() => {
-                if !goes_on {
-                    return;
-                }
-                let due = runner.ledger.due_runs().await.unwrap_or_else(|error| {
-                    tracing::warn!(%error, "cannot read waiting runs; trying again");
-                    Vec::new()
-                });
-                for due in due.into_iter().filter(|due| in_progress.insert(due.run)) {
-                    let cluster = due.watch.as_ref().map(|watch| watch.cluster.clone()).unwrap_or_default();
-                    let places = places.entry(cluster).or_insert_with(|| Arc::new(Semaphore::new(AT_ONCE)));
-                    checks.push(check(&runner, places.clone(), due));
-                }
-            }
+            let cluster = due.watch.as_ref().map(|watch| watch.cluster.clone()).unwrap_or_default();
+            let places = places.entry(cluster).or_insert_with(|| Arc::new(Semaphore::new(AT_ONCE)));
+            in_progress.insert(checks.spawn(check(runner.clone(), places.clone(), due)).id(), run);
         }
     }
 }
 
 /// Checks a run when its cluster's semaphore has a permit, or at the run's deadline.
-async fn check(runner: &Runner, places: Arc<Semaphore>, due: DueRun) -> RunId {
+async fn check(runner: Arc<Runner>, places: Arc<Semaphore>, due: DueRun) {
     let left = due.until.map(|until| Timestamp::now().duration_until(until));
     let left = left.and_then(|left| Duration::try_from(left).ok()).unwrap_or_default();
     let _place = timeout(left, places.acquire()).await;
-    if let Err(error) = wake_if_ready(runner, &due).await {
+    if let Err(error) = wake_if_ready(&runner, &due).await {
         tracing::warn!(%error, run.id = %due.run, "cannot wake a waiting run; trying again");
     }
-    due.run
 }
 
 async fn wake_if_ready(runner: &Runner, due: &DueRun) -> Result<(), LedgerError> {

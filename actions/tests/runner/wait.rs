@@ -5,8 +5,8 @@ use super::plans::{SCALE, all_replicas, answer, ask, asked, environment, has_rep
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     APPROVAL_LASTS_S, Condition, CountSelection, Flow, Item, MaskedPlanWithDigest, Phase, Plan,
-    PolledConditions, QuestionKind, QueueDepth, Request, RequestId, RequestState, RunChoice, RunWait, Step,
-    StepEnding, StepState, UndoWhen,
+    PolledConditions, QuestionKind, QueueDepth, Request, RequestId, RequestOrigin, RequestState, RunChoice,
+    RunWait, Step, StepEnding, StepState, UndoWhen, testing,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -49,6 +49,32 @@ async fn a_waiting_run_has_no_worker_and_no_place_below_a_cap_but_keeps_its_targ
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(all_replicas(&env), [4, 3, 3]);
     env.ends(next, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn many_waits_that_end_together_do_not_block_the_database_connections() {
+    const WAITS_FOR: &str = "the test begins";
+    let env = Environment::new("steps_many_waits").await;
+    let (ledger, now) = (&env.ledger, Timestamp::now());
+    let mut ids = Vec::new();
+    for name in (0..70).map(|number| format!("app-{number}")) {
+        let (ask, plan) = (testing::ask(&name), testing::plan(&name));
+        let masked = testing::masked_plan(&plan);
+        let request = Request::new(RequestId::new(), ask, masked, testing::allow(), "policy".into(), now);
+        ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
+        ids.push(request.id);
+    }
+    for claim in ledger.claim_runs("w0", testing::PATIENCE, ids.len(), now).await.unwrap() {
+        ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({}), now).await.unwrap();
+        ledger.pause_run(&claim.fence, &RunWait::new(WAITS_FOR, now, now), now).await.unwrap();
+    }
+    testing::slow_down_wakes(&env.owner_url).await;
+    let _runner = env.runner("w1").await;
+    eventually("all runs to wake", async || {
+        let views = futures::future::join_all(ids.iter().map(|id| env.view(*id))).await;
+        !views.iter().any(|view| view.run.as_ref().unwrap().waits_for.as_deref() == Some(WAITS_FOR))
+    })
+    .await;
 }
 
 /// Writes the record of a step that is done, as a worker does.

@@ -109,7 +109,10 @@ impl Ledger {
         let query = sqlx::query!(
             "/* event.receive */ with received as (
                  select * from unnest($3::text[], $4::text[], $5::text[]) with ordinality as given (key, body, signature, nth)),
-             new as (insert into event (key, at) select key, $2 from received on conflict (key) do nothing returning key)
+             -- Sort the keys, so that two messages with the same events cannot deadlock.
+             new as (
+                 insert into event (key, at) select key, $2 from received order by key
+                 on conflict (key) do nothing returning key)
              insert into event_waiting (source, body, at, key, signature)
              select $1, body::json, $2, key, signature from received join new using (key) order by nth",
             intake,

@@ -6,8 +6,9 @@ use crate::store::time::utc;
 use crate::{Ledger, Result, sql};
 use jiff::Timestamp;
 use serde_json::Value;
-use sqlx::{Postgres, Transaction};
+use sqlx::{Executor, Postgres, Transaction};
 use std::collections::HashMap;
+use tokio::sync::SemaphorePermit;
 
 /// Maximum number of logs per intake whose state Petrel stores. The limit is needed because senders
 /// can invent any number of log names.
@@ -15,8 +16,9 @@ const MAX_LOGS_PER_INTAKE: i64 = 10_000;
 
 /// The state of some logs of one intake. Holds a lock on the intake until this value is stored or
 /// dropped.
-pub struct LogMemory {
+pub struct LogMemory<'l> {
     tx: Transaction<'static, Postgres>,
+    _permit: Option<SemaphorePermit<'l>>,
     intake: String,
     /// The state of each log, by its name. Logs without state have no entry.
     pub docs: HashMap<String, Value>,
@@ -26,8 +28,9 @@ pub struct LogMemory {
 
 impl Ledger {
     /// Locks the state of an intake, and reads the state of these logs.
-    pub async fn lock_log_memory(&self, intake: &str, logs: &[String]) -> Result<LogMemory> {
+    pub async fn lock_log_memory(&self, intake: &str, logs: &[String]) -> Result<LogMemory<'_>> {
         let db_error = sql("read the state of log rules");
+        let permit = self.log_memory_permits.acquire().await.ok();
         let mut tx = self.begin().await.map_err(db_error)?;
         let query =
             sqlx::query!("select pg_advisory_xact_lock(hashtext('petrel.log_memory'), hashtext($1))", intake);
@@ -45,7 +48,7 @@ impl Ledger {
             sqlx::query_scalar!(r#"select count(*) as "count!" from log_memory where intake = $1"#, intake);
         let count = query.fetch_one(&mut *tx).await.map_err(db_error)?;
         let room = usize::try_from(MAX_LOGS_PER_INTAKE - count).unwrap_or(0);
-        Ok(LogMemory { tx, intake: intake.into(), docs, room })
+        Ok(LogMemory { tx, _permit: permit, intake: intake.into(), docs, room })
     }
 
     /// Returns up to 500 logs that have received nothing since `before`, grouped by intake.
@@ -62,7 +65,12 @@ impl Ledger {
     }
 }
 
-impl LogMemory {
+impl LogMemory<'_> {
+    /// Keeps the lock during long work. Postgres ends a transaction that is idle for 30 seconds.
+    pub async fn keep_alive(&mut self) -> Result<()> {
+        self.tx.execute("select").await.map(drop).map_err(sql("keep the state of log rules locked"))
+    }
+
     /// Replaces the state of these logs. Deletes the state of logs with `None`.
     pub async fn store(mut self, changed: Vec<(String, Option<Value>)>, now: Timestamp) -> Result<()> {
         let db_error = sql("store the state of log rules");

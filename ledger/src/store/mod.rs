@@ -145,6 +145,8 @@ pub struct Ledger {
     /// Limits how many callers wait for the lock of a cluster, because each waiting caller occupies
     /// a connection of the pool.
     cluster_lock_permits: Arc<Semaphore>,
+    /// Limits how many callers hold a [`LogMemory`], because each of them needs a second connection.
+    log_memory_permits: Arc<Semaphore>,
 }
 
 /// How to connect to the database.
@@ -170,6 +172,7 @@ impl Ledger {
             ignored: Arc::default(),
             unknown_identities: Arc::default(),
             cluster_lock_permits: Arc::new(Semaphore::new(quarter_of_pool)),
+            log_memory_permits: Arc::new(Semaphore::new(quarter_of_pool)),
         })
     }
 

@@ -37,7 +37,7 @@ pub(super) async fn read(
     }
     own.load(&healer.rules.current());
     let names: Vec<String> = logs.keys().cloned().collect();
-    let memory = healer.ledger.lock_log_memory(intake, &names).await?;
+    let mut memory = healer.ledger.lock_log_memory(intake, &names).await?;
     let mut room = memory.room;
     let (mut all_changed, mut all_known) = (Vec::new(), Vec::new());
     for (name, lines) in logs {
@@ -61,6 +61,7 @@ pub(super) async fn read(
         // the sender repeats its message, and the findings get the same ids again.
         if report != Report::default() {
             store(healer, intake, &cluster, report, now).await?;
+            memory.keep_alive().await?;
         }
         all_changed.extend(changed.map(|doc| (name.clone(), doc)));
         all_known.extend(known.map(|known| (name, known)));
