@@ -13,6 +13,10 @@ pub(crate) const PREVIOUS: &str = "petrel.dev/previous-hpa";
 const API: &str = "autoscaling/v2";
 const KIND: &str = "HorizontalPodAutoscaler";
 const MAX_AUTOSCALERS: u32 = 5_000;
+/// Limits for an HPA's `scaleUp` or `scaleDown` rules. They bound the time to compute a proposal.
+/// Kubernetes has the same time limit, but does not check the annotation [`PREVIOUS`].
+const MAX_POLICIES: usize = 10;
+const MAX_RULE_TIME: Duration = Duration::from_secs(3600);
 
 /// Returns the HPAs that scale this workload.
 pub(crate) async fn of_workload(cluster: &Cluster, workload: &ObjectRef) -> Result<Vec<Value>, ClusterError> {
@@ -76,14 +80,14 @@ pub(crate) fn autoscaler(hpa: &Value, resource: &str) -> Result<Autoscaler, Stri
         min,
         max,
         target: u32::try_from(percent).unwrap_or(u32::MAX),
-        up: rules(&behavior["scaleUp"], ScalingRules::up()),
-        down: rules(&behavior["scaleDown"], ScalingRules::down()),
+        up: rules(&behavior["scaleUp"], ScalingRules::up())?,
+        down: rules(&behavior["scaleDown"], ScalingRules::down())?,
     })
 }
 
-fn rules(behavior: &Value, usual: ScalingRules) -> ScalingRules {
+fn rules(behavior: &Value, usual: ScalingRules) -> Result<ScalingRules, String> {
     let policies = behavior["policies"].as_array().map(|all| all.iter().filter_map(policy).collect());
-    ScalingRules {
+    let rules = ScalingRules {
         window: behavior["stabilizationWindowSeconds"].as_u64().map_or(usual.window, Duration::from_secs),
         policies: policies.unwrap_or(usual.policies),
         select: match behavior["selectPolicy"].as_str() {
@@ -92,7 +96,14 @@ fn rules(behavior: &Value, usual: ScalingRules) -> ScalingRules {
             Some(_) => Select::Max,
             None => usual.select,
         },
+    };
+    if rules.policies.len() > MAX_POLICIES {
+        return Err(format!("the HPA has more than {MAX_POLICIES} scaling policies in one direction"));
     }
+    if rules.window > MAX_RULE_TIME || rules.policies.iter().any(|policy| policy.period > MAX_RULE_TIME) {
+        return Err("a window or period in the HPA's `behavior` is longer than an hour".into());
+    }
+    Ok(rules)
 }
 
 fn policy(policy: &Value) -> Option<ScalingPolicy> {
@@ -145,6 +156,21 @@ pub(crate) fn previous(hpa: &Value) -> Option<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rules_that_would_take_too_long_to_simulate_are_refused() {
+        let with = |up: Value| {
+            let metric = json!({"resource": {"name": "cpu", "target": {"averageUtilization": 50}}});
+            autoscaler(&json!({"spec": {"metrics": [metric], "behavior": {"scaleUp": up}}}), "cpu")
+        };
+        let policy = |seconds: u64| json!({"type": "Pods", "value": 1, "periodSeconds": seconds});
+        assert!(
+            with(json!({"stabilizationWindowSeconds": 3600, "policies": vec![policy(1800); 10]})).is_ok()
+        );
+        assert!(with(json!({"stabilizationWindowSeconds": 3601})).is_err());
+        assert!(with(json!({"policies": [policy(u64::MAX)]})).is_err());
+        assert!(with(json!({"policies": vec![policy(15); 11]})).is_err());
+    }
 
     fn hpa(behavior: Value) -> Value {
         json!({"spec": {"minReplicas": 2, "maxReplicas": 20, "behavior": behavior, "metrics": [

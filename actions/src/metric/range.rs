@@ -52,10 +52,13 @@ impl Range {
     }
 
     /// Converts points to a series for a forecast, with NaN for missing samples.
-    /// Returns `None` if there are no points.
+    /// Returns `None` if the range contains no points.
     pub fn series(&self, points: &[(i64, f64)]) -> Option<Series> {
-        let first = points.iter().find(|(_, value)| value.is_finite())?.0;
-        let place = |at: i64| usize::try_from((at - first).div_euclid(self.step)).ok();
+        // A wrong time in an answer must not decide the length of the series. Some servers shift
+        // their points by up to one step.
+        let earliest = self.start.saturating_sub(self.step);
+        let first = points.iter().find(|(at, value)| *at >= earliest && value.is_finite())?.0;
+        let place = |at: i64| usize::try_from(at.checked_sub(first)?.div_euclid(self.step)).ok();
         let mut values = vec![f64::NAN; place(self.end)? + 1];
         for (at, value) in points {
             if let Some(slot) = place(*at).and_then(|place| values.get_mut(place)) {
@@ -72,6 +75,14 @@ mod tests {
 
     fn at(second: i64) -> Timestamp {
         Timestamp::from_second(second).unwrap()
+    }
+
+    #[test]
+    fn points_outside_of_the_range_do_not_lengthen_a_series() {
+        let range = Range::before(at(6000), Duration::from_secs(120), Duration::from_secs(60));
+        let points = [(i64::MIN, 1.0), (0, 1.0), (5940, 2.0), (i64::MAX, 1.0)];
+        assert_eq!(range.series(&points).unwrap().values().len(), 2);
+        assert!(range.series(&[(0, 1.0), (i64::MAX, 1.0)]).is_none());
     }
 
     #[test]

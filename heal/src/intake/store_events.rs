@@ -106,6 +106,10 @@ fn prepare_for_storage(intake: &str, deduplicate: Deduplicate, event: Event, now
         hash.update((part.len() as u64).to_be_bytes());
         hash.update(part);
     }
+    if event.origin == Origin::Event && deduplicate == Deduplicate::ById {
+        // The same program in two clusters can choose the same ids.
+        hash.update(event.subject.cluster.as_deref().unwrap_or_default());
+    }
     if deduplicate == Deduplicate::ByContent {
         // `json!` sorts the keys of objects, so equal events have the same text.
         hash.update(json!(event).to_string());
@@ -115,8 +119,9 @@ fn prepare_for_storage(intake: &str, deduplicate: Deduplicate, event: Event, now
         }
     }
     // Limit the times only after hashing them, so that a repeated event has the same key.
-    event.started = event.started.min(now);
-    event.ended = event.ended.map(|ended| ended.min(now));
+    // Subtracting a period from a time before 1970 could overflow.
+    let limit = |time: Timestamp| time.max(Timestamp::UNIX_EPOCH).min(now);
+    (event.started, event.ended) = (limit(event.started), event.ended.map(limit));
     NewEvent { key: hex::encode(&hash.finalize()[..20]), event }
 }
 
@@ -146,6 +151,31 @@ mod tests {
         let context = IntakeContext { scope: AllowedClusters::Any(None), received: Timestamp::UNIX_EPOCH };
         let event = cloud_event::structured(body.to_string().as_bytes(), context).unwrap().events.remove(0);
         assert_eq!(without_secrets(event).labels["secret"], HIDDEN);
+    }
+
+    fn stored_cloud_event(cluster: &str, time: &str) -> NewEvent {
+        let data = json!({"cluster": cluster});
+        let body =
+            json!({"specversion": "1.0", "id": "1", "source": "/d", "type": "t", "time": time, "data": data});
+        let received = Timestamp::from_second(1_800_000_000).unwrap();
+        let context = IntakeContext { scope: AllowedClusters::Any(None), received };
+        let event = cloud_event::structured(body.to_string().as_bytes(), context).unwrap().events.remove(0);
+        prepare_for_storage("bus", Deduplicate::ById, event, received)
+    }
+
+    #[test]
+    fn cloud_events_of_two_clusters_can_have_the_same_id() {
+        let key = |cluster| stored_cloud_event(cluster, "2027-01-01T00:00:00Z").key;
+        assert_ne!(key("prod-eu"), key("prod-us"));
+        assert_eq!(key("prod-eu"), key("prod-eu"));
+    }
+
+    #[test]
+    fn no_event_begins_before_1970() {
+        assert_eq!(
+            stored_cloud_event("prod", "-009999-01-02T02:00:00Z").event.started,
+            Timestamp::UNIX_EPOCH
+        );
     }
 
     #[test]

@@ -206,7 +206,8 @@ async fn handshake(
     else {
         return Err(Disconnect::Lost("the Discord gateway did not begin with a Hello event".into()));
     };
-    let interval = Duration::from_millis(interval.max(1));
+    // Only heartbeats reveal a dead connection. Discord asks for one about every 41 seconds.
+    let interval = Duration::from_millis(interval.clamp(1, 120_000));
     let token = discord.api.token().expose_secret();
     let first = match session.resume(token) {
         Some(resume) => resume,

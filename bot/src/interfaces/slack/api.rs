@@ -22,6 +22,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 const FORM_TIMEOUT: Duration = Duration::from_millis(2_300);
 /// Delay after a rate limit if Slack sends no `Retry-After`.
 const LIMITED: Duration = Duration::from_secs(10);
+/// A wrong `Retry-After` must not silence a room until Petrel restarts.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// Maximum number of messages to search. Petrel asks for them in one call, because it reserves only
 /// one call of the rate limit.
 const SEARCHED: usize = 300;
@@ -364,7 +366,7 @@ fn failure(error: SlackClientError) -> SlackFailure {
             }
         },
         SlackClientError::RateLimitError(error) => {
-            SlackFailure::Limited(error.retry_after.unwrap_or(LIMITED))
+            SlackFailure::Limited(error.retry_after.unwrap_or(LIMITED).min(MAX_RETRY_AFTER))
         }
         SlackClientError::HttpError(error) if error.status_code.is_client_error() => {
             let body: Option<serde_json::Value> =

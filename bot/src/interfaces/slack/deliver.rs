@@ -25,6 +25,8 @@ use std::time::{Duration, Instant};
 /// The attempts take about six seconds in total. If all fail, Petrel posts the card without the
 /// picture.
 const PICTURE_ATTEMPTS: u32 = 5;
+/// Half the time limit of a delivery. The other half is for the card itself.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(4);
 /// Delay before retrying a post whose outcome is unknown, because Slack may still process it.
 const UNCLEAR: Duration = Duration::from_secs(1);
 /// Delay before the next call after Slack rejected the token.
@@ -96,7 +98,8 @@ impl Slack {
         }
         let stored = self.ledger.picture(id).await;
         let stored = stored.inspect_err(|error| tracing::warn!(%error, "cannot read a picture")).ok()??;
-        match self.api.upload(&stored.alt, &stored.png).await {
+        let upload = tokio::time::timeout(UPLOAD_TIMEOUT, self.api.upload(&stored.alt, &stored.png)).await;
+        match upload.inspect_err(|_| tracing::warn!("Slack did not accept a picture in time")).ok()? {
             Ok(file) => {
                 let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
                 if files.len() >= MAX_FILES {

@@ -12,6 +12,7 @@ use chrono::{
 };
 use chrono_tz::Tz;
 use jiff::Timestamp;
+use std::collections::HashMap;
 
 /// Petrel searches for repetitions of an event for at most this many days after its first
 /// occurrence.
@@ -68,9 +69,15 @@ pub fn shifts(
     {
         event.check_rule(from)?;
     }
+    let mut moved: HashMap<_, Vec<Exception>> = HashMap::new();
+    for event in &events {
+        moved.entry(event.uid).or_default().extend(event.replaces);
+    }
     let shifts = events.iter().filter(|event| event.unsupported_rule.is_none()).flat_map(|event| {
-        let moved = events.iter().filter(|other| other.uid == event.uid).filter_map(|other| other.replaces);
-        let starts = event.starts([from, until], &moved.collect::<Vec<_>>()).into_iter();
+        let mut starts = event.starts([from, until], &moved[&event.uid]);
+        // A long event that repeats can overlap itself thousands of times. Keep the last of these.
+        starts.drain(..starts.partition_point(|start| *start < from).saturating_sub(1));
+        let starts = starts.into_iter();
         starts.filter_map(|start| {
             let start = Timestamp::from_second(start.timestamp()).ok()?;
             Some(Shift { start, texts: event.texts.clone() })

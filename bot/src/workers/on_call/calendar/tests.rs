@@ -31,6 +31,12 @@ fn a_shift_ends_when_the_next_one_begins() {
 }
 
 #[test]
+fn an_event_that_overlaps_itself_is_one_shift() {
+    let endless = event("SUMMARY:Ann\nDTSTART:20000101T000000Z\nDURATION:P30000D\nRRULE:FREQ=DAILY");
+    assert_eq!(at(&endless, "2026-11-24T08:00:00Z"), ["Ann"]);
+}
+
+#[test]
 fn shifts_repeat_in_local_time_with_exceptions() {
     // Ann is on call every second week from Monday 9:00 to Monday 9:00 in Berlin.
     let ann = "UID:a
