@@ -154,6 +154,7 @@ async fn merge(host: &str) {
     assert_eq!(proposed, MANIFEST.replace("replicas: 3", "replicas: 6"));
     assert!(text.contains(&format!("/requests/{}", card.subject.unwrap().as_request())), "{text}");
     assert!(text.contains("Deployment checkout in prod-eu/shop"), "{text}");
+    assert!(text.contains("also changes every other cluster"), "{text}");
     let card = env.card("ops", "Succeeded").await;
     assert!(
         card.fields.contains(&bot::cards::CardField::new("Pull request", "https://git.example/7 (merged)")),

@@ -252,7 +252,13 @@ fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<Manif
     }
     let mut changed = vec![false; files.len()];
     for Edit { file, range, value } in edits {
-        let text = &mut files[file].text;
+        let ManifestFile { path, text } = &mut files[file];
+        // Flux fills such variables for each cluster, so a fixed value would change all clusters.
+        if text[range.clone()].contains("${") {
+            return Err(EditError::Refused(format!(
+                "{path} takes this value from a variable; change it by hand"
+            )));
+        }
         let new = match value {
             Value::String(new) => format_scalar_like(&text[range.clone()], &new),
             fields @ Value::Object(_) => indented_yaml(&text[..range.start], &fields),

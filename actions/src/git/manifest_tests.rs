@@ -47,6 +47,15 @@ fn edited(
 }
 
 #[test]
+fn a_variable_is_not_replaced_by_the_value_of_one_cluster() {
+    let manifest = MANIFEST.replace("replicas: 3", "replicas: ${replicas}").replace("1.42", "${tag}");
+    for change in [replicas(6), image("example/app:1.43")] {
+        let error = edited(&[("a.yaml", &manifest)], &[change], &[]).unwrap_err();
+        assert!(error.starts_with("a.yaml takes this value from a variable"), "{error}");
+    }
+}
+
+#[test]
 fn only_the_values_of_a_manifest_change() {
     let after = edited(&[("a/shop.yaml", MANIFEST)], &[replicas(6), image("example/app:1.43")], &[]);
     let expected = MANIFEST.replace("replicas: 3 ", "replicas: 6 ").replace("1.42", "1.43");

@@ -16,6 +16,9 @@ use std::collections::BTreeMap;
 
 /// Tolerated difference between the clocks of the Git host and the cluster.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(5);
+/// The policy has decided only about one cluster, and Petrel cannot see who else reads a file.
+const SHARED_FILES_WARNING: &str = "The merge also changes every other cluster that deploys these files. \
+    Settings in Argo CD or Flux can override the new value.";
 /// Petrel does not render manifests, so the pull request asks its reviewers to do that.
 const KUSTOMIZE_WARNING: &str = "\n\nCheck the output of `kustomize build` before you merge. A patch can \
     override this change, and an entry in `images` changes all containers with that image.";
@@ -56,7 +59,8 @@ pub async fn open(
         };
         let target = format!("{} {} in {place}", object.kind, object.name);
         let title = format!("{target}: set {}", fields.join(", "));
-        let text = format!("Applies the change from [this Petrel request]({link}) to {target}.{warning}");
+        let text = format!("Applies the change from [this Petrel request]({link}) to {target}.");
+        let text = format!("{text}\n\n{SHARED_FILES_WARNING}{warning}");
         repository.commit(&branch, &files, &format!("{title}\n\n{link}")).await?;
         return repository.open(&branch, &title, &text).await;
     }

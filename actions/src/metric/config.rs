@@ -78,6 +78,19 @@ impl PrometheusConfig {
         Ok(())
     }
 
+    /// Returns true if both configurations read the same series. Different credentials can select
+    /// different tenants of one server.
+    pub fn reads_same_series(&self, other: &PrometheusConfig) -> bool {
+        self.url.trim_end_matches('/') == other.url.trim_end_matches('/')
+            && (&self.labels, &self.user) == (&other.labels, &other.user)
+            && (&self.token_file, &self.token_env) == (&other.token_file, &other.token_env)
+    }
+
+    /// Returns true if a query lacks the labels that select this cluster on a shared server.
+    pub fn mixes_clusters(&self, promql: &str) -> bool {
+        !promql.contains("$labels") && !self.labels.values().all(|value| promql.contains(value))
+    }
+
     /// Returns all file paths. They are relative to the folder of the configuration file.
     pub fn files(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         [&mut self.token_file, &mut self.password_file, &mut self.ca_file].into_iter().flatten()

@@ -18,7 +18,7 @@ pub struct Objective {
     pub period: Duration,
     /// User-defined PromQL queries for good requests and for all requests.
     /// `None` means the built-in queries.
-    queries: Option<[String; 2]>,
+    pub queries: Option<[String; 2]>,
 }
 
 impl Objective {

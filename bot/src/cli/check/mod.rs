@@ -2,6 +2,7 @@
 
 mod cluster;
 mod database;
+mod metrics;
 mod policy;
 mod report;
 mod secrets;
@@ -41,7 +42,9 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
         report.error("compliance", &why, "correct [compliance]; see docs/AUDIT.md");
     }
     rooms(&config, &report);
-    healing(&config, &mut report);
+    let rules = RulesHandle::new(config.heal.rules.clone());
+    healing(&config, &rules, &mut report);
+    report.add(metrics::check(&config.clusters, &rules.current()));
     if config.slack.is_some() {
         report.add(slack::check(&config).await);
     }
@@ -126,8 +129,7 @@ fn rooms(config: &Config, report: &CheckReport) {
 }
 
 /// Checks the healing rules, the webhook intakes, and that some room shows incidents.
-fn healing(config: &Config, report: &mut CheckReport) {
-    let rules = RulesHandle::new(config.heal.rules.clone());
+fn healing(config: &Config, rules: &RulesHandle, report: &mut CheckReport) {
     match (&config.heal.rules, rules.reload()) {
         (None, _) if config.intakes.is_empty() => return,
         (None, _) => {
