@@ -93,3 +93,13 @@ fn people_on_call_can_use_break_glass_with_a_reason() {
     );
     assert_decision(restart_by("joe").break_glass().why("outage"), "refuse by default");
 }
+
+#[test]
+fn a_rule_for_changes_at_the_end_of_the_file_is_reported_as_unreachable() {
+    let rule = "[[rule]]\nname = 'late'\naction = '*'\nwhen = 'plan.risk == \"high\"'\ndecide = 'refuse'";
+    let text = format!("{}\n{rule}", include_str!("../../../docs/policy.example.toml"));
+    let Err(error) = actions::policy::Policy::parse("policy.toml", &text) else {
+        panic!("the rule would never apply")
+    };
+    assert!(error.to_string().contains("this rule is never reached"), "{error}");
+}
