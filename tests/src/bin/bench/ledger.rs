@@ -161,7 +161,7 @@ async fn verify(server: &PrivatePostgres) -> Result<()> {
     let owner = PgPool::connect(&owner_url).await?;
     sqlx::query(
         "insert into entry (at, kind, actor, request, body)
-         select now(), 'vote.approved', 'console:ann', gen_random_uuid(), $1::json from generate_series(1, $2::bigint)",
+         select now(), 'bench.verified', 'console:ann', gen_random_uuid(), $1::json from generate_series(1, $2::bigint)",
     )
     .bind(body().to_string())
     .bind(VERIFIED as i64)
@@ -181,7 +181,8 @@ async fn verify(server: &PrivatePostgres) -> Result<()> {
         let begun = Instant::now();
         let found = ledger.verify(&[], &[], |_, _| {}).await?;
         rates.push(VERIFIED as f64 / begun.elapsed().as_secs_f64());
-        ensure!(found.entries == VERIFIED && found.is_intact() && found.unsealed_total == 0, "{found:?}");
+        ensure!(found.is_intact(), "the log has faults, such as {:?}", found.faults.first());
+        ensure!((found.entries, found.unsealed_total) == (VERIFIED, 0), "{found:?}");
     }
     row("verify 1,000,000 entries", format!("{:.0} /s", median(&mut rates)), ">= 300000 /s");
     Ok(())
