@@ -5,15 +5,18 @@
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
 use crate::lines;
-use crate::objects::{event_time, redact, warnings_about};
+use crate::objects::{event_time, is_lost, redact, warnings_about};
 use crate::owner::object;
 use crate::shorten;
 use jiff::Timestamp;
 use ledger::ObjectRef;
 use serde_json::Value;
 use std::collections::HashSet;
+use std::time::Duration;
 
 const LINES: u32 = 6;
+/// Shorter than the caller's time limit, so that the card shows the warnings if a node is down.
+const LOG_TIMEOUT: Duration = Duration::from_secs(6);
 /// Maximum length of a line in characters.
 const WIDE: usize = 200;
 const REASONS: usize = 3;
@@ -35,9 +38,9 @@ pub async fn gather(
     name: &str,
     pod: Option<&str>,
 ) -> PodEvidence {
-    let (log, reasons) =
-        tokio::join!(log(cluster, namespace, kind, name, pod), reasons(cluster, Some(namespace), kind, name));
-    let (pod, log) = log.map_err(log_omitted_evidence).ok().flatten().unzip();
+    let log = tokio::time::timeout(LOG_TIMEOUT, log(cluster, namespace, kind, name, pod));
+    let (log, reasons) = tokio::join!(log, reasons(cluster, Some(namespace), kind, name));
+    let (pod, log) = log.unwrap_or(Ok(None)).map_err(log_omitted_evidence).ok().flatten().unzip();
     PodEvidence { pod, log: log.unwrap_or_default(), reasons }
 }
 
@@ -105,9 +108,10 @@ async fn log(
     Ok(Some((pod, log.into_iter().map(cut).collect())))
 }
 
-/// Orders pods by their problems: first unready pods, then pods with more restarts.
-fn trouble(pod: &Value) -> (bool, u64) {
-    items(&pod["status"]["containerStatuses"]).fold((false, 0), |(unready, restarts), status| {
-        (unready || status["ready"] != true, restarts + status["restartCount"].as_u64().unwrap_or(0))
-    })
+/// Orders pods by their problems: first unready pods, then pods with more restarts. Pods whose node
+/// is down come last, because their logs cannot be read.
+fn trouble(pod: &Value) -> (bool, bool, u64) {
+    let statuses = || items(&pod["status"]["containerStatuses"]);
+    let restarts = statuses().filter_map(|status| status["restartCount"].as_u64()).sum();
+    (!is_lost(pod, Timestamp::now()), statuses().any(|status| status["ready"] != true), restarts)
 }

@@ -3,10 +3,10 @@
 //! The amount of text is limited. The result says if a log was not read completely.
 
 use crate::cluster::{Cluster, ClusterError, Result};
-use crate::json::items;
+use crate::json::{has_condition, items};
 use crate::objects::{pods_of, redact};
 use crate::owner::object;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use regex::Regex;
 use serde_json::Value;
 use std::time::Duration;
@@ -15,6 +15,8 @@ const MAX_PODS: usize = 30;
 const MAX_BYTES: u32 = 512 << 10;
 /// How many container logs are read at the same time.
 const AT_ONCE: usize = 6;
+/// How long [`matching`] waits for logs. A call to a node that is down hangs for 30 seconds.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many log lines Petrel reads before the requested ones, to detect secrets. The name of a
 /// secret can be in an earlier line than its value.
 const CONTEXT_LINES: u32 = 200;
@@ -25,12 +27,12 @@ const MAX_TAIL_BYTES: u32 = 2 << 20;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MatchCount {
     pub lines: u64,
-    /// False if some logs were too long or there were too many pods to read.
+    /// False if some logs were too long or unreadable, or if there were too many pods to read.
     pub whole: bool,
 }
 
 /// Counts the matching log lines of a pod or workload in the last `since`.
-/// Includes the lines that containers wrote before a crash.
+/// Includes the lines that containers wrote before a crash. Fails only if every read fails.
 pub async fn matching(
     cluster: &Cluster,
     namespace: &str,
@@ -39,14 +41,28 @@ pub async fn matching(
     since: Duration,
     pattern: &Regex,
 ) -> Result<MatchCount> {
-    let pods = pods(cluster, namespace, kind, name).await?;
-    let runs: Vec<ContainerRun> = pods.iter().take(MAX_PODS).flat_map(container_runs).collect();
-    let asked = runs.into_iter().map(|run| read_log(cluster, namespace, run, since));
-    let texts: Vec<Option<String>> = stream::iter(asked).buffered(AT_ONCE).try_collect().await?;
+    let mut pods = pods(cluster, namespace, kind, name).await?;
     let mut found = MatchCount { lines: 0, whole: pods.len() <= MAX_PODS };
-    for text in texts.into_iter().flatten() {
-        found.lines += text.lines().filter(|line| pattern.is_match(line)).count() as u64;
-        found.whole &= text.len() < MAX_BYTES as usize;
+    pods.truncate(MAX_PODS);
+    // Read ready pods first, so that they do not wait for pods whose node is down.
+    pods.sort_by_key(|pod| !has_condition(pod, "Ready"));
+    let runs: Vec<ContainerRun> = pods.iter().flat_map(container_runs).collect();
+    let count = runs.len();
+    let reads = runs.into_iter().map(|run| read_log(cluster, namespace, run, since));
+    let reads = stream::iter(reads).buffer_unordered(AT_ONCE).take_until(tokio::time::sleep(COUNT_TIMEOUT));
+    let results: Vec<Result<Option<String>>> = reads.collect().await;
+    found.whole &= results.len() == count;
+    let has_answer = results.iter().any(Result::is_ok);
+    for result in results {
+        match result {
+            Ok(text) => {
+                let text = text.unwrap_or_default();
+                found.lines += text.lines().filter(|line| pattern.is_match(line)).count() as u64;
+                found.whole &= text.len() < MAX_BYTES as usize;
+            }
+            Err(_) if has_answer => found.whole = false,
+            Err(error) => return Err(error),
+        }
     }
     Ok(found)
 }

@@ -1,7 +1,8 @@
 //! Finds facts that alerts do not contain: a pod's workload and node, and a workload's replicas.
 
 use crate::cluster::{Cluster, ClusterError, Result, by_word};
-use crate::objects::{controller, pods_of, text};
+use crate::objects::{controller, is_lost, pods_of, text};
+use jiff::Timestamp;
 use ledger::{ObjectRef, api_group};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -62,7 +63,8 @@ pub async fn workload_kinds_named(
     Ok(futures::future::try_join_all(asked).await?.into_iter().flatten().collect())
 }
 
-/// Returns the name of a workload's first running pod, in alphabetical order.
+/// Returns the name of a workload's first running pod, in alphabetical order. Pods whose node is
+/// down come last.
 pub async fn running_pod(
     cluster: &Cluster,
     namespace: Option<&str>,
@@ -75,7 +77,8 @@ pub async fn running_pod(
     let running = pods
         .iter()
         .filter(|pod| pod["status"]["phase"] == "Running" && pod["metadata"]["deletionTimestamp"].is_null());
-    Ok(running.filter_map(|pod| pod["metadata"]["name"].as_str()).min().map(String::from))
+    let first = running.map(|pod| (is_lost(pod, Timestamp::now()), text(pod, "/metadata/name"))).min();
+    Ok(first.map(|(_, name)| name))
 }
 
 /// Returns the number of replicas in a workload's spec. Returns `None` for kinds without replicas.

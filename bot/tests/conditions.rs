@@ -168,6 +168,11 @@ async fn a_log_condition_counts_the_lines_of_the_workloads_pods() {
     assert_eq!(env.outcome(r#"log(".", within: 1h) >= 1"#).await, Truth::Yes);
     assert_eq!(env.outcome(r#"log("never-logged-[0-9]{40}", within: 2m) == 0"#).await, Truth::Yes);
     assert_eq!(env.outcome(r#"log("never-logged-[0-9]{40}", within: 2m) >= 1"#).await, Truth::No);
+    env.practice.faults().fail_only("/log");
+    env.practice.faults().fail_next(1, 500);
+    assert_eq!(env.outcome(r#"log(".", within: 1h) >= 1"#).await, Truth::Yes, "the other pods count");
+    env.practice.faults().fail_next(1, 500);
+    assert_eq!(env.outcome(r#"log("never-logged-[0-9]{40}", within: 2m) == 0"#).await, Truth::Unknown);
     env.practice.faults().fail_next(1_000, 500);
     assert_eq!(
         env.outcome(r#"log(".", within: 1h) == 0"#).await,

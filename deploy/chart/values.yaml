@@ -11,8 +11,9 @@ people:
     # kubernetesUser: ann@example.org               # the same person in clusters with `impersonate: true`
 
 # Namespaces where Petrel rolls back a release without an approval if its pods crash or its image
-# does not exist. Start with an unimportant namespace. In other namespaces, `rules` and `policy`
-# decide. In `petrel-try`, changes by people need no approval either.
+# does not exist. A release that is more than a day old needs an approval. Start with an unimportant
+# namespace. In other namespaces, `rules` and `policy` decide. In `petrel-try`, changes by people
+# need no approval either.
 autoHeal: [petrel-try]
 
 # The rest of the policy as TOML: first settings such as `timezone` and `oidc_groups`, then rules.

@@ -12,6 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{BlastRadius, Flow, Ledger, LedgerError, Person, Plan, RequestId, Risk, Target, Verify};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+use std::time::Duration;
 
 pub trait Action: Send + Sync {
     fn definition(&self) -> &'static Definition;
@@ -44,6 +45,11 @@ pub trait Action: Send + Sync {
     /// Returns how long after its request a change may start, if its plan depends on the time.
     fn plan_lasts(&self, _parameters: &Value) -> Option<SignedDuration> {
         None
+    }
+
+    /// Returns how long planning may take, even if the cluster's own limit is shorter.
+    fn planning_needs(&self, _target: &Target) -> Duration {
+        Duration::ZERO
     }
 
     /// Returns a plan with all steps of the action.

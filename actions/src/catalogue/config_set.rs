@@ -191,8 +191,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 
 /// Adds the restart of a workload, the check of its rollout, and the restart for undo.
 async fn add_restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result<()> {
-    let mut blast = workload.blast().await?;
-    workload.add_rollout_notes(&mut blast);
+    let (mut blast, replaced) = workload.blast().await?;
+    workload.add_rollout_notes(&replaced, &mut blast);
     super::quota::warn_of_surge(&workload.cluster, &workload.object, &mut blast).await;
     let patch = |at: Value| Step::Patch {
         object: workload.reference.clone(),
@@ -213,6 +213,7 @@ async fn add_restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result
     plan.blast.budgets.extend(blast.budgets);
     add_missing(&mut plan.blast.notes, blast.notes);
     add_missing(&mut plan.blast.serious_warnings, blast.serious_warnings);
+    plan.blast.approval_reason = plan.blast.approval_reason.take().or(blast.approval_reason);
     plan.risk = Risk::High;
     Ok(())
 }

@@ -74,7 +74,7 @@ impl Targets {
 }
 
 /// Returns true if the name of a target is a label selector, not a list of names.
-pub(super) fn is_selector(name: &str) -> bool {
+pub(crate) fn is_selector(name: &str) -> bool {
     name.contains(['=', '!', '('])
 }
 

@@ -1,12 +1,13 @@
 //! `delete-pod` deletes one pod. Its controller creates another one.
 
 use super::delete_pod_impact::PodOwner;
-use super::pod_impact::short_lived_volumes;
+use super::pod_impact::{short_lived_volumes, waits_for_deletion};
 use super::workload::budgets;
 use super::{prelude::*, quota};
 use crate::cluster::{Cluster, ClusterError, JOBS, QUOTAS, WriteMode};
 use crate::json::{has_condition, items};
-use crate::objects::{controller, diff_removed, is_live, pods_controlled_by, pods_of, text};
+use crate::objects::{controller, diff_removed, is_live, is_lost, pods_controlled_by, pods_of, text};
+use jiff::Timestamp;
 
 /// Seconds until the new pod must be ready, without the grace period of the old one.
 const WITHIN_S: u32 = 300;
@@ -80,10 +81,30 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             plan.risk = Risk::High;
         }
     }
+    if is_lost(pod, context.at) {
+        plan_for_lost_pod(&name, &mut plan);
+    }
     for kind in short_lived_volumes(pod) {
         plan.blast.notes.push(format!("the data in the pod's {kind} volumes is lost"));
     }
     Ok(plan)
+}
+
+/// A pod whose node is down stays terminating. Only Deployments and ReplicaSets replace it anyway,
+/// so for them, the replacement is enough.
+fn plan_for_lost_pod(name: &str, plan: &mut Plan) {
+    let is_replaced = plan.verify.conditions.iter().any(|condition| {
+        matches!(condition, Condition::PodReplaced { object } if !waits_for_deletion(&object.kind))
+    });
+    let consequence = if is_replaced {
+        plan.verify.conditions.retain(|condition| !matches!(condition, Condition::Gone { .. }));
+        "Petrel waits only for its replacement"
+    } else {
+        "the request fails unless that node returns or is deleted"
+    };
+    plan.blast
+        .notes
+        .push(format!("the node of {name} seems to be down, so the pod stays terminating; {consequence}"));
 }
 
 /// Adds the warnings about the pod's replacement to the plan, and the conditions that verify it.
@@ -237,8 +258,9 @@ async fn count_pods(
         }
         Err(error) => return Err(error),
     };
-    blast.total_pods = owner.pods.len().max(1) as u32;
-    if owner.pods.len() == 1 && is_live(&subject.object) {
+    let staying = owner.pods.iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_null()).count();
+    blast.total_pods = staying.max(1) as u32;
+    if staying == 1 && is_live(&subject.object) {
         blast.add_serious_warning(format!("{} is the only pod of {kind} {name}", subject.kind_and_name()));
     }
     Ok(Some(owner))
@@ -251,7 +273,9 @@ async fn read_owner(cluster: &Cluster, workload: &ObjectRef) -> Result<PodOwner,
     } else {
         (pods_controlled_by(cluster, workload).await?, Value::Null)
     };
-    pods.retain(|pod| pod["metadata"]["deletionTimestamp"].is_null());
+    // A terminating pod on a node that is down keeps its place, and counts as not ready.
+    let keeps_place = |pod: &Value| waits_for_deletion(&workload.kind) && is_lost(pod, Timestamp::now());
+    pods.retain(|pod| pod["metadata"]["deletionTimestamp"].is_null() || keeps_place(pod));
     Ok(PodOwner { reference: workload.clone(), object, pods })
 }
 

@@ -14,7 +14,7 @@ pub(super) struct PodOwner {
     pub reference: ObjectRef,
     /// Null for a kind whose spec Petrel cannot interpret.
     pub object: Value,
-    /// The pods that have not ended and are not terminating.
+    /// The pods that have not ended, without terminating pods that the controller will replace.
     pub pods: Vec<Value>,
 }
 
@@ -123,7 +123,7 @@ fn ordinal(pod: &Value) -> Option<u64> {
 }
 
 fn is_ready(pod: &Value) -> bool {
-    has_condition(pod, "Ready")
+    has_condition(pod, "Ready") && pod["metadata"]["deletionTimestamp"].is_null()
 }
 
 #[cfg(test)]

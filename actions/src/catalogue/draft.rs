@@ -53,13 +53,13 @@ impl Draft {
     /// conditions of the rollout.
     pub async fn rollout(subject: &LiveTarget, kind: PatchKind, change: Value) -> Result<Draft> {
         let blast = subject.blast().err_into::<PlanError>();
-        let (mut blast, draft) = try_join(blast, Draft::new(subject, kind, change)).await?;
+        let ((mut blast, pods), draft) = try_join(blast, Draft::new(subject, kind, change)).await?;
         if !super::pod_impact::starts_rollout(&subject.object, &draft.after) {
             (blast.pods, blast.budgets) = (0, Vec::new());
         }
         // The change itself can end a pause, or set another strategy.
         let changed = LiveTarget { object: draft.after.clone(), ..subject.clone() };
-        changed.add_rollout_notes(&mut blast);
+        changed.add_rollout_notes(&pods, &mut blast);
         super::pod_impact::add_scaled_pods(&subject.reference, &subject.object, &draft.after, &mut blast);
         if draft.after["spec"]["template"] != *subject.template() {
             quota::warn_of_surge(&subject.cluster, &draft.after, &mut blast).await;

@@ -314,12 +314,23 @@ pub(super) async fn conditions(
         // Expect the HPA to scale only if the cluster has the metrics API, without which no HPA
         // works.
         let (called, version) = ("the usage of nodes", "metrics.k8s.io/v1beta1");
-        let metrics = subject.cluster.list_readable(called, version, "NodeMetrics", None, 1).await?;
-        if !metrics.items.is_empty() {
+        let cannot_verify = |why: String| format!("Petrel cannot verify that the HPA scales: {why}");
+        let has_api = match subject.cluster.list_readable(called, version, "NodeMetrics", None, 1).await {
+            // Plan as usual, so that the digest does not depend on the outage. While it lasts, only
+            // a higher minimum can add pods.
+            Err(ClusterError::Other { status: Some(503), .. }) => {
+                notes.push(cannot_verify("the metrics API is down".into()));
+                true
+            }
+            metrics => {
+                let metrics = metrics?;
+                notes.extend(metrics.unknown.map(cannot_verify));
+                !metrics.items.is_empty()
+            }
+        };
+        if has_api {
             conditions.push(Condition::ScalingActive { object: object.clone() });
         }
-        let unknown = metrics.unknown.into_iter();
-        notes.extend(unknown.map(|why| format!("Petrel cannot verify that the HPA scales: {why}")));
     }
     conditions.push(Condition::RolloutComplete { object: subject.reference.clone() });
     conditions.push(Condition::NotCrashLooping { object: subject.reference.clone() });

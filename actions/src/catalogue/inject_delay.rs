@@ -95,7 +95,7 @@ pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result
     let service = service(&subject, &services, named)?;
     let fault = json!({"delay": {"fixedDelay": seconds(delay_ms), "percentage": {"value": percent}}});
     let routing = routing(&subject, &namespace, &service).await?;
-    let mut blast = subject.blast().await?;
+    let (mut blast, _) = subject.blast().await?;
     blast.pods = 0;
     blast.notes.push(format!(
         "{percent} % of the requests that sidecars send to Service {service} take {} longer",

@@ -66,6 +66,7 @@ use serde_json::Value;
 
 pub use action::{Action, PlanContext, PlanError, Result};
 pub(crate) use apply::restores_settings;
+pub(crate) use definition::is_selector;
 pub use definition::{Definition, Targets, quote};
 pub(crate) use drain::{lost_in_drain, plan as plan_drain};
 pub(crate) use external::shorten_approval_timeout;
@@ -75,9 +76,12 @@ pub(crate) use object_change::{NO_REPLICA, label};
 pub use overlap::plan_with_warnings;
 pub(crate) use overlap::{check_overlap, has_temporary_change, write_the_same};
 pub use parameter::{Kind, Parameter, ParameterPosition};
-pub(crate) use pod_impact::{REPLICATORS, displacement, starts_rollout, warn_of_rollout};
-pub use previous_release::is_release_newer;
+pub(crate) use pod_impact::{
+    REPLICATORS, displacement, is_recreated, starts_rollout, waits_for_deletion, warn_of_lost_pods,
+    warn_of_rollout,
+};
 pub(crate) use previous_release::without_restart;
+pub use previous_release::{CurrentRelease, current_release};
 pub(crate) use support::chosen::{count_fact, select_objects};
 pub use support::json_patch::with_missing_maps;
 pub use support::loaded::{load_runbooks, runbook_generation};
@@ -137,6 +141,8 @@ pub fn masked_plan(plan: &Plan, keys: &Keys) -> MaskedPlanWithDigest {
     // the annotation `change-cause`.
     let BlastRadius { notes, facts, .. } = &mut shown.plan.blast;
     notes.iter_mut().chain(facts.iter_mut().map(|(_, value)| value)).for_each(|text| *text = hide(text));
+    // Only the runner needs these names, and readers of a request may lack the right to see nodes.
+    shown.plan.blast.unready_nodes.clear();
     warn_about_hidden_values(&mut shown.plan);
     shown
 }

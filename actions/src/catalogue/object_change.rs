@@ -224,8 +224,9 @@ pub(super) async fn add_rollout_impact(
         blast.with_new_template.push(reference.clone());
     }
     if replaces_pods {
-        own = subject.blast().await?;
-        subject.add_rollout_notes(&mut own);
+        let pods;
+        (own, pods) = subject.blast().await?;
+        subject.add_rollout_notes(&pods, &mut own);
         super::quota::warn_of_surge(context.cluster, after, &mut own).await;
         super::quota::warn_of_new_size(context.cluster, before, after, &mut own).await;
     }
@@ -236,6 +237,7 @@ pub(super) async fn add_rollout_impact(
     add_missing(&mut blast.budgets, own.budgets);
     add_missing(&mut blast.notes, own.notes);
     add_missing(&mut blast.serious_warnings, own.serious_warnings);
+    blast.approval_reason = blast.approval_reason.take().or(own.approval_reason);
     let wanted = subject.replicas();
     if before["spec"]["replicas"].is_u64() && current != wanted {
         // `apply` has a namespace as its target, and the Helm actions have a release.

@@ -80,7 +80,7 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
     }
     let draft = Draft::new(&subject, PatchKind::Merge, paused(Value::Null)).await?;
     let waiting = pods_of_other_templates(&subject);
-    let (mut blast, waiting) = try_join(subject.blast(), waiting).await?;
+    let ((mut blast, all_pods), waiting) = try_join(subject.blast(), waiting).await?;
     if waiting == 0 {
         (blast.pods, blast.budgets, blast.notes) = (0, Vec::new(), Vec::new());
     } else {
@@ -93,6 +93,7 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
             ),
         );
         super::pod_impact::warn_of_rollout(&subject.reference, &subject.object, &mut blast);
+        super::pod_impact::warn_of_lost_pods(&subject.reference, &subject.object, &all_pods, &mut blast);
         super::quota::warn_of_surge(&subject.cluster, &subject.object, &mut blast).await;
     }
     let draft = Draft {

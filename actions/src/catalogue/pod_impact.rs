@@ -1,7 +1,8 @@
 //! Finds out how a change of a workload's spec affects its pods. Does no I/O.
 
-use crate::json::items;
-use crate::objects::share_of;
+use crate::json::{has_condition, items};
+use crate::objects::{is_lost, share_of, text};
+use jiff::Timestamp;
 use ledger::{BlastRadius, Condition, ObjectRef, PodChange};
 use serde_json::Value;
 
@@ -47,7 +48,7 @@ pub(crate) fn warn_of_rollout(workload: &ObjectRef, object: &Value, blast: &mut 
             "{name} has pods on nodes that no longer accept them; nothing replaces those pods"
         ));
     }
-    if spec["strategy"]["type"] == "Recreate" {
+    if is_recreated(object) {
         blast.add_serious_warning(format!(
             "{name} has the strategy Recreate: all pods stop before new ones start"
         ));
@@ -60,6 +61,34 @@ pub(crate) fn warn_of_rollout(workload: &ObjectRef, object: &Value, blast: &mut 
     // only scratch files there.
     for kind in short_lived_volumes(&spec["template"]).iter().filter(|_| is_stateful) {
         blast.add_serious_warning(format!("the data in the {kind} volumes of {name} is lost"));
+    }
+}
+
+/// Returns true if a rollout starts new pods only after all old ones are gone.
+pub(crate) fn is_recreated(workload: &Value) -> bool {
+    workload["spec"]["strategy"]["type"] == "Recreate"
+}
+
+/// Warns if a rollout would wait for a pod whose node is down. With the strategy `Recreate`, that
+/// is an outage, so a person must approve it.
+pub(crate) fn warn_of_lost_pods(
+    workload: &ObjectRef,
+    object: &Value,
+    pods: &[Value],
+    blast: &mut BlastRadius,
+) {
+    let Some(lost) = pods.iter().find(|pod| is_lost(pod, Timestamp::now())) else { return };
+    let ObjectRef { kind, name, .. } = workload;
+    let cause = format!("the node of pod {} seems to be down", text(lost, "/metadata/name"));
+    if is_recreated(object) {
+        let warning =
+            format!("{cause}, so {kind} {name} would stop all pods and start none; delete that node first");
+        if pods.iter().any(|pod| has_condition(pod, "Ready")) {
+            blast.approval_reason.get_or_insert_with(|| warning.clone());
+        }
+        blast.add_serious_warning(warning);
+    } else if kind == "StatefulSet" {
+        blast.notes.push(format!("{cause}: the rollout of {kind} {name} may stop at that pod and fail"));
     }
 }
 
@@ -121,6 +150,11 @@ pub(super) fn add_scaled_pods(workload: &ObjectRef, before: &Value, after: &Valu
         // A removed pod is not also replaced.
         blast.pods = blast.pods.min(blast.total_pods.max(count));
     }
+}
+
+/// Returns true if this kind of workload replaces a deleted pod only after that pod is gone.
+pub(crate) fn waits_for_deletion(kind: &str) -> bool {
+    matches!(kind, "StatefulSet" | "DaemonSet")
 }
 
 /// Returns the kinds of volumes of a pod or a pod template that Kubernetes deletes with the pod.

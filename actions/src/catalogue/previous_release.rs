@@ -262,26 +262,36 @@ impl OwnChanges {
     }
 }
 
-/// Returns true if the workload's current release did not exist yet at the time `at`.
-/// A restart does not count as a release.
-pub async fn is_release_newer(
-    cluster: &Cluster,
-    target: &Target,
-    at: Timestamp,
-) -> Result<bool, ClusterError> {
+/// The current pod template of a workload. A restart does not count as a release.
+#[derive(Default)]
+pub struct CurrentRelease {
+    /// When the workload first ran this release. `None` if it has no revision for it yet.
+    pub first_run: Option<Timestamp>,
+    /// True if all pods have this release, and some of them are ready.
+    pub is_serving: bool,
+}
+
+pub async fn current_release(cluster: &Cluster, target: &Target) -> Result<CurrentRelease, ClusterError> {
     let Some(reference) = owner::object(target.namespace.as_deref(), &target.kind, &target.name) else {
-        return Ok(false);
+        return Ok(CurrentRelease::default());
     };
     let workload = cluster.get(&reference).await?;
     let revisions = objects::revisions(cluster, &workload).await?;
-    Ok(!release_existed(&canonical(&workload["spec"]["template"]), &revisions, at))
+    let fields = match reference.kind.as_str() {
+        "DaemonSet" => ["currentNumberScheduled", "updatedNumberScheduled", "numberReady"],
+        _ => ["replicas", "updatedReplicas", "readyReplicas"],
+    };
+    let [all, updated, ready] = fields.map(|field| workload["status"][field].as_u64().unwrap_or(0));
+    Ok(CurrentRelease {
+        first_run: first_run(&canonical(&workload["spec"]["template"]), &revisions),
+        is_serving: updated >= all && ready > 0,
+    })
 }
 
-fn release_existed(template: &Value, revisions: &[PodRevision], at: Timestamp) -> bool {
+fn first_run(template: &Value, revisions: &[PodRevision]) -> Option<Timestamp> {
     let release = without_restart(template);
-    revisions
-        .iter()
-        .any(|revision| revision.created_at <= at && without_restart(&revision.template) == release)
+    let own = revisions.iter().filter(|revision| without_restart(&revision.template) == release);
+    own.map(|revision| revision.created_at).min()
 }
 
 /// Reverts the change from `before` to `tried` in the value `now`. Keeps fields that somebody has
@@ -394,7 +404,7 @@ pub(super) mod tests {
         let at = |second: u64| Timestamp::from_second(second as i64).unwrap();
         let ran = [(1, "1"), (2, "2"), (3, "2+restart"), (4, "3")];
         let revisions = ran.map(|(number, text)| revision(number, text, at(number)));
-        let existed = |text: &str| release_existed(&template(text), &revisions, at(2));
+        let existed = |text: &str| first_run(&template(text), &revisions).is_some_and(|first| first <= at(2));
         assert!(existed("2") && existed("2+restart"));
         assert!(!existed("3"));
         assert!(!existed("4"), "the controller has not created the revision yet");

@@ -1,9 +1,9 @@
 //! `scale` sets or changes the number of replicas.
 
-use super::{growth, prelude::*, workload::budgets};
+use super::{growth, pod_impact::waits_for_deletion, prelude::*, workload::budgets};
 use crate::cluster::{ClusterError, LIMIT_RANGES, NODES};
 use crate::json::{has_condition, items};
-use crate::objects::{container_statuses, in_trouble};
+use crate::objects::{container_statuses, in_trouble, is_lost};
 use futures::{
     TryFutureExt,
     future::{try_join, try_join3},
@@ -99,7 +99,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     let change = json!({"spec": {"replicas": wanted}});
     let dry_run = Draft::new(&subject, PatchKind::Merge, change);
-    let impact = impact(&subject, now, wanted, context.at).err_into::<PlanError>();
+    let impact = impact(&subject, now, wanted, Timestamp::now()).err_into::<PlanError>();
     let ((blast, risk), draft) = try_join(impact, dry_run).await?;
     if let Some(stored) = draft.after["spec"]["replicas"].as_u64().filter(|count| *count != u64::from(wanted))
     {
@@ -147,7 +147,13 @@ async fn impact(
     } else {
         growth::assess(subject, &pods, wanted, &mut blast).await
     };
-    let failing = pods.iter().filter(|pod| is_failing(pod, at)).count();
+    // A Deployment replaces a pod whose node is down after its eviction, which takes minutes. A
+    // StatefulSet waits until that pod is gone.
+    let keeps_place = |pod: &Value| {
+        pod["metadata"]["deletionTimestamp"].is_null() || waits_for_deletion(&subject.reference.kind)
+    };
+    let failing =
+        pods.iter().filter(|pod| is_failing(pod, at) || is_lost(pod, at) && keeps_place(pod)).count();
     let is_ordered = subject.object["spec"]["podManagementPolicy"] == "OrderedReady";
     if wanted == 0 {
         blast.notes.push(super::object_change::NO_REPLICA.into());

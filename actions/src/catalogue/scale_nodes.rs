@@ -9,6 +9,9 @@ use ledger::Target;
 use std::time::Duration;
 
 const MAX_NODES: u32 = 1_000;
+/// Timeout for reading a pool's history from Prometheus if the request gives a number of nodes.
+/// Only the card needs the history then.
+const OPTIONAL_HISTORY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time limit in seconds for scaling a node pool. It is long, because the provider has to create
 /// machines and boot them.
 const WITHIN_S: u32 = 30 * 60;
@@ -135,9 +138,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let subject = &pool_owner.subject;
     let days = context.parameters["days"].as_u64().unwrap_or(30);
     let ahead = Duration::from_secs(days * 86_400);
-    let need = need(&subject.cluster, &pool_owner.names, ahead, context.at).await?;
-    let now = pool_owner.wanted;
     let asked = context.parameters["nodes"].as_u64().map(|nodes| nodes as u32);
+    let history_timeout = if asked.is_some() { OPTIONAL_HISTORY_TIMEOUT } else { Duration::MAX };
+    let need = need(&subject.cluster, &pool_owner.names, ahead, context.at, history_timeout).await?;
+    let now = pool_owner.wanted;
     let wanted = asked.unwrap_or_else(|| need.then.max(now));
     // The nodes of a MachineDeployment in a management cluster belong to another cluster.
     if need.is_elsewhere && asked.is_none_or(|asked| asked < now) {
@@ -173,10 +177,28 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if !need.is_elsewhere {
         draft.blast = blast(&need, now, wanted, days);
     }
+    if wanted > now {
+        tolerate_unready_nodes(&pool_owner, need.unready, &mut draft.blast);
+    }
     draft.risk = Some(if wanted < now { Risk::High } else { Risk::Medium });
     draft.conditions = pool_owner.there.iter().map(status).collect();
     draft.within_s = WITHIN_S;
     draft.plan(context, subject)
+}
+
+/// Records the unready nodes that verification does not wait for. Records no more than the pool's
+/// status lacks, because the pool may have replaced some of them already.
+fn tolerate_unready_nodes(pool: &PoolOwner, mut unready: Vec<String>, blast: &mut BlastRadius) {
+    let counts = pool.there.iter().filter_map(|pointer| pool.subject.object.pointer(pointer)?.as_u64());
+    let lacking = counts.min().map_or(0, |ready| u64::from(pool.wanted).saturating_sub(ready));
+    unready.truncate(lacking as usize);
+    if !unready.is_empty() {
+        let count = unready.len();
+        blast
+            .notes
+            .push(format!("nodes that are already not ready: {count}; Petrel waits only for the others"));
+    }
+    blast.unready_nodes = unready;
 }
 
 fn blast(need: &NodesNeeded, now: u32, wanted: u32, days: u64) -> BlastRadius {

@@ -1,7 +1,7 @@
 //! The object that an action changes, with its pods, disruption budgets and autoscalers.
 
 use super::action::{PlanContext, PlanError};
-use super::pod_impact::warn_of_rollout;
+use super::pod_impact::{warn_of_lost_pods, warn_of_rollout};
 use crate::cluster::{
     CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, LIMIT_RANGES, NODES, PODS, PartialList,
     QUOTAS, REPLICA_SETS, RbacResource,
@@ -113,9 +113,9 @@ impl LiveTarget {
         pods_of(&self.cluster, &self.reference, &self.object).await
     }
 
-    /// Returns the impact of an action on all pods, with their disruption budgets.
+    /// Returns the impact of an action on all pods, with their disruption budgets, and these pods.
     /// The notes in the result say what Petrel could not read.
-    pub async fn blast(&self) -> Result<BlastRadius, ClusterError> {
+    pub async fn blast(&self) -> Result<(BlastRadius, Vec<Value>), ClusterError> {
         let (pods, budgets) = futures::future::try_join(
             self.pods(),
             budgets(&self.cluster, self.reference.namespace.as_deref()),
@@ -124,7 +124,7 @@ impl LiveTarget {
         let count = pods.len() as u32;
         let mut blast = BlastRadius { pods: count, total_pods: count, ..BlastRadius::default() };
         budgets.add_to_blast(&pods, &mut blast);
-        Ok(blast)
+        Ok((blast, pods))
     }
 
     /// Tries a change on the server and returns the changed object.
@@ -180,7 +180,7 @@ impl LiveTarget {
     }
 
     /// Adds notes about a change of the pod template, for approvers.
-    pub fn add_rollout_notes(&self, blast: &mut BlastRadius) {
+    pub fn add_rollout_notes(&self, pods: &[Value], blast: &mut BlastRadius) {
         if self.is_paused() {
             blast
                 .notes
@@ -220,8 +220,15 @@ impl LiveTarget {
         if self.is_paused() || self.updates_on_delete() {
             (blast.pods, blast.budgets) = (0, Vec::new());
         }
+        if self.object["spec"]["replicas"] == 0 {
+            blast.notes.push(format!(
+                "{} has 0 replicas, so no pod shows whether the change works",
+                self.kind_and_name()
+            ));
+        }
         if blast.pods > 0 {
             warn_of_rollout(&self.reference, &self.object, blast);
+            warn_of_lost_pods(&self.reference, &self.object, pods, blast);
         }
     }
 

@@ -54,6 +54,13 @@ impl Breaker {
         self.state = BreakerState::Closed { silent: 0 };
     }
 
+    /// Allows the next probe at once. For timeouts that say nothing about the cluster.
+    pub fn cancel_probe(&mut self, now: Instant) {
+        if let BreakerState::Probing { wait, .. } = self.state {
+            self.state = BreakerState::Open { until: now, wait };
+        }
+    }
+
     /// Counts a call without a response. Returns true if this has opened the breaker.
     /// `chance` (0 to 1) varies the delay by 20 %, to spread the probes of several replicas.
     pub fn record_no_response(&mut self, now: Instant, chance: f64) -> bool {
@@ -87,6 +94,16 @@ mod tests {
             breaker.record_no_response(now, 0.5);
         }
         breaker
+    }
+
+    #[test]
+    fn a_cancelled_probe_does_not_delay_the_next_one() {
+        let now = Instant::now();
+        let (mut breaker, later) = (opened(now), now + FIRST_WAIT);
+        breaker.admit(later, CALL).unwrap();
+        breaker.cancel_probe(later);
+        assert_eq!(breaker.admit(later, CALL), Ok(()));
+        assert_eq!(breaker.admit(later, CALL), Err(CALL));
     }
 
     #[test]

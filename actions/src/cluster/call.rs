@@ -32,6 +32,8 @@ pub(super) struct ApiCall<'a> {
     pub writes: bool,
     /// True if a success returns a Kubernetes object. False for logs, schemas and the version.
     pub returns_object: bool,
+    /// True if the API server passes the call on to a node.
+    pub asks_node: bool,
     pub timeout: Duration,
 }
 
@@ -50,7 +52,17 @@ impl Cluster {
     pub(super) fn reading<'a>(&self, path: String, what: &'a str) -> ApiCall<'a> {
         let (method, timeout) = (http::Method::GET, self.timeout());
         let returns_object = path.starts_with("/api");
-        ApiCall { method, path, accept: JSON, what, body: None, writes: false, returns_object, timeout }
+        ApiCall {
+            method,
+            path,
+            accept: JSON,
+            what,
+            body: None,
+            writes: false,
+            returns_object,
+            asks_node: false,
+            timeout,
+        }
     }
 
     /// Returns a general error. For a write that may have happened, use `unreachable`.
@@ -61,6 +73,13 @@ impl Cluster {
     /// Returns the error for a write that may have happened.
     pub(super) fn unreachable(&self, why: impl Into<String>) -> ClusterError {
         ClusterError::Unreachable { cluster: self.name().to_string(), why: why.into() }
+    }
+
+    /// Returns the error for a timeout of a call that a pod's node must answer. The circuit breaker
+    /// ignores it, because a node that is down must not block all calls to its cluster.
+    pub(super) fn silent_node(&self, pod: &str, timeout: Duration) -> ClusterError {
+        self.breaker(|breaker| breaker.cancel_probe(Instant::now()));
+        self.unreachable(format!("no answer from {pod} within {} s; its node may be down", timeout.as_secs()))
     }
 
     /// Sends a call, and parses the response as JSON.
@@ -103,6 +122,7 @@ impl Cluster {
     }
 
     async fn exchange(&self, call: ApiCall<'_>) -> Result<Vec<u8>> {
+        let _node_turn = if call.asks_node { Some(self.turn_to_ask_node().await?) } else { None };
         let (_turn, client) = self.ready(call.timeout).await?;
         let is_read = call.method == http::Method::GET;
         let mut request = self
@@ -135,6 +155,7 @@ impl Cluster {
                 answered
             }
             Ok(Err(error)) => return Err(self.record_call_error(&error)),
+            Err(_) if call.asks_node => return Err(self.silent_node(call.what, call.timeout)),
             Err(_) => {
                 let hint = if is_dry_run { "; an admission webhook may be hanging" } else { "" };
                 let why = format!("no answer within {} s{hint}", call.timeout.as_secs());
@@ -174,6 +195,13 @@ impl Cluster {
     /// Waits until a run may check its verification. The turn ends when the result is dropped.
     pub(crate) async fn turn_to_verify(&self) -> Option<tokio::sync::SemaphorePermit<'_>> {
         self.0.checks.acquire().await.ok()
+    }
+
+    /// Waits until a call for a log or a command may start. Dropping the result ends the turn.
+    pub(super) async fn turn_to_ask_node(&self) -> Result<tokio::sync::SemaphorePermit<'_>> {
+        let turn = tokio::time::timeout(self.timeout(), self.0.node_turns.acquire()).await;
+        let why = "too many calls for logs and commands are running; a node may be down";
+        turn.ok().and_then(Result::ok).ok_or_else(|| self.general_error(why))
     }
 
     /// Waits for a free slot and for a client. Sends nothing.

@@ -72,11 +72,13 @@ impl Cluster {
         pairs.extend(container.map(|name| ("container", name.to_string())));
         pairs.extend(["stdout", "stderr"].map(|stream| (stream, "true".to_string())));
         let path = format!("{}/exec{}", self.path_of(pod).await?, path::query(&pairs));
+        let node_turn = self.turn_to_ask_node().await?;
         let (turn, client) = self.ready(self.timeout()).await?;
         let request = self.in_the_name_of_user(http::Request::get(&path));
         let request = request.header(http::header::USER_AGENT, super::connect::USER_AGENT).body(Vec::new());
         let request =
             request.map_err(|error| self.general_error(format!("cannot build a request: {error}")))?;
+        let what = format!("Pod {}", pod.name);
         let connection = match tokio::time::timeout(self.timeout(), client.connect(request)).await {
             Ok(Ok(connection)) => connection,
             Ok(Err(kube::Error::Api(status))) => {
@@ -86,19 +88,14 @@ impl Cluster {
                 if status.code == 404 && !super::gateway::names_missing_object(&body) {
                     return Err(self.lost_route());
                 }
-                let what = format!("Pod {}", pod.name);
                 return Err(answer::refusal(self.name(), &what, status.code, &body, false));
             }
             Ok(Err(error)) => return Err(self.record_call_error(&error)),
-            Err(_) => {
-                return Err(
-                    self.record_unreachable(format!("no answer within {} s", self.timeout().as_secs()))
-                );
-            }
+            Err(_) => return Err(self.silent_node(&what, self.timeout())),
         };
         self.record_response();
-        // Release the slot, so that other calls do not wait for a long command.
-        drop(turn);
+        // Release the slots, so that other calls do not wait for a long command.
+        drop((turn, node_turn));
         match tokio::time::timeout(bounds.takes, read(connection, bounds.prints)).await {
             Ok(Ok(executed)) => Ok(executed),
             Ok(Err(Broken::Refused(message))) => Err(ClusterError::Command { message: hide(&message) }),

@@ -236,7 +236,8 @@ impl Cluster {
         let pods = KindLocation { api_version: "v1".into(), plural: "pods".into(), namespaced: true };
         let path = format!("{}/log{}", path::path(&pods, Some(namespace), Some(pod))?, path::query(pairs));
         let (what, timeout) = (format!("Pod {namespace}/{pod}"), self.timeout().max(LOGS_TAKE));
-        let text = self.call(ApiCall { timeout, returns_object: false, ..self.reading(path, &what) }).await?;
+        let call = ApiCall { timeout, returns_object: false, asks_node: true, ..self.reading(path, &what) };
+        let text = self.call(call).await?;
         Ok(String::from_utf8_lossy(&text).into_owned())
     }
 

@@ -24,6 +24,8 @@ pub struct Clusters(Arc<ArcSwap<Vec<Cluster>>>);
 
 /// Maximum number of concurrent calls to one cluster. Other calls wait.
 const CALLS_AT_ONCE: usize = 32;
+/// How many of these calls may wait for a node, which can take long if that node is down.
+const NODE_CALLS_AT_ONCE: usize = 12;
 /// Maximum number of runs that check their verification in one cluster at the same time. Otherwise
 /// many stuck rollouts would use all calls, and even a break-glass request could not be planned.
 const CHECKS_AT_ONCE: usize = 8;
@@ -92,6 +94,7 @@ pub(super) struct Inner {
     /// The error of the last call that got no response.
     pub(super) last_failure: Mutex<String>,
     pub(super) turns: tokio::sync::Semaphore,
+    pub(super) node_turns: tokio::sync::Semaphore,
     pub(super) checks: tokio::sync::Semaphore,
     pub(super) discovered: RwLock<HashMap<(String, String), KindLocation>>,
     /// Duration of the last call with a response. `u64::MAX` before the first one.
@@ -113,6 +116,7 @@ impl Cluster {
             breaker: Mutex::new(Breaker::new()),
             last_failure: Mutex::default(),
             turns: tokio::sync::Semaphore::new(CALLS_AT_ONCE),
+            node_turns: tokio::sync::Semaphore::new(NODE_CALLS_AT_ONCE),
             checks: tokio::sync::Semaphore::new(CHECKS_AT_ONCE),
             discovered: RwLock::default(),
             latency_ms: AtomicU64::new(u64::MAX),

@@ -83,15 +83,15 @@ impl Submission<'_> {
             approved: None,
             ledger: Some(&gate.ledger),
         };
-        let limit = cluster.planning_timeout();
+        let limit = cluster.planning_timeout().max(action.planning_needs(context.target));
         let planning = cluster::with_warnings(catalogue::plan_with_warnings(action, context));
         let Ok((planned, warnings)) = tokio::time::timeout(limit, planning).await else {
             let (cluster, limit) = (cluster.name(), limit.as_secs());
             tracing::warn!(cluster, action = action.name(), limit, "planning took too long");
             return Err(Unplanned::Rejected(Rejection::Unavailable(format!(
                 "planning took more than {limit} s. Check cluster {cluster} with `clusters`. If the cluster answers, \
-                 an admission webhook may be hanging, or the change has many objects. Repair the webhook, or raise \
-                 the cluster's timeout_s (up to 45)"
+                 an admission webhook, Prometheus or a chart repository may be slow, or the change has many \
+                 objects. Repair the slow service, or raise the cluster's timeout_s (up to 45)"
             ))));
         };
         let mut plan = planned?;

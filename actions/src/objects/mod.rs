@@ -49,5 +49,5 @@ pub use redact::redact;
 pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions};
 pub(crate) use secrets::Secrets;
 pub(crate) use selector::{Requirement, Selector};
-pub(crate) use trouble::{container_statuses, in_trouble, trouble};
+pub(crate) use trouble::{container_statuses, in_trouble, is_lost, trouble};
 pub use yaml::yaml;

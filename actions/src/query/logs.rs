@@ -7,9 +7,9 @@ use super::question::{
 use crate::cluster::*;
 use crate::json::{has_condition, items};
 use crate::lines::{LastLines, count_since, tail};
-use crate::objects::pods_of;
+use crate::objects::{is_lost, pods_of};
 use futures::future::BoxFuture;
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use ledger::ObjectRef;
 use serde_json::Value;
 
@@ -134,15 +134,22 @@ fn refusal(error: ClusterError) -> QueryError {
 
 /// Picks the pod whose log is probably the most useful.
 /// With `previous`, this is the pod with the most restarts, otherwise an unready or the newest pod.
+/// Pods whose node is down come last, because their logs cannot be read.
 /// The pod's name decides between equal pods, so a repeated query returns the same pod.
 async fn pick(cluster: &Cluster, target: &ObjectRef, previous: bool) -> Result<(Value, usize)> {
     let pods = pods_of(cluster, target, &cluster.get(target).await?).await?;
-    let of = pods.len();
+    let (of, now) = (pods.len(), Timestamp::now());
     pods.into_iter()
         .max_by_key(|pod| {
             let restarts = if previous { restarts(pod) } else { 0 };
             let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default().to_string();
-            (restarts, !has_condition(pod, "Ready"), text("creationTimestamp"), text("name"))
+            (
+                !is_lost(pod, now),
+                restarts,
+                !has_condition(pod, "Ready"),
+                text("creationTimestamp"),
+                text("name"),
+            )
         })
         .map(|pod| (pod, of))
         .ok_or_else(|| QueryError::Invalid(format!("{} {} has no pods now", target.kind, target.name)))

@@ -3,7 +3,9 @@
 use super::pool::{PodLoad, Pool, pool, pools};
 use super::question::{Answer, Query, QueryContext, QueryError, Result, option};
 use crate::cluster::*;
+use crate::json::has_condition;
 use crate::metric::{Range, SETTLED, amount};
+use crate::objects::text;
 use crate::policy::Scope;
 use ::forecast::capacity::nodes::{Growth, Packing, grown, pack, with_headroom};
 use futures::future::{BoxFuture, try_join};
@@ -61,6 +63,8 @@ pub(crate) struct NodesNeeded {
     pub then: u32,
     /// True if the pool has nodes, but none in this cluster. The numbers then mean nothing.
     pub is_elsewhere: bool,
+    /// The names of the pool's nodes that are not ready.
+    pub unready: Vec<String>,
     /// The reasons for these numbers, as pairs of label and value.
     pub facts: Vec<(String, String)>,
 }
@@ -74,11 +78,13 @@ async fn nodes_and_pods(cluster: &Cluster) -> Result<(Vec<Value>, Vec<PodLoad>),
 
 /// Returns how many nodes a pool needs at the time `at`, and how many after the period `ahead`.
 /// Extrapolates from the current pods and their past growth. `names` are the nodes of the pool.
+/// The growth counts as unknown if Prometheus takes longer than `history_timeout`.
 pub(crate) async fn need(
     cluster: &Cluster,
     names: &[String],
     ahead: Duration,
     at: Timestamp,
+    history_timeout: Duration,
 ) -> Result<NodesNeeded, ClusterError> {
     let (nodes, pods) = nodes_and_pods(cluster).await?;
     let is_ours = |node: &&Value| names.iter().any(|name| node["metadata"]["name"] == name.as_str());
@@ -86,7 +92,9 @@ pub(crate) async fn need(
     let others: Vec<Value> = others.into_iter().cloned().collect();
     let mut all = vec![pool("pool".into(), &ours, &pods)];
     all.extend(pools(&others, &pods));
-    let (past, note) = past(cluster, &nodes, &all, at - SETTLED).await;
+    let history = tokio::time::timeout(history_timeout, past(cluster, &nodes, &all, at - SETTLED)).await;
+    let (past, note) = history.unwrap_or_else(|_| (Vec::new(), Some("Prometheus is too slow".into())));
+    let unready = ours.iter().filter(|node| !has_condition(node, "Ready"));
     let outlook = PoolForecast::of(&all[0], past.into_iter().next().unwrap_or_default(), ahead);
     let mut facts = vec![("Runs out".to_string(), outlook.runs_out())];
     facts.extend(outlook.grows().map(|grows| ("Growth".to_string(), grows)));
@@ -98,6 +106,7 @@ pub(crate) async fn need(
         now: outlook.needed.0,
         then: outlook.needed.1,
         is_elsewhere: ours.is_empty() && !names.is_empty(),
+        unready: unready.map(|node| text(node, "/metadata/name")).collect(),
         facts,
     })
 }
@@ -196,7 +205,8 @@ async fn past(
             let sums = &mut all[pool][place];
             sums.resize(hours, f64::NAN);
             for (at, value) in line.points.iter().filter(|(_, value)| value.is_finite()) {
-                let Some(slot) = sums.get_mut(((at - range.start()) / range.step()) as usize) else {
+                let Some(slot) = sums.get_mut((at.saturating_sub(range.start()) / range.step()) as usize)
+                else {
                     continue;
                 };
                 *slot = if slot.is_nan() { *value } else { *slot + value };

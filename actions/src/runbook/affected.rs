@@ -3,7 +3,9 @@
 use super::change::FieldChange;
 use super::impact::ReplicaRange;
 use super::plan::Planner;
-use crate::catalogue::{PlanError, REPLICATORS, displacement, starts_rollout, warn_of_rollout};
+use crate::catalogue::{
+    PlanError, REPLICATORS, displacement, starts_rollout, warn_of_lost_pods, warn_of_rollout,
+};
 use crate::cluster::ClusterError;
 use crate::json::{has_condition, items};
 use crate::objects::{WORKLOADS, controller, is_live, pods_of, text};
@@ -60,6 +62,9 @@ impl Planner<'_> {
         let spec = &after["spec"];
         if spec["paused"] != true && spec["updateStrategy"]["type"] != "OnDelete" && spec["replicas"] != 0 {
             warn_of_rollout(object, after, &mut self.blast);
+            // `count_all` handles a failure to read the pods.
+            let pods = pods_of(self.scope.context.cluster, object, after).await.unwrap_or_default();
+            warn_of_lost_pods(object, after, &pods, &mut self.blast);
         }
         self.count_all(object, after).await
     }

@@ -46,6 +46,8 @@ pub(super) struct Attempt<'a> {
     /// True if verification or the undo gave up because the cluster did not respond. During the
     /// undo, [`Attempt::read_object`] then does not retry until a read has succeeded.
     pub has_lost_cluster: AtomicBool,
+    /// True if verification could not check an autoscaler, because the metrics API was down.
+    pub has_skipped_scaling_check: AtomicBool,
     /// When a call last failed with a transient error, for example in an outage.
     pub last_transient_error: Mutex<Option<Instant>>,
     pub failed_calls: FailedCalls,

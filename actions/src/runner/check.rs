@@ -9,13 +9,15 @@ use super::effect::{RolloutControls, is_terminating};
 use super::halt::FirstControls;
 use super::pods::Sightings;
 use super::replacement::{ExpectedPods, is_one_of};
-use super::rollout::OrdinalCounts;
+use super::rollout::{OrdinalCounts, read_nodes};
 use super::{live, pods};
 use crate::cluster::{Cluster, ClusterError};
+use crate::json::has_condition;
 use crate::objects::{MAX_PODS, Selector, in_trouble, pods_controlled_by, pods_of};
 use jiff::Timestamp;
 use ledger::{Condition, ObjectRef};
 use serde_json::Value;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Minimum time between two listings of the pods during a rollout. Pod problems that last less than
@@ -266,9 +268,39 @@ impl<'a> Verifier<'a> {
             (Condition::PodReplaced { .. }, ConditionState::Holds, _) => {
                 Box::pin(self.check_replaced(object, workload)).await
             }
+            (Condition::Field { pointer, equals, .. }, ConditionState::Waiting(_), Some(_))
+                if Box::pin(self.lacks_only_unready_nodes(workload, pointer, equals)).await =>
+            {
+                Ok(ConditionState::Holds)
+            }
+            (Condition::ScalingActive { .. }, ConditionState::Waiting(_), Some(_))
+                if condition::obeys_bounds_without_metrics(workload)
+                    && Box::pin(self.is_metrics_api_down()).await =>
+            {
+                self.attempt.has_skipped_scaling_check.store(true, Relaxed);
+                Ok(ConditionState::Holds)
+            }
             (_, state, _) => Ok(state),
         };
         checked.map_or_else(|error| ConditionVerdict::cannot_list("pods", &error), ConditionVerdict::new)
+    }
+
+    /// Returns true if a growing pool lacks only nodes that were not ready in the plan, and are
+    /// still not ready. An undo would remove the nodes that replace them.
+    async fn lacks_only_unready_nodes(&self, pool: &Value, pointer: &str, wanted: &Value) -> bool {
+        let names = &self.attempt.plan().blast.unready_nodes;
+        let missing = wanted.as_i64().unwrap_or(0) - number(pool, pointer);
+        if !(1..=names.len() as i64).contains(&missing) {
+            return false;
+        }
+        let nodes = read_nodes(&self.attempt.cluster, names.clone()).await.unwrap_or_default();
+        nodes.iter().filter(|node| !has_condition(node, "Ready")).count() as i64 >= missing
+    }
+
+    /// Returns true if no autoscaler can read the usage of pods. Only its minimum still works.
+    async fn is_metrics_api_down(&self) -> bool {
+        let usage = self.attempt.cluster.list("metrics.k8s.io/v1beta1", "NodeMetrics", None, None, None, 1);
+        matches!(usage.await, Err(ClusterError::Other { status: Some(503), .. }))
     }
 
     /// Looks for surplus and missing pods of a StatefulSet. Returns `by_status` if there are none.

@@ -227,6 +227,13 @@ fn is_within_bounds(seen: &Value) -> bool {
     bounds.contains(&number(seen, "/status/desiredReplicas"))
 }
 
+/// Returns true if an autoscaler without metrics has applied its minimum and its maximum. A new one
+/// reports no desired replicas if its workload is already within these bounds.
+pub(super) fn obeys_bounds_without_metrics(seen: &Value) -> bool {
+    let bounds = number(seen, "/spec/minReplicas")..=number(seen, "/spec/maxReplicas");
+    is_within_bounds(seen) || bounds.contains(&number(seen, "/status/currentReplicas"))
+}
+
 /// Returns true if the status contains one of the wanted metrics.
 fn reads_its_metrics(seen: &Value) -> bool {
     let metrics =

@@ -56,7 +56,10 @@ impl VerifyDeadline {
     /// Moves the deadline after a check. While the fault of a drill is in place, `fault_since` is
     /// the time of the run's last change.
     pub fn update(&mut self, work: Option<RolloutWork>, fault_since: Option<Timestamp>, now: Timestamp) {
-        let has_advanced = work.is_some_and(|work| self.record_progress(work));
+        let has_advanced = work.is_some_and(|work| {
+            self.record_progress(work)
+                || self.may_wait && now >= self.until && self.progress.record_recovery(work.left)
+        });
         if let Some(since) = fault_since {
             // The fault of a drill never stays for longer than planned.
             self.until = self.until.min(since + self.timeout);
@@ -100,6 +103,25 @@ mod tests {
 
     fn work(left: i64) -> RolloutWork {
         RolloutWork { generation: 2, left }
+    }
+
+    #[test]
+    fn a_rollout_that_recovers_from_lost_pods_gets_more_time_twice() {
+        // One check every 30 seconds. Returns the second at which time is up.
+        let time_is_up = |lefts: &[i64]| {
+            let mut deadline = deadline(60, 0);
+            let mut checks = (0..).step_by(30).zip(lefts.iter().cycle()).take(100);
+            let last = checks.find(|(now, left)| {
+                deadline.update(Some(work(**left)), None, at(*now));
+                at(*now) >= deadline.until
+            });
+            last.map(|(now, _)| now)
+        };
+        assert_eq!(time_is_up(&[1, 11, 8, 5, 2, 2, 2]), Some(180));
+        assert_eq!(time_is_up(&[1, 11, 1, 1, 1]), Some(120), "all pods have returned");
+        assert_eq!(time_is_up(&[1, 11, 11]), Some(60), "no pod has returned");
+        assert_eq!(time_is_up(&[1, 3, 2]), Some(60), "a single pod may be flapping");
+        assert_eq!(time_is_up(&[1, 9, 3, 9, 5, 9, 7, 20, 9]), Some(180));
     }
 
     #[test]

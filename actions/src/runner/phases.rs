@@ -46,6 +46,7 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
                     retried_unknown: None,
                     is_undoing: false,
                     has_lost_cluster,
+                    has_skipped_scaling_check: AtomicBool::new(false),
                     last_transient_error: Default::default(),
                     failed_calls: Default::default(),
                     has_warnings: AtomicBool::new(claim.run.warnings.is_some()),

@@ -3,11 +3,17 @@
 use super::condition::{desired_replicas, number, observed};
 use serde_json::Value;
 
+/// Maximum number of recoveries that extend a deadline. Flapping pods look like a recovery, too.
+const MAX_RECOVERIES: u32 = 2;
+
 /// The best state that a rollout has reached so far.
 #[derive(Default)]
 pub(super) struct RolloutProgress {
     generation: i64,
     fewest_left: Option<i64>,
+    /// The highest number of unfinished pods since the rollout last made progress.
+    most_left: i64,
+    recoveries: u32,
 }
 
 impl RolloutProgress {
@@ -18,7 +24,21 @@ impl RolloutProgress {
         let before = self.fewest_left.filter(|_| self.generation == generation);
         self.generation = generation;
         self.fewest_left = Some(before.map_or(left, |before| before.min(left)));
-        before.is_some_and(|before| left < before)
+        let has_advanced = before.is_some_and(|before| left < before);
+        self.most_left = if has_advanced || before.is_none() { left } else { self.most_left.max(left) };
+        has_advanced
+    }
+
+    /// Returns true if the rollout has lost pods, for example with a node, and several of them have
+    /// returned. Progress then counts from the current state. Call this only at the deadline.
+    pub fn record_recovery(&mut self, left: i64) -> bool {
+        let is_recovering =
+            self.fewest_left.is_some_and(|fewest| fewest <= left) && left + 2 <= self.most_left;
+        if !is_recovering || self.recoveries == MAX_RECOVERIES {
+            return false;
+        }
+        (self.fewest_left, self.most_left, self.recoveries) = (Some(left), left, self.recoveries + 1);
+        true
     }
 }
 

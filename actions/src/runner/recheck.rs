@@ -13,8 +13,8 @@ use crate::secret::hide;
 use crate::{catalogue, gate, gitops, helm, identity};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Activity, BlastRadius, Decision, MaskedPlan, Phase, Plan, Replan, ReplanOutcome, Request, RunOutcome,
-    Step, StepState, action_name,
+    Activity, BlastRadius, Decision, Keys, MaskedPlan, Phase, Plan, Replan, ReplanOutcome, Request,
+    RunOutcome, Step, StepState, action_name,
 };
 use serde_json::Value;
 use tokio::time::Instant;
@@ -222,6 +222,10 @@ impl Attempt<'_> {
         }
         let seen = match (step, step.object()) {
             (Step::Create { .. }, _) | (_, None) => None,
+            // A selector can match other objects, so the loss of one only changes the plan.
+            (_, Some(object)) if catalogue::is_selector(&request.ask.target.name) => {
+                self.cluster.find(object).await?
+            }
             (_, Some(object)) => Some(self.cluster.get(object).await?),
         };
         let is_unchanged = seen.as_ref().is_some_and(|seen| is_as_planned(plan, step, seen));
@@ -270,7 +274,7 @@ impl Attempt<'_> {
         }
         let mut new_plan = new_plan?;
         let (clusters, keys) = (&self.runner.clusters, self.runner.ledger.keys());
-        if new_plan.has_digest(&request.digest, keys)
+        if (new_plan.has_digest(&request.digest, keys) || has_only_recovered(plan, &new_plan, request, keys))
             && !has_new_approval_reason(plan, &new_plan)
             && !has_new_serious_warning(plan, &new_plan)
         {
@@ -370,6 +374,14 @@ fn hide_secrets(error: PlanError) -> PlanError {
 /// Returns the end of a run that fails before its first change.
 fn fail_unstarted(why: &str, advice: &str) -> Exit {
     Exit::Ended(RunOutcome::Failed(messages::nothing_done(why, advice)))
+}
+
+/// Returns true if a plan of `scale` differs only because failing pods have recovered. The approved
+/// plan then stays valid, with its weaker verification.
+fn has_only_recovered(approved: &Plan, new: &Plan, request: &Request, keys: &Keys) -> bool {
+    approved.action == action_name::SCALE
+        && approved.blast.was_failing
+        && Plan { verify: approved.verify.clone(), ..new.clone() }.has_digest(&request.digest, keys)
 }
 
 /// Returns true if the new plan needs approval for a reason that the approvers have not seen.

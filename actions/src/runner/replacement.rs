@@ -6,6 +6,7 @@ use super::condition::{ConditionState, desired_replicas, number};
 use super::effect::{is_terminating, uid};
 use super::pods::owned;
 use super::rollout::is_available;
+use crate::catalogue::waits_for_deletion;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
@@ -14,11 +15,13 @@ pub(super) struct ExpectedPods {
     pub count: i64,
     /// How long each pod must have been ready.
     min_ready: SignedDuration,
+    /// Whether a terminating pod prevents its own replacement.
+    waits_for_deletion: bool,
 }
 
 impl ExpectedPods {
     pub fn at_least(count: u32) -> ExpectedPods {
-        ExpectedPods { count: count.into(), min_ready: SignedDuration::ZERO }
+        ExpectedPods { count: count.into(), min_ready: SignedDuration::ZERO, waits_for_deletion: false }
     }
 
     /// Only Deployments need `replica_sets`. During a rollout, these include the surge pods.
@@ -32,14 +35,16 @@ impl ExpectedPods {
             desired_replicas(workload).max(own.map(desired_replicas).sum())
         };
         let min_ready = SignedDuration::from_secs(number(workload, "/spec/minReadySeconds"));
-        ExpectedPods { count, min_ready }
+        ExpectedPods { count, min_ready, waits_for_deletion: waits_for_deletion(kind) }
     }
 
     /// Holds if no pod is missing, and all pods are ready. Pods whose uid is in `unready_before`
     /// need not be ready.
     pub fn check(&self, pods: &[Value], unready_before: &[String], now: Timestamp) -> ConditionState {
+        let was_unready = |pod: &&Value| is_one_of(pod, unready_before);
+        let has_place = |pod: &&Value| !is_terminating(pod) || self.waits_for_deletion && was_unready(pod);
         let (ignored, others): (Vec<&Value>, Vec<&Value>) =
-            pods.iter().filter(|pod| !is_terminating(pod)).partition(|pod| is_one_of(pod, unready_before));
+            pods.iter().filter(has_place).partition(was_unready);
         let wanted = (self.count - ignored.len() as i64).max(others.len() as i64);
         let ready = others.iter().filter(|pod| is_available(pod, self.min_ready, now)).count() as i64;
         if ready < wanted {

@@ -2,18 +2,18 @@
 //! A StatefulSet waits forever for a pod that cannot become ready, even with a new template.
 //! The documentation of Kubernetes describes this as "forced rollback".
 //! A DaemonSet counts the pods on nodes that are down as unavailable.
-//! By default, it then replaces no other pods.
+//! By default, it then replaces no other pods. A StatefulSet waits for such pods too.
 
 use super::attempt::Attempt;
 use super::condition::{ConditionState, desired_replicas, number, observed};
 use super::effect::{is_terminating, status_condition, uid};
 use super::written::writes_template;
-use crate::cluster::{ClusterError, WriteMode};
+use crate::cluster::{Cluster, ClusterError, WriteMode};
 use crate::json::{has_condition, items};
 use crate::objects::{Selector, in_trouble, pods_of, share_of, text};
 use futures::future::try_join_all;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{ObjectRef, Step};
+use ledger::{Condition, ObjectRef, Step};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,8 +39,8 @@ enum RolloutDiagnosis<'a> {
 
 impl Attempt<'_> {
     /// Checks the pods of an incomplete rollout, and deletes those that block it if the plan allows
-    /// that. A DaemonSet's rollout counts as complete without the nodes that were down before the
-    /// change. `why` explains why the rollout is incomplete.
+    /// that. A rollout counts as complete without the nodes that were down before the change. `why`
+    /// explains why the rollout is incomplete.
     pub async fn unblock(
         &self,
         object: &ObjectRef,
@@ -56,14 +56,8 @@ impl Attempt<'_> {
         }
         let waiting = ConditionState::Waiting(why);
         let Ok(pods) = pods_of(&self.cluster, object, workload).await else { return waiting };
-        let diagnosis = match object.kind.as_str() {
-            "StatefulSet" => match blocking_pod(workload, &pods, elapsed, Timestamp::now()) {
-                Some(pod) => RolloutDiagnosis::BlockedBy(vec![pod]),
-                None => RolloutDiagnosis::NoFinding,
-            },
-            "DaemonSet" => self.diagnose_daemon_set(object, workload, &pods).await,
-            _ => RolloutDiagnosis::NoFinding,
-        };
+        let rollout = Rollout { cluster: &self.cluster, object, workload, pods: &pods };
+        let diagnosis = rollout.diagnose(self.changed_at(object), elapsed).await;
         match diagnosis {
             RolloutDiagnosis::Complete => ConditionState::Holds,
             RolloutDiagnosis::LostNodes(why) => ConditionState::Waiting(why),
@@ -77,28 +71,8 @@ impl Attempt<'_> {
         }
     }
 
-    async fn diagnose_daemon_set<'p>(
-        &self,
-        object: &ObjectRef,
-        workload: &Value,
-        pods: &'p [Value],
-    ) -> RolloutDiagnosis<'p> {
-        let Ok(down) = self.down_nodes(object, pods).await else { return RolloutDiagnosis::NoFinding };
-        if let Some(why) = down.describe_lost() {
-            return RolloutDiagnosis::LostNodes(why);
-        }
-        if down.before_change.is_empty() {
-            return RolloutDiagnosis::NoFinding;
-        }
-        let Some(newest_hash) = self.newest_revision_hash(object, workload).await else {
-            return RolloutDiagnosis::NoFinding;
-        };
-        let daemons = DaemonPods::new(workload, pods, &down.before_change, &newest_hash, Timestamp::now());
-        if daemons.outdated.is_empty() && daemons.unavailable <= 0 {
-            return RolloutDiagnosis::Complete;
-        }
-        let blocking = daemons.into_blocking();
-        if blocking.is_empty() { RolloutDiagnosis::NoFinding } else { RolloutDiagnosis::BlockedBy(blocking) }
+    fn changed_at(&self, object: &ObjectRef) -> Option<Timestamp> {
+        self.last_change_of(object).or(self.last_change())
     }
 
     /// Returns true if the plan allows the deletion of pods that block a rollout. The undo of a
@@ -148,7 +122,7 @@ impl Attempt<'_> {
     ) -> Result<ConditionState, ClusterError> {
         if number(workload, "/status/numberMisscheduled") > 0 {
             let pods = pods_of(&self.cluster, object, workload).await?;
-            let lost = self.down_nodes(object, &pods).await?.describe_lost();
+            let lost = DownNodes::read(&self.cluster, &pods, self.changed_at(object)).await?.describe_lost();
             return Ok(lost.map_or(ConditionState::Holds, ConditionState::Waiting));
         }
         if number(workload, PARTITION) == 0 {
@@ -160,12 +134,19 @@ impl Attempt<'_> {
     /// Names the nodes that a verified rollout has not reached: `node-3, which is down`.
     pub async fn describe_skipped_nodes(&self) -> Option<String> {
         let mut down = BTreeSet::new();
-        for step in &self.plan().steps {
-            let Step::Unblock { object } = step else { continue };
-            if object.kind == "DaemonSet"
-                && let Ok(workload) = self.cluster.get(object).await
+        let unblocked = self.plan().steps.iter().filter_map(|step| match step {
+            Step::Unblock { object } => Some(object),
+            _ => None,
+        });
+        let verified = self.plan().verify.conditions.iter().filter_map(|condition| match condition {
+            Condition::RolloutComplete { object } if object.kind != "Deployment" => Some(object),
+            _ => None,
+        });
+        let workloads: BTreeSet<&ObjectRef> = unblocked.chain(verified).collect();
+        for object in workloads {
+            if let Ok(workload) = self.cluster.get(object).await
                 && let Ok(pods) = pods_of(&self.cluster, object, &workload).await
-                && let Ok(nodes) = self.down_nodes(object, &pods).await
+                && let Ok(nodes) = DownNodes::read(&self.cluster, &pods, self.changed_at(object)).await
             {
                 down.extend(nodes.before_change.into_iter().chain(nodes.after_change));
             }
@@ -180,22 +161,75 @@ impl Attempt<'_> {
             _ => Some(format!("{}, which are down", names.join(", "))),
         }
     }
+}
 
-    /// Returns the nodes of a DaemonSet's pods that are down.
-    async fn down_nodes(&self, object: &ObjectRef, pods: &[Value]) -> Result<DownNodes, ClusterError> {
-        let suspects = pods.iter().filter(|pod| !is_ready(pod)).map(|pod| text(pod, "/spec/nodeName"));
-        let suspects: BTreeSet<String> = suspects.filter(|node| !node.is_empty()).collect();
-        let read_node = |name: String| async move {
-            let field_selector = format!("metadata.name={name}");
-            self.cluster.list("v1", "Node", None, None, Some(&field_selector), 1).await
+/// A workload whose status says that its rollout is incomplete, with its pods.
+pub(super) struct Rollout<'a> {
+    pub cluster: &'a Cluster,
+    pub object: &'a ObjectRef,
+    pub workload: &'a Value,
+    pub pods: &'a [Value],
+}
+
+impl<'a> Rollout<'a> {
+    /// Returns true if most pods are ready, and the others are on nodes that were already down at
+    /// `changed_at`.
+    pub async fn waits_only_for_down_nodes(&self, changed_at: Timestamp) -> bool {
+        observed(self.workload)
+            && 2 * self.pods.iter().filter(|pod| is_ready(pod)).count() > self.pods.len()
+            && matches!(self.diagnose(Some(changed_at), Duration::ZERO).await, RolloutDiagnosis::Complete)
+    }
+
+    /// `elapsed` is the time since the start of verification.
+    async fn diagnose(&self, changed_at: Option<Timestamp>, elapsed: Duration) -> RolloutDiagnosis<'a> {
+        match self.object.kind.as_str() {
+            "StatefulSet" if self.lacks_only_pods_of_down_nodes(changed_at).await => {
+                RolloutDiagnosis::Complete
+            }
+            "StatefulSet" => match blocking_pod(self.workload, self.pods, elapsed, Timestamp::now()) {
+                Some(pod) => RolloutDiagnosis::BlockedBy(vec![pod]),
+                None => RolloutDiagnosis::NoFinding,
+            },
+            "DaemonSet" => self.diagnose_daemon_set(changed_at).await,
+            _ => RolloutDiagnosis::NoFinding,
+        }
+    }
+
+    /// Returns true if a StatefulSet has updated all pods except those whose nodes were down at
+    /// `changed_at`. An undo would not help these pods, and would take the change from the others.
+    async fn lacks_only_pods_of_down_nodes(&self, changed_at: Option<Timestamp>) -> bool {
+        let Some(unready) = only_unready_pods_remain(self.workload, self.pods, Timestamp::now()) else {
+            return false;
         };
-        let nodes = try_join_all(suspects.into_iter().map(read_node)).await?.concat();
-        Ok(DownNodes::new(&nodes, self.last_change_of(object).or(self.last_change())))
+        let Ok(down) = DownNodes::read(self.cluster, self.pods, changed_at).await else { return false };
+        unready.iter().all(|pod| down.before_change.contains(&text(pod, "/spec/nodeName")))
+    }
+
+    async fn diagnose_daemon_set(&self, changed_at: Option<Timestamp>) -> RolloutDiagnosis<'a> {
+        let Rollout { cluster, workload, pods, .. } = *self;
+        let Ok(down) = DownNodes::read(cluster, pods, changed_at).await else {
+            return RolloutDiagnosis::NoFinding;
+        };
+        if let Some(why) = down.describe_lost() {
+            return RolloutDiagnosis::LostNodes(why);
+        }
+        if down.before_change.is_empty() {
+            return RolloutDiagnosis::NoFinding;
+        }
+        let Some(newest_hash) = self.newest_revision_hash().await else {
+            return RolloutDiagnosis::NoFinding;
+        };
+        let daemons = DaemonPods::new(workload, pods, &down.before_change, &newest_hash, Timestamp::now());
+        if daemons.outdated.is_empty() && daemons.unavailable <= 0 {
+            return RolloutDiagnosis::Complete;
+        }
+        let blocking = daemons.into_blocking();
+        if blocking.is_empty() { RolloutDiagnosis::NoFinding } else { RolloutDiagnosis::BlockedBy(blocking) }
     }
 
     /// Returns the hash of a DaemonSet's newest revision, which its pods have as a label.
-    async fn newest_revision_hash(&self, object: &ObjectRef, workload: &Value) -> Option<String> {
-        let namespace = object.namespace.as_deref();
+    async fn newest_revision_hash(&self) -> Option<String> {
+        let (namespace, workload) = (self.object.namespace.as_deref(), self.workload);
         let labels = Selector::of(&workload["spec"]["selector"]).map(|selector| selector.to_string());
         let revisions = self
             .cluster
@@ -221,6 +255,17 @@ struct DownNodes {
 }
 
 impl DownNodes {
+    /// Reads the nodes of those pods that are not ready.
+    async fn read(
+        cluster: &Cluster,
+        pods: &[Value],
+        changed_at: Option<Timestamp>,
+    ) -> Result<DownNodes, ClusterError> {
+        let suspects = pods.iter().filter(|pod| !is_ready(pod)).map(|pod| text(pod, "/spec/nodeName"));
+        let suspects: BTreeSet<String> = suspects.filter(|node| !node.is_empty()).collect();
+        Ok(DownNodes::new(&read_nodes(cluster, suspects).await?, changed_at))
+    }
+
     fn new(nodes: &[Value], changed_at: Option<Timestamp>) -> DownNodes {
         let mut down = DownNodes::default();
         for node in nodes.iter().filter(|node| !has_condition(node, "Ready")) {
@@ -242,6 +287,18 @@ impl DownNodes {
             count => format!("{count} nodes went down after the change, such as {first}"),
         })
     }
+}
+
+/// Returns the nodes with these names, if they exist. Needs only the right to list nodes.
+pub(super) async fn read_nodes(
+    cluster: &Cluster,
+    names: impl IntoIterator<Item = String>,
+) -> Result<Vec<Value>, ClusterError> {
+    let read_node = |name: String| async move {
+        let field_selector = format!("metadata.name={name}");
+        cluster.list("v1", "Node", None, None, Some(&field_selector), 1).await
+    };
+    Ok(try_join_all(names.into_iter().map(read_node)).await?.concat())
 }
 
 /// Returns true if a pod is ready and is not being deleted.
@@ -316,6 +373,19 @@ fn check_partitioned_rollout(set: &Value, pods: &[Value]) -> ConditionState {
         ));
     }
     ConditionState::Holds
+}
+
+/// Returns the unready pods of a StatefulSet, if all its other pods have finished the rollout. At
+/// least one of these must run the new template, or nothing would show that the change works.
+fn only_unready_pods_remain<'a>(set: &Value, pods: &'a [Value], now: Timestamp) -> Option<Vec<&'a Value>> {
+    let members: Vec<&Value> = pods_by_ordinal(set, pods).into_iter().collect::<Option<_>>()?;
+    let (ready, unready): (Vec<&Value>, Vec<&Value>) = members.into_iter().partition(|pod| is_ready(pod));
+    let min_ready = SignedDuration::from_secs(number(set, "/spec/minReadySeconds"));
+    let is_done = |pod: &&Value| {
+        is_available(pod, min_ready, now) && (is_updated(set, pod) || is_below_partition(set, pod))
+    };
+    let is_proven = ready.iter().any(|pod| is_updated(set, pod));
+    (is_proven && ready.iter().all(is_done) && !unready.is_empty()).then_some(unready)
 }
 
 /// Returns the pod that blocks a StatefulSet, because it has an earlier revision and cannot start.

@@ -13,6 +13,7 @@ use crate::runner::messages;
 use crate::runner::reported_error::ReportedError;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, PatchKind, Phase, RunOutcome, RunWait, Step, StepState};
+use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::Instant;
 
 impl Attempt<'_> {
@@ -158,6 +159,9 @@ impl Attempt<'_> {
             failed.as_deref().map(plain),
             skipped,
             Box::pin(self.describe_skipped_nodes()).await,
+            self.has_skipped_scaling_check
+                .load(Relaxed)
+                .then(|| "the check of the HPA's metrics, because the metrics API is down".into()),
             Box::pin(self.pending_after_drain()).await,
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();

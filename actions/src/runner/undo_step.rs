@@ -5,14 +5,21 @@ use super::comparison::{RestoreCheck, object_name};
 use super::effect::{ChangeEvidence, Intent, StepOutcome, classify};
 use super::lease::Result;
 use super::records::recorded_why;
+use super::reported_error::ReportedError;
+use super::written::writes_template;
+use crate::catalogue::{is_recreated, warn_of_lost_pods};
+use crate::objects::pods_of;
 use crate::shorten::truncate_error;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Phase, Step, StepState};
+use ledger::{BlastRadius, Phase, Step, StepState};
+use serde_json::Value;
 
 /// How long the end of a drill waits for a repair that is still running.
 pub(super) const REPAIR_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 /// How long the undo of a temporary change or a drill waits for the deletion of its object.
 const DELETION_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
+/// How long Petrel delays the undo of a temporary change if that undo would cause an outage.
+const OUTAGE_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 
 pub(super) enum UndoStepResult {
     Done,
@@ -134,6 +141,7 @@ impl Attempt<'_> {
         let mut backoff = backoff();
         let give_up_at = Timestamp::now() + REPAIR_TIMEOUT;
         let deleted_by = Timestamp::now() + DELETION_TIMEOUT;
+        let (began, mut reported) = (Timestamp::now(), ReportedError::default());
         let result = loop {
             let is_under_repair = self.is_drill_under_repair().await?;
             match self.check_restorable(step).await? {
@@ -144,11 +152,22 @@ impl Attempt<'_> {
                         && seen["metadata"]["deletionTimestamp"].is_string()
                         && Timestamp::now() < deleted_by => {}
                 RestoreCheck::AsLeftByRun(seen) => {
-                    self.begin_undo(start).await?;
-                    match self.start_step(Phase::Undo, index, step, Some(&seen)).await? {
-                        // Somebody changed the object just now, so read it again.
-                        StepResult::Conflict(_) => {}
-                        result => return Ok(result.into()),
+                    match Box::pin(self.why_undo_stops_all_pods(step, &seen)).await {
+                        Some(why) if self.must_undo() && Timestamp::now() < began + OUTAGE_TIMEOUT => {
+                            self.show_retry(&why, &mut reported).await?;
+                        }
+                        Some(why) => break UndoStepResult::Failed(why),
+                        None => {
+                            if std::mem::take(&mut reported).exists() {
+                                self.clear_progress().await?;
+                            }
+                            self.begin_undo(start).await?;
+                            match self.start_step(Phase::Undo, index, step, Some(&seen)).await? {
+                                // Somebody changed the object just now, so read it again.
+                                StepResult::Conflict(_) => {}
+                                result => return Ok(result.into()),
+                            }
+                        }
                     }
                 }
                 // Wait until the request that repairs the drill's fault has ended.
@@ -168,6 +187,16 @@ impl Attempt<'_> {
         };
         self.end_open_undo_step(index, &result).await?;
         Ok(result)
+    }
+
+    /// Returns why an undo step would stop the ready pods of a workload, and start none. Returns
+    /// `None` if the pods cannot be read.
+    async fn why_undo_stops_all_pods(&self, step: &Step, seen: &Value) -> Option<String> {
+        let workload = step.object().filter(|_| is_recreated(seen) && writes_template(step))?;
+        let pods = pods_of(&self.cluster, workload, seen).await.ok()?;
+        let mut blast = BlastRadius::default();
+        warn_of_lost_pods(workload, seen, &pods, &mut blast);
+        blast.approval_reason
     }
 
     /// Ends the record that a conflict or a crash has left open, if there is one.

@@ -15,6 +15,8 @@ const SCHEDULING: SignedDuration = SignedDuration::from_secs(30);
 const OUT_OF_MEMORY: SignedDuration = SignedDuration::from_mins(10);
 /// Delay before Petrel reports a warning, because the next attempt often succeeds.
 const RETRIES: SignedDuration = SignedDuration::from_secs(30);
+/// How long a node may be not ready while it joins or leaves the cluster.
+const NODE_TRANSITION: SignedDuration = SignedDuration::from_mins(5);
 /// Kinds of controllers that create pods.
 pub const CONTROLLERS: [&str; 4] = ["ReplicaSet", "StatefulSet", "DaemonSet", "Job"];
 const IMAGE: [&str; 4] = ["ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull", "InvalidImageName"];
@@ -98,9 +100,20 @@ pub(super) fn in_node(node: &Value, now: Timestamp) -> Vec<Sighting> {
                 message => message,
             };
             let problem = problem(node, kind, part, message, since);
-            Some(Sighting { problem, report_at: since, expires_at: None })
+            // A kubelet reports `False` while it starts. `Unknown` means that it has stopped.
+            let joined = time(node, "/metadata/creationTimestamp").filter(|_| status == "False");
+            let left = is_leaving(node).then_some(since);
+            let transition = left.or(joined).filter(|_| kind == ProblemKind::NodeNotReady);
+            let report_at = transition.map_or(since, |began| since.max(began.min(now) + NODE_TRANSITION));
+            Some(Sighting { problem, report_at, expires_at: None })
         })
         .collect()
+}
+
+/// Returns true if Karpenter or the Cluster Autoscaler is removing a node.
+fn is_leaving(node: &Value) -> bool {
+    node["metadata"]["deletionTimestamp"].is_string()
+        || list(node, "/spec/taints").iter().any(|taint| taint["key"] == "ToBeDeletedByClusterAutoscaler")
 }
 
 /// Returns true if an event is about an object in another namespace. Such events cannot be trusted,
@@ -328,6 +341,18 @@ mod tests {
         assert_eq!(recovered("Pending"), std::slice::from_ref(&created));
         assert_eq!(recovered("Succeeded"), recovered("Running"));
         assert_eq!(recovered("Running"), [("cart-5f-x".into(), Timestamp::MAX.to_string()), created]);
+    }
+
+    #[test]
+    fn a_node_that_joins_or_leaves_is_reported_only_after_five_minutes() {
+        let now: Timestamp = NOW.parse().unwrap();
+        let delay = |field: &str, status: &str| {
+            let ready = json!({"type": "Ready", "status": status, "lastTransitionTime": NOW});
+            let node = json!({"metadata": {"name": "n1", field: NOW}, "status": {"conditions": [ready]}});
+            in_node(&node, now)[0].report_at.duration_since(now).as_mins()
+        };
+        assert_eq!([delay("creationTimestamp", "False"), delay("deletionTimestamp", "Unknown")], [5, 5]);
+        assert_eq!(delay("creationTimestamp", "Unknown"), 0);
     }
 
     #[test]

@@ -179,6 +179,34 @@ async fn writes_that_wait_for_a_webhook_do_not_block_other_calls() {
 }
 
 #[tokio::test]
+async fn commands_that_wait_for_a_dead_node_do_not_block_other_calls() {
+    let environment = Environment::shop().await;
+    let impatient = environment.also(&environment.practice.kubeconfig(), 5);
+    let (pod, command) = (ObjectRef::new("v1", "Pod", Some("shop"), "lost"), ["df".to_string()]);
+    impatient.get(&checkout()).await.unwrap();
+    environment.practice.faults().latency(Duration::from_secs(30));
+    let limits = || actions::cluster::ExecLimits { takes: Duration::from_secs(1), prints: 1 };
+    let exec = || impatient.exec(&pod, None, &command, limits());
+    let calls = environment.practice.faults().calls();
+    let commands = futures::future::join_all((0..40).map(|_| exec()));
+    let read_meanwhile = async {
+        eventually("the commands", async || environment.practice.faults().calls() >= calls + 12).await;
+        environment.practice.faults().clear();
+        let read = impatient.get(&checkout()).await;
+        (read, environment.practice.faults().calls() - calls)
+    };
+    let (results, (read, sent)) = tokio::join!(commands, read_meanwhile);
+    assert!(read.is_ok() && sent < 32, "after {sent} calls: {read:?}");
+    let first = &results[0];
+    assert!(
+        first.as_ref().is_err_and(|error| error.to_string().ends_with("its node may be down")),
+        "{first:?}"
+    );
+    let read = impatient.get(&checkout()).await;
+    assert!(!matches!(read, Err(ClusterError::CircuitOpen { .. })), "{read:?}");
+}
+
+#[tokio::test]
 async fn slow_and_dead_clusters_do_not_delay_others() {
     let (good, slow, dead) = tokio::join!(Environment::empty(), Environment::empty(), Environment::empty());
     let dir = tempfile::tempdir().unwrap();

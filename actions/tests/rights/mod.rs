@@ -284,6 +284,9 @@ async fn a_proposed_autoscaler_says_if_nobody_can_verify_that_it_scales() {
     let said = notes("list nodes.metrics.k8s.io").await;
     assert!(said.contains("Petrel cannot verify that the HPA scales: cannot read"), "{said}");
     assert!(!notes("").await.contains("cannot verify"));
+    environment.practice.faults().fail_only("metrics.k8s.io/v1beta1/nodes");
+    environment.practice.faults().fail_share(1.0, 503);
+    assert!(notes("").await.contains("cannot verify"), "metrics-server is down");
 }
 
 #[tokio::test]

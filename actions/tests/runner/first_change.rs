@@ -31,6 +31,16 @@ async fn a_change_that_the_cluster_keeps_refusing_stops_after_a_cancellation() {
 }
 
 #[tokio::test]
+async fn petrel_plans_again_if_the_first_object_of_a_selector_is_gone() {
+    let env = Environment::new("first_object_gone").await;
+    let id = env.ask("drain node/kubernetes.io/os=linux").await;
+    assert!(env.practice.delete("v1", "Node", None, "node-1"));
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(env.view(id).await.request.revision, 2);
+}
+
+#[tokio::test]
 async fn a_change_that_the_cluster_keeps_refusing_stops_in_a_freeze() {
     let env = Environment::new("first_refused_freeze").await.with_rules("");
     let id = ask_while_refused(&env).await;

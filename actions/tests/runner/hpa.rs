@@ -332,6 +332,28 @@ async fn the_autoscaler_must_read_the_forecast_if_the_cluster_has_external_metri
 }
 
 #[tokio::test]
+async fn an_outage_of_the_metrics_api_does_not_undo_a_change_and_the_result_says_so() {
+    let env = Environment::new("runner_hpa_no_metrics").await;
+    // The practice cluster has no values for this metric.
+    let mut blind = generous();
+    blind["metrics"] = json!([{"type": "External", "external": {"metric": {"name": "queue"},
+        "target": {"type": "Value", "value": "1"}}}]);
+    shop(&env, Some(blind)).await;
+    env.practice.faults().fail_only("metrics.k8s.io/v1beta1/nodes");
+    env.practice.faults().fail_share(1.0, 503);
+    let object =
+        ledger::ObjectRef::new("autoscaling/v2", "HorizontalPodAutoscaler", Some(NAMESPACE), "checkout-hpa");
+    let _runner = env.runner("w1").await;
+    let id = env
+        .ask_with("scale deploy/checkout 7", |plan| {
+            plan.verify.conditions = vec![Condition::ScalingActive { object }]
+        })
+        .await;
+    let note = env.ends(id, RequestState::Succeeded).await;
+    assert!(note.ends_with("because the metrics API is down"), "{note}");
+}
+
+#[tokio::test]
 async fn an_edit_of_the_behavior_counts_only_if_it_comes_after_the_proposal() {
     let env = Environment::with_prometheus("runner_hpa_behavior", &prometheus(0.02).await.url).await;
     let mut slow = generous();

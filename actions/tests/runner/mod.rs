@@ -13,6 +13,7 @@ mod cleanup;
 pub mod compute;
 mod config_set;
 mod crash;
+mod dead_node;
 mod delay;
 mod delete_pod;
 mod drain;

@@ -77,6 +77,45 @@ async fn a_pool_grows_to_what_its_pods_need_and_is_verified_by_its_own_status() 
 }
 
 #[tokio::test]
+async fn a_pool_keeps_its_new_nodes_if_an_old_one_stays_down() {
+    let env = pool("runner_nodes_down").await;
+    let report = |all: u32, ready: u32| {
+        let mut pool = workers(&env);
+        pool["status"] = json!({"replicas": all, "readyReplicas": ready});
+        env.practice.apply(pool);
+    };
+    let mut node = env.practice.get("v1", "Node", None, "node-1").expect("a node");
+    node["metadata"]["annotations"]["practice.petrel.dev/fault"] = "node-not-ready".into();
+    env.practice.apply(node);
+    env.practice.settled().await;
+    report(3, 3);
+    let notes = env.planned("scale-nodes md/workers 6", |_| {}).await.plan.blast.notes;
+    assert!(!notes.iter().any(|note| note.contains("not ready")), "the node is replaced: {notes:?}");
+    report(3, 2);
+    let _runner = env.runner("w1").await;
+    let id = env.ask("scale-nodes md/workers 6").await;
+    let shown = env.until(id, &[RequestState::Verifying]).await.request.plan;
+    assert!(!json!(shown).to_string().contains("node-1"), "readers may lack the right to see nodes");
+    report(6, 4);
+    let progress =
+        async || env.view(id).await.run?.progress.filter(|line| line.contains("readyReplicas is 4"));
+    eventually("a wait for the third new node", progress).await;
+    report(6, 5);
+    env.ends(id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn a_pool_grows_to_a_given_number_while_prometheus_hangs() {
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let config = json!({"url": format!("http://{}", silent.local_addr().expect("an address"))});
+    let env = pool("runner_nodes_slow").await;
+    let env =
+        env.configured(|cluster| cluster.prometheus = serde_json::from_value(config).expect("a config"));
+    let facts = env.planned("scale-nodes md/workers 6", |_| {}).await.plan.blast.facts;
+    assert!(facts.contains(&("Growth".into(), "unknown: Prometheus is too slow".into())), "{facts:?}");
+}
+
+#[tokio::test]
 async fn a_pool_shrinks_again_if_its_nodes_never_appear() {
     let env = pool("runner_nodes_late").await;
     let _runner = env.runner("w1").await;

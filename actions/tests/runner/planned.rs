@@ -34,6 +34,18 @@ async fn a_change_runs_at_its_planned_start_and_not_before() {
     assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
 }
 
+#[tokio::test]
+async fn a_planned_scale_up_still_runs_if_failing_pods_have_recovered() {
+    let env = Environment::new("runner_planned_recovered").await;
+    env.practice.apply(deployment("checkout", 2, "shop/app:nope"));
+    env.practice.settled().await;
+    let id = plan(&env, "scale deploy/checkout 3", 2).await;
+    assert!(env.view(id).await.request.plan.blast.was_failing);
+    env.deployment("checkout", 2).await;
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::Succeeded).await;
+}
+
 /// If the plan has changed by the planned start, Petrel does not run it, even if the policy would
 /// allow it without approval.
 #[tokio::test]

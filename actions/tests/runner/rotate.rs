@@ -61,6 +61,24 @@ async fn env(name: &str) -> (Environment, tempfile::TempDir, PathBuf) {
 }
 
 #[tokio::test]
+async fn a_pod_on_a_dead_node_does_not_prevent_the_rotation_in_other_pods() {
+    let (env, _dir, folder) = env("rotate_dead_node").await;
+    env.deployment("checkout", 2).await;
+    env.practice.on_exec(move |exec| Some(really(exec, &folder)));
+    let pods = env.cluster().list("v1", "Pod", Some(NAMESPACE), None, None, 10).await.expect("pods");
+    let (name, node) = (&pods[0]["metadata"]["name"], &pods[0]["spec"]["nodeName"]);
+    assert_ne!(*node, pods[1]["spec"]["nodeName"]);
+    let mut node = env.practice.get("v1", "Node", None, node.as_str().expect("a name")).expect("a node");
+    node["metadata"]["annotations"]["practice.petrel.dev/fault"] = "node-not-ready".into();
+    env.practice.apply(node);
+    env.practice.settled().await;
+    let plan = &env.planned(LINE, |_| {}).await.plan;
+    assert!(plan.summary.ends_with("in 1 pod"), "{}", plan.summary);
+    let note = format!("pod {} is left out", name.as_str().expect("a name"));
+    assert!(plan.blast.notes.iter().any(|one| one.starts_with(&note)), "{:?}", plan.blast.notes);
+}
+
+#[tokio::test]
 async fn a_run_rotates_exactly_the_files_in_its_plan() {
     let (env, _dir, folder) = env("rotate").await;
     let at = folder.clone();

@@ -5,7 +5,7 @@ use crate::environment::{self, Environment, Shop, actor};
 use axum::Router;
 use bot::commands::reply::Reply;
 use heal::react::{assign_events::EventAssigner, people::Intervention};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::incident::HealingResult;
 use ledger::{testing::eventually, *};
 use serde_json::json;
@@ -451,6 +451,36 @@ async fn a_rollback_of_a_release_that_is_newer_than_the_incident_needs_approval(
     // The policy has no rule that asks for approval, so it refuses the rollback.
     let refusal = sim.reconciled_incident().await.1.stop_reason.unwrap();
     assert!(refusal.contains("the current release is newer than the incident"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_of_a_release_that_has_run_for_days_needs_approval() {
+    let (mut sim, shop) = (Simulation::new("healing_old_release").await, Shop::start().await);
+    std::fs::write(sim.rules.path().join("a.heal"), ROLLBACK_RULE).unwrap();
+    sim.now = Timestamp::now() + SignedDuration::from_hours(25);
+    sim.use_cluster(shop.config());
+    let alert = json!({"status": "firing", "startsAt": sim.now, "labels": alert_labels("prod-eu")});
+    environment::report(&sim.app, json!([alert]), sim.now).await;
+    let refusal = sim.reconciled_incident().await.1.stop_reason.unwrap();
+    assert!(refusal.contains("more than a day older than the incident"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_after_a_failed_pull_needs_approval_if_other_pods_run_the_image() {
+    let (mut sim, shop) = (Simulation::new("healing_one_pull").await, Shop::start().await);
+    sim.rules = folder_with_rule(&ROLLBACK_RULE.replace("Sick", "ImagePullBackOff"));
+    sim.now = Timestamp::now();
+    sim.use_cluster(shop.config());
+    let mut labels = alert_labels("prod-eu");
+    labels["alertname"] = json!("ImagePullBackOff");
+    environment::report(
+        &sim.app,
+        json!([{"status": "firing", "startsAt": sim.now, "labels": labels}]),
+        sim.now,
+    )
+    .await;
+    let refusal = sim.reconciled_incident().await.1.stop_reason.unwrap();
+    assert!(refusal.contains("other pods run the current release"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

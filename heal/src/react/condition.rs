@@ -193,14 +193,15 @@ fn cluster(clusters: &Clusters, event: &Event) -> Result<Cluster, String> {
 }
 
 /// Checks whether the event's workload is completely rolled out and healthy, for `rollout healthy`.
-pub async fn rollout(healer: &Healer, event: &Event) -> ConditionResult {
+/// `began` is the start of the rule.
+pub async fn rollout(healer: &Healer, event: &Event, began: Timestamp) -> ConditionResult {
     let Some(workload) = &event.subject.workload else {
         return ConditionResult { outcome: Truth::Unknown, why: "the event names no workload".into() };
     };
     let looked = match cluster(&healer.clusters, event) {
         Ok(cluster) => {
             let namespace = event.subject.namespace.as_deref();
-            let look = health(&cluster, namespace, &workload.kind, &workload.name);
+            let look = health(&cluster, namespace, &workload.kind, &workload.name, began);
             tokio::time::timeout(TIMEOUT, look)
                 .await
                 .unwrap_or_else(|_| TargetHealth::Unknown("no answer in time".into()))

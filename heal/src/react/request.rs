@@ -4,9 +4,10 @@ use super::audit::matched_name;
 use crate::healer::Healer;
 use crate::language::action_of;
 use crate::rules::ANY;
-use actions::catalogue::{PlanError, action, is_release_newer};
+use actions::catalogue::{CurrentRelease, PlanError, action, current_release};
 use actions::cluster::{Clusters, by_word};
 use actions::owner;
+use actions::watcher::ProblemKind;
 use jiff::{SignedDuration, Timestamp};
 use ledger::event::Event;
 use ledger::incident::{Alert, Incident, RuleExecution};
@@ -15,6 +16,8 @@ use serde_json::{Map, Value};
 
 /// How far the clock of a cluster may be ahead of the clock of an alert's source.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(10);
+/// A release that has run this long before a problem is probably not its cause.
+const PROVEN_AFTER: SignedDuration = SignedDuration::from_hours(24);
 /// An alert that begins this long after its incident counts as a separate problem.
 const SEPARATE_AFTER: SignedDuration = SignedDuration::from_hours(1);
 
@@ -56,8 +59,8 @@ pub async fn build_step_request(
     Ok(StepRequest { action: action.name(), parameters, target, line })
 }
 
-/// Returns why a person must approve the step, if it rolls back a release that is newer than the
-/// problem. That release may be the fix, and the previous release may be the cause.
+/// Returns why a person must approve the step, if it rolls back a release that may not be the cause
+/// of the problem. A newer release may be the fix. A much older one may suffer from another outage.
 pub async fn rollback_approval_reason(
     healer: &Healer,
     incident: &Incident,
@@ -72,9 +75,18 @@ pub async fn rollback_approval_reason(
     let name = matched_name(incident, execution);
     let first = alerts.iter().filter(|(alert, _)| alert.name == name).map(|(alert, _)| alert.since).min();
     let began = problem_start(incident.times.began, first);
-    let began = began.saturating_add(CLOCK_SKEW).unwrap_or(Timestamp::MAX);
-    let why = "the current release is newer than the incident, so the rollback may restore the faulty one";
-    Ok(is_release_newer(&cluster, &asked.target, began).await?.then(|| why.to_string()))
+    let CurrentRelease { first_run, is_serving } = current_release(&cluster, &asked.target).await?;
+    let why = match first_run.map(|released| began.duration_since(released)) {
+        _ if is_serving && name == ProblemKind::ImagePullBackOff.name() => {
+            "other pods run the current release, so its image exists"
+        }
+        Some(age) if age > PROVEN_AFTER => {
+            "the current release is more than a day older than the incident, so it may not be the cause"
+        }
+        Some(age) if age >= -CLOCK_SKEW => return Ok(None),
+        _ => "the current release is newer than the incident, so the rollback may restore the faulty one",
+    };
+    Ok(Some(why.into()))
 }
 
 /// Returns no alerts after a permanent error of the database, because a retry cannot help. The

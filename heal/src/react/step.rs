@@ -348,9 +348,10 @@ async fn verify(healer: &Healer, execution: &RuleExecution) -> Result<Vec<String
                 failed.push("the event has been deleted".to_string());
                 continue;
             }
-            (VerifyCheck::RolloutHealthy(_), Some(event)) => {
-                ("rollout healthy", condition::rollout(healer, event).await)
-            }
+            (VerifyCheck::RolloutHealthy(_), Some(event)) => (
+                "rollout healthy",
+                condition::rollout(healer, event, execution.id.created_at().unwrap_or_default()).await,
+            ),
             (VerifyCheck::Holds(condition), Some(event)) => {
                 ("condition", condition::answer(healer, condition, event).await)
             }

@@ -7,7 +7,8 @@ use ledger::incident::{CircuitBreaker, Healing, HealingResult, Incident, Task};
 use ledger::{HealingChange, HealingEntry, RequestId, RequestState, entry_kind};
 use serde_json::json;
 
-/// If a worker does not renew its claim on an incident for this long, another replica takes over.
+/// How long a claim on an incident lasts. After that, another replica can evaluate the conditions
+/// again, even if the first one is still busy. Only one of them can store its decision.
 pub const LEASE: SignedDuration = SignedDuration::from_secs(15);
 
 /// Makes the incident wait for the rule's next request, if the next step is one. The caller must

@@ -69,6 +69,10 @@ pub struct BlastRadius {
     /// Verification does not wait for them. The digest omits them, because readiness changes often.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unready_pods: Vec<String>,
+    /// The nodes of a growing pool that were not ready. While they stay so, verification does not
+    /// wait for them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unready_nodes: Vec<String>,
     /// The existing workloads that `apply`, Helm or a runbook's `set` gives another pod template.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub with_new_template: Vec<ObjectRef>,

@@ -47,6 +47,7 @@ pub(crate) fn begin(cluster: &Arc<Cluster>, call: &Call, command: Vec<String>) -
     if command.is_empty() {
         return Err(Failure::bad_request("you must specify at least 1 command for the container"));
     }
+    log::reach_node(cluster, &pod)?;
     let running = list(&pod, &["status", "containerStatuses"])
         .iter()
         .any(|status| text(status, &["name"]) == container && status["state"]["running"].is_object());

@@ -2,6 +2,7 @@
 
 use super::{Answer, Call, Target, verbs};
 use crate::cluster::Cluster;
+use crate::controllers::system;
 use crate::failure::Failure;
 use crate::load::{self, Line};
 use crate::object::{self, at, list, text};
@@ -17,12 +18,22 @@ use tokio_stream::wrappers::ReceiverStream;
 pub(crate) fn answer(cluster: &Arc<Cluster>, call: &Call, target: &Target) -> Result<Answer, Failure> {
     let pod = verbs::find(&cluster.lock().store, target)?;
     let name = choose(&pod, call.query("container"), &target.name)?;
+    reach_node(cluster, &pod)?;
     let (out, ended) = read(&pod, &name, |option| call.query(option))?;
     if call.query("follow") != "true" || ended {
         return Ok(Answer::Text(out));
     }
     let stamped = call.query("timestamps") == "true";
     Ok(follow(cluster.clone(), target, pod, name, out, stamped))
+}
+
+/// Fails if the pod's node is down. A real API server can take 30 seconds to find that out.
+pub(super) fn reach_node(cluster: &Cluster, pod: &Value) -> Result<(), Failure> {
+    let name = text(pod, &["spec", "nodeName"]);
+    if cluster.lock().store.get("nodes", "", name).is_some_and(|node| system::is_silent(&node)) {
+        return Err(Failure::internal(format!("error dialing backend: dial tcp {name}:10250: i/o timeout")));
+    }
+    Ok(())
 }
 
 /// Returns the log of a container, and whether the container has ended. `query` returns the value

@@ -14,7 +14,7 @@ use super::prelude::*;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, ExecOutput, NODES, POD_EXEC, by_word, is_dns_label};
 use crate::host;
 use crate::host::rotation::{CHECK, LIST, ROTATE, command, is_in};
-use crate::json::items;
+use crate::json::{has_condition, items};
 use crate::objects::text;
 use crate::outside::CallError;
 use choose::{FileJob, Glob};
@@ -24,6 +24,8 @@ const MAX_PODS: usize = 20;
 /// Maximum number of files in one pod that a plan may change.
 const MAX_FILES: usize = 200;
 const LISTING: ExecLimits = ExecLimits { takes: Duration::from_secs(5), prints: 256 << 10 };
+/// How long the plan waits for a pod that is not ready, if there are other pods.
+const UNREADY_POD_TIMEOUT: Duration = Duration::from_secs(6);
 /// Time limit of the action in seconds.
 const WITHIN_S: u32 = 300;
 
@@ -76,6 +78,12 @@ impl Action for RotateLogs {
         }
     }
 
+    /// Without SSH, each of the two commands on a machine starts a pod.
+    fn planning_needs(&self, target: &ledger::Target) -> Duration {
+        let is_node = by_word(&target.kind).is_some_and(|kind| kind.kind == "Node");
+        if is_node { Duration::from_secs(45) } else { Duration::ZERO }
+    }
+
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
         Box::pin(plan(context))
     }
@@ -88,13 +96,31 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     allowed(&glob.folder, &context).map_err(PlanError::Invalid)?;
     let subject = LiveTarget::read(&context).await?;
     let places = places(&subject, context.parameters["container"].as_str()).await?;
-    let chosen = places.iter().map(|place| choose(&subject.cluster, place, &glob, keep));
+    let has_ready_place = places.iter().any(|place| place.is_ready);
+    let chosen = places.iter().map(|place| {
+        let choosing = choose(&subject.cluster, place, &glob, keep);
+        async move {
+            if place.is_ready || !has_ready_place {
+                return choosing.await.map(Some);
+            }
+            // The pod's node may be down. That must not prevent the rotation in the other pods.
+            match tokio::time::timeout(UNREADY_POD_TIMEOUT, choosing).await {
+                Ok(Err(PlanError::Cluster(error))) if error.is_unavailable() => Ok(None),
+                Ok(chosen) => chosen.map(Some),
+                Err(_) => Ok(None),
+            }
+        }
+    });
     let chosen = futures::future::try_join_all(chosen).await?;
     let stamp = context.at.strftime("%Y%m%dT%H%M%SZ").to_string();
     let (mut steps, mut diff, mut notes) = (Vec::new(), String::new(), Vec::new());
     let (mut removed, mut emptied) = (0, 0);
-    for (place, Chosen { jobs, left, .. }) in places.iter().zip(&chosen) {
+    for (place, chosen) in places.iter().zip(&chosen) {
         let words = place.words();
+        let Some(Chosen { jobs, left, .. }) = chosen else {
+            notes.push(format!("{words} is left out, because it is not ready and does not answer"));
+            continue;
+        };
         for name in left {
             notes.push(format!("in {words}, {} is left alone, because it is not text", printable_name(name)));
         }
@@ -126,8 +152,13 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         steps.push(place.step(command(ROTATE, &glob.folder, words)));
     }
     if steps.is_empty() {
-        let many: usize = chosen.iter().map(|chosen| chosen.seen).sum();
-        let why = match chosen.iter().find_map(|chosen| chosen.left.first()) {
+        if let Some((silent, _)) = places.iter().zip(&chosen).find(|(_, chosen)| chosen.is_none()) {
+            let why =
+                format!("{} does not answer, and the other pods have nothing to rotate", silent.words());
+            return Err(PlanError::Unavailable(why));
+        }
+        let many: usize = chosen.iter().flatten().map(|chosen| chosen.seen).sum();
+        let why = match chosen.iter().flatten().find_map(|chosen| chosen.left.first()) {
             Some(name) => format!(
                 "{} is left alone, because it is not text, and no other log that matches {files} has anything to rotate or remove",
                 printable_name(name)
@@ -167,6 +198,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 struct LogLocation {
     object: ObjectRef,
     container: Option<String>,
+    /// False for a pod that is not ready.
+    is_ready: bool,
 }
 
 impl LogLocation {
@@ -202,7 +235,9 @@ impl LogLocation {
 async fn places(subject: &LiveTarget, wanted: Option<&str>) -> Result<Vec<LogLocation>> {
     if subject.reference.kind == "Node" {
         return match wanted {
-            None => Ok(vec![LogLocation { object: subject.reference.clone(), container: None }]),
+            None => {
+                Ok(vec![LogLocation { object: subject.reference.clone(), container: None, is_ready: true }])
+            }
             Some(_) => {
                 Err(PlanError::Invalid("--container does not apply to a node; remove the option".into()))
             }
@@ -216,7 +251,8 @@ async fn places(subject: &LiveTarget, wanted: Option<&str>) -> Result<Vec<LogLoc
     for pod in pods.iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_null()) {
         let container = container(pod, wanted).map_err(PlanError::Invalid)?;
         if runs(pod, &container) {
-            places.push(LogLocation { object: reference(pod), container: Some(container) });
+            let is_ready = has_condition(pod, "Ready");
+            places.push(LogLocation { object: reference(pod), container: Some(container), is_ready });
         }
     }
     places.sort_by(|a, b| a.object.name.cmp(&b.object.name));

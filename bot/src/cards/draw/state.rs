@@ -139,7 +139,9 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
              request with `requests`, and stop it with `cancel`. If it does not stop, use kubectl."
         ),
         RequestState::Approved => {
-            format!("{note}Starts after earlier requests for the same objects. Type `requests` to see them.")
+            format!(
+                "{note}Starts after earlier requests for the same objects, when a worker is free. Type `requests` to see them."
+            )
         }
         RequestState::Running | RequestState::Verifying => match (&request.cancel, view.asks()) {
             (_, Some(asked)) => without_backticks(&question_text(request, asked)),
