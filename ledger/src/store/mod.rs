@@ -145,7 +145,7 @@ pub struct Ledger {
     /// Limits how many callers wait for the lock of a cluster, because each waiting caller occupies
     /// a connection of the pool.
     cluster_lock_permits: Arc<Semaphore>,
-    /// Limits how many callers hold a [`LogMemory`], because each of them needs a second connection.
+    /// Limits how many callers hold a [`LogMemory`], because each needs a second connection.
     log_memory_permits: Arc<Semaphore>,
 }
 
