@@ -9,6 +9,7 @@ use super::{keys, poll, waiting};
 use crate::compute::in_queue_of;
 use crate::runner::lease::{Exit, Result};
 use crate::trace;
+use futures::future::BoxFuture;
 use ledger::{Claim, RequestId, Ticker, Wake, supervise};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -32,7 +33,12 @@ impl Runner {
     /// After `stop`, the runner finishes its current calls and returns its runs to the queue.
     /// If this future is dropped, all work stops at once.
     /// Other replicas continue when the leases expire.
-    pub async fn run(self, stop: CancellationToken) {
+    pub fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        // Without the box, each crate that calls this function would compile the whole runner.
+        Box::pin(self.claim_and_execute(stop))
+    }
+
+    async fn claim_and_execute(self, stop: CancellationToken) {
         let runner = Arc::new(self);
         let held = Arc::new(Held::default());
         let mut beside = JoinSet::new();

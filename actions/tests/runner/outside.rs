@@ -396,7 +396,10 @@ async fn a_cancellation_stops_the_commands_that_have_not_started() {
     let _runner = env.runner("w1").await;
     let mut open = Vec::new();
     while open.len() < 50 {
-        open.push(silent.accept().await.unwrap());
+        let Ok(call) = tokio::time::timeout(std::time::Duration::from_secs(30), silent.accept()).await else {
+            panic!("only {} connections: {:?}", open.len(), env.view(id).await.note());
+        };
+        open.push(call.unwrap());
     }
     env.cancel(id).await;
     // The worker learns of the cancellation a moment later.
