@@ -196,7 +196,8 @@ async fn submit(env: &Environment, name: &str) -> Result<()> {
         Formula::Operation(Box::new(replicas), FormulaOperation::Equal, Box::new(Formula::Value(5.into())));
     let body = json!({"metadata": {"annotations": {"example.org/bench": "yes"}}});
     let plan = Plan {
-        action: "scale".into(),
+        // The policy allows this action without approval.
+        action: "restart".into(),
         parameters: json!({}),
         target: target.clone(),
         resource_version: text("resourceVersion").unwrap_or_default(),
@@ -218,7 +219,8 @@ async fn submit(env: &Environment, name: &str) -> Result<()> {
         verify: Verify { conditions: Vec::new(), within_s: 300 },
     };
     let target = Target { uid: None, ..target };
-    let ask = Ask::new(format!("bench-{name}"), "console:ann".parse()?, "scale", target);
+    let ask = Ask::new(format!("bench-{name}"), "console:ann".parse()?, "restart", target);
+    let ask = Ask { person: ledger::Person("ann".into()), ..ask };
     let shown = plan.masked(env.ledger.keys(), |_| {});
     let decision = Decision::Allow { rule: "bench".into() };
     let request = Request::new(RequestId::new(), ask, shown, decision, "bench".into(), Timestamp::now());

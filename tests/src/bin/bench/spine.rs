@@ -87,7 +87,9 @@ async fn allowed_request_to_first_call(actions: [&str; 2], target: &str) -> Resu
     }
     let mut sent = std::collections::HashMap::new();
     while let Some(asked) = asks.join_next().await {
-        let (n, id, at) = asked??;
+        // Petrel closes connections if more than 256 requests of one address wait for an answer.
+        let (n, id, at) =
+            asked?.with_context(|| format!("can this machine handle {RATE} requests per second?"))?;
         if n >= RATE * WARM_UP {
             sent.insert(id, at);
         }
@@ -146,6 +148,7 @@ async fn click_to_run() -> Result<()> {
         let clicked = Timestamp::now();
         bob.vote(&id, "approve", None).await?;
         let request = ann.wait_for(&id, &FINAL).await;
+        anyhow::ensure!(request["state"] == "succeeded", "{request}");
         let started: Timestamp =
             request["run"]["started_at"].as_str().with_context(|| format!("a start: {request}"))?.parse()?;
         ms.push(started.duration_since(clicked).as_secs_f64() * 1000.0);
@@ -183,7 +186,9 @@ async fn drain(action: &str, target: &str) -> Result<()> {
         asked??;
     }
     anyhow::ensure!(env.ledger.queue_depth().await?.queued == QUEUED as u64, "all wait");
+    // Writing the configuration also restores the usual policy.
     env.write_config(16)?;
+    allow_all(&env)?;
     for _ in 0..3 {
         env.start().await?;
     }
@@ -202,6 +207,10 @@ async fn drain(action: &str, target: &str) -> Result<()> {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     let rate = (QUEUED as u64 - at_start) as f64 / started.elapsed().as_secs_f64();
+    let pool = sqlx::PgPool::connect(&env.owner_url).await?;
+    let query = sqlx::query_scalar("select count(*) from request where state = 'succeeded'");
+    let succeeded: i64 = query.fetch_one(&pool).await?;
+    anyhow::ensure!(succeeded == QUEUED as i64, "only {succeeded} of {QUEUED} requests have succeeded");
     row(&format!("{QUEUED} queued: {action}, 3 replicas, all verified"), format!("{rate:.0} runs/s"), target);
     machine.end().row();
     Ok(())
