@@ -454,7 +454,7 @@ async fn verification_names_forged_votes_approvals_and_entries_of_votes() {
             other => panic!("{other:?}"),
         })
         .collect();
-    assert_eq!(named, [voted.id, approved.id, recorded.id], "{faults:?}");
+    assert_eq!(named, [voted.id, approved.id, approved.id, recorded.id], "{faults:?}");
 }
 
 #[tokio::test]

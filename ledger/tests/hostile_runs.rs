@@ -266,6 +266,16 @@ async fn verification_compares_runs_with_their_approvals_and_with_the_log() {
 }
 
 #[tokio::test]
+async fn verification_names_a_running_request_without_votes_and_without_a_run() {
+    let (ledger, pool) = fresh_with_sql("hostileauditstate").await;
+    let id = submitted(&ledger, "forged", needs(1)).await.id;
+    let forgery =
+        "update request set state = 'approved'; update request set state = 'running', expires_at = null";
+    write(&pool, forgery).await;
+    assert_eq!(faults_of(&ledger, id).await, ["its state is running, but nobody approved it"]);
+}
+
+#[tokio::test]
 async fn verification_names_a_signed_vote_that_the_log_lacks() {
     let (ledger, owner_url) = fresh("hostileauditvote").await;
     let request = submitted(&ledger, "web", needs(2)).await;

@@ -214,7 +214,7 @@ impl Ledger {
     }
 
     /// Calls `fault` for each run of the current plan that has no valid approval, and for each run
-    /// whose verification has a wrong signature.
+    /// whose verification has a wrong signature. Also reports a forged approval without a run.
     fn check_runs(
         &self,
         request: &Request,
@@ -224,6 +224,11 @@ impl Ledger {
     ) {
         let current = votes.iter().filter(|row| row.revision == request.revision);
         let is_approved = is_approved(request, &current.map(|row| row.vote.clone()).collect::<Vec<_>>());
+        let may_run =
+            matches!(request.state, RequestState::Approved | RequestState::Running | RequestState::Verifying);
+        if may_run && !is_approved && runs.iter().all(|run| run.revision != request.revision) {
+            fault(format!("its state is {}, but nobody approved it", request.state.as_str()));
+        }
         // Only the run of the current revision can be checked, because earlier plans are not
         // stored.
         for run in runs.iter().filter(|run| run.revision == request.revision) {
