@@ -3,9 +3,8 @@
 //! Skips everything that it cannot read, because healing must not wait for evidence.
 
 use crate::cluster::{Cluster, ClusterError};
-use crate::json::items;
 use crate::lines;
-use crate::objects::{event_time, is_lost, redact, warnings_about};
+use crate::objects::{active_statuses, event_time, is_lost, redact, restarts, warnings_about};
 use crate::owner::object;
 use crate::shorten;
 use jiff::Timestamp;
@@ -111,7 +110,6 @@ async fn log(
 /// Orders pods by their problems: first unready pods, then pods with more restarts. Pods whose node
 /// is down come last, because their logs cannot be read.
 fn trouble(pod: &Value) -> (bool, bool, u64) {
-    let statuses = || items(&pod["status"]["containerStatuses"]);
-    let restarts = statuses().filter_map(|status| status["restartCount"].as_u64()).sum();
-    (!is_lost(pod, Timestamp::now()), statuses().any(|status| status["ready"] != true), restarts)
+    let is_unready = active_statuses(pod).any(|status| status["ready"] != true);
+    (!is_lost(pod, Timestamp::now()), is_unready, active_statuses(pod).map(restarts).sum())
 }

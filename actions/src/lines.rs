@@ -3,10 +3,11 @@
 //! The amount of text is limited. The result says if a log was not read completely.
 
 use crate::cluster::{Cluster, ClusterError, Result};
-use crate::json::{has_condition, items};
-use crate::objects::{pods_of, redact};
+use crate::json::has_condition;
+use crate::objects::{active_statuses, default_container, pods_of, redact, restarts, text};
 use crate::owner::object;
 use futures::{StreamExt, stream};
+use jiff::{SignedDuration, Timestamp};
 use regex::Regex;
 use serde_json::Value;
 use std::time::Duration;
@@ -22,6 +23,8 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(10);
 const CONTEXT_LINES: u32 = 200;
 /// Maximum size of the requested lines and their context together.
 const MAX_TAIL_BYTES: u32 = 2 << 20;
+/// After this time, the crash of a container no longer explains an incident.
+const CRASH_MATTERS_FOR: SignedDuration = SignedDuration::from_hours(1);
 
 /// The number of log lines that match a pattern.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,10 +86,12 @@ async fn read_log(
 }
 
 /// Returns the last log lines of a pod, with secrets hidden.
-/// If a container has restarted, returns the last lines before its crash.
+/// If a container has crashed recently, returns the last lines before that crash.
 pub async fn last(cluster: &Cluster, namespace: &str, pod: &str, lines: u32) -> Result<Vec<String>> {
     let seen = pods(cluster, namespace, "Pod", pod).await?;
-    let Some(run) = seen.first().and_then(|pod| container_runs(pod).pop()) else { return Ok(Vec::new()) };
+    let Some(run) = seen.first().and_then(|pod| run_to_show(pod, Timestamp::now())) else {
+        return Ok(Vec::new());
+    };
     let log = tail(cluster, namespace, &run.pod, &run.container, run.previous, lines, MAX_BYTES / 8);
     Ok(log.await?.text.lines().map(String::from).collect())
 }
@@ -152,27 +157,37 @@ struct ContainerRun {
     previous: bool,
 }
 
+impl ContainerRun {
+    fn of(pod: &Value, status: &Value, previous: bool) -> ContainerRun {
+        ContainerRun { pod: text(pod, "/metadata/name"), container: text(status, "/name"), previous }
+    }
+}
+
+/// Returns the statuses of the containers that can have a log. Includes sidecars, and an init
+/// container that keeps the pod from starting.
+fn started_containers(pod: &Value) -> impl Iterator<Item = &Value> {
+    active_statuses(pod).filter(|status| status["state"]["waiting"]["reason"] != "PodInitializing")
+}
+
 /// Returns the current run of each container, then the previous runs of restarted containers.
 fn container_runs(pod: &Value) -> Vec<ContainerRun> {
-    let mut runs = Vec::new();
-    let mut crashed = Vec::new();
-    // Include a crashing init container, because its log shows why the pod does not start.
-    let crashes = |status: &&Value| status["ready"] != true && status["restartCount"].as_u64() > Some(0);
-    let failing_init = items(&pod["status"]["initContainerStatuses"]).filter(crashes);
-    let has_started = |status: &&Value| status["state"]["waiting"]["reason"] != "PodInitializing";
-    for status in items(&pod["status"]["containerStatuses"]).filter(has_started).chain(failing_init) {
-        let (Some(pod), Some(container)) = (pod["metadata"]["name"].as_str(), status["name"].as_str()) else {
-            continue;
-        };
-        let run =
-            |previous| ContainerRun { pod: pod.to_string(), container: container.to_string(), previous };
-        runs.push(run(false));
-        if status["restartCount"].as_u64().unwrap_or(0) > 0 {
-            crashed.push(run(true));
-        }
-    }
-    runs.append(&mut crashed);
-    runs
+    let current = started_containers(pod).map(|status| ContainerRun::of(pod, status, false));
+    let restarted = started_containers(pod).filter(|status| restarts(status) > 0);
+    current.chain(restarted.map(|status| ContainerRun::of(pod, status, true))).collect()
+}
+
+/// Returns the run whose log most likely explains a problem of the pod. That is a recent crash, or
+/// else the current run of a container that is not ready, or of the default container.
+fn run_to_show(pod: &Value, now: Timestamp) -> Option<ContainerRun> {
+    let is_unready = |status: &Value| status["ready"] != true;
+    let has_crashed = |status: &Value| {
+        let ended: Option<Timestamp> = text(status, "/lastState/terminated/finishedAt").parse().ok();
+        restarts(status) > 0 && ended.is_none_or(|at| at > now - CRASH_MATTERS_FOR)
+    };
+    let is_default = |status: &Value| status["name"].as_str() == default_container(pod);
+    let status = started_containers(pod)
+        .max_by_key(|status| (has_crashed(status), is_unready(status), is_default(status)))?;
+    Some(ContainerRun::of(pod, status, has_crashed(status)))
 }
 
 /// Returns a workload's pods, without completed ones. For a pod, returns the pod itself.
@@ -185,6 +200,7 @@ pub(crate) async fn pods(cluster: &Cluster, namespace: &str, kind: &str, name: &
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn a_secret_is_hidden_if_its_name_is_before_the_last_lines() {
@@ -199,14 +215,39 @@ mod tests {
     }
 
     #[test]
-    fn the_last_run_is_that_of_a_crashing_init_container() {
-        let status = serde_json::json!({
-            "initContainerStatuses": [{"name": "migrate", "ready": false, "restartCount": 3}],
+    fn sidecars_and_a_crashing_init_container_have_runs() {
+        let status = json!({
+            "initContainerStatuses": [
+                {"name": "istio-init", "ready": true, "state": {"terminated": {"exitCode": 0}}},
+                {"name": "istio-proxy", "ready": true},
+                {"name": "migrate", "ready": false, "restartCount": 3},
+            ],
             "containerStatuses": [{"name": "app", "state": {"waiting": {"reason": "PodInitializing"}}}],
         });
-        let runs = container_runs(&serde_json::json!({"metadata": {"name": "a"}, "status": status}));
+        let runs = container_runs(&json!({"status": status}));
         let runs: Vec<_> = runs.iter().map(|run| (run.container.as_str(), run.previous)).collect();
-        assert_eq!(runs, [("migrate", false), ("migrate", true)]);
+        assert_eq!(runs, [("istio-proxy", false), ("migrate", false), ("migrate", true)]);
+    }
+
+    #[test]
+    fn a_card_shows_the_log_of_a_sidecar_only_after_its_recent_crash() {
+        let shown = |app: Value, now: &str| {
+            let last = json!({"terminated": {"finishedAt": "2027-01-01T10:00:00Z"}});
+            let proxy = json!({"name": "istio-proxy", "ready": true, "restartCount": 1, "lastState": last});
+            let containers = json!([{"name": "istio-proxy"}, {"name": "app"}]);
+            let pod =
+                json!({"spec": {"containers": containers}, "status": {"containerStatuses": [app, proxy]}});
+            let run = run_to_show(&pod, now.parse().unwrap()).unwrap();
+            (run.container, run.previous)
+        };
+        let ready = json!({"name": "app", "ready": true});
+        let crashing = json!({"name": "app", "ready": false, "restartCount": 4});
+        let mut unready = crashing.clone();
+        unready["lastState"]["terminated"]["finishedAt"] = "2026-12-01T10:00:00Z".into();
+        assert_eq!(shown(unready, "2027-01-02T10:00:00Z"), ("app".into(), false));
+        assert_eq!(shown(ready.clone(), "2027-01-02T10:00:00Z"), ("app".into(), false));
+        assert_eq!(shown(ready, "2027-01-01T10:05:00Z"), ("istio-proxy".into(), true));
+        assert_eq!(shown(crashing, "2027-01-01T10:05:00Z"), ("app".into(), true));
     }
 
     #[test]

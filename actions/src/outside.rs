@@ -1,6 +1,6 @@
 //! Helpers for calls that leave the cluster: commands on hosts, and HTTP requests to services.
 
-use reqwest::Url;
+use reqwest::{ClientBuilder, Url, redirect::Policy};
 use std::net::IpAddr;
 
 /// Whether a URL points to this machine. Only such URLs may use plain HTTP.
@@ -8,6 +8,13 @@ pub fn is_loopback(url: &str) -> bool {
     let Ok(url) = Url::parse(url) else { return false };
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+/// Starts to build a client that sends secrets to this URL. The client follows no redirects. It
+/// uses no proxy for this machine, because such calls can lack TLS.
+pub fn client_for(url: &str) -> ClientBuilder {
+    let builder = ClientBuilder::new().redirect(Policy::none());
+    if is_loopback(url) { builder.no_proxy() } else { builder }
 }
 
 /// Returns the body of an HTTP response, or `None` if it has more than `largest` bytes.

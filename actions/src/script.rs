@@ -5,6 +5,7 @@
 
 use crate::cluster::{Cluster, ClusterError, ExecLimits, ExecOutput};
 use crate::host;
+use crate::objects::default_container;
 use crate::outside::CallError;
 use crate::secret::hide_typed;
 use crate::shorten::truncate_error;
@@ -67,7 +68,7 @@ pub struct ExecTarget<'a> {
     pub cluster: &'a Cluster,
     pub namespace: &'a str,
     pub pod: &'a str,
-    /// The container's name. May be `None` if the pod has only one container.
+    /// The container's name. `None` means the pod's default container.
     pub container: Option<&'a str>,
 }
 
@@ -81,12 +82,15 @@ pub async fn run_in_pod(
     let words = shell_words::split(line)?;
     let (now, began) = (Timestamp::now(), Instant::now());
     let pod = ObjectRef::new("v1", "Pod", Some(place.namespace), place.pod);
+    // The API server chooses a container itself only if the pod has no other.
+    let seen = if place.container.is_none() { Some(place.cluster.get(&pod).await?) } else { None };
+    let container = place.container.or_else(|| default_container(seen.as_ref()?));
     let body = json!({
         "command": hide_typed(line), "cluster": place.cluster.name(), "namespace": place.namespace, "pod": place.pod,
-        "container": place.container,
+        "container": container,
     });
     ledger.record(STARTED, actor.as_str(), None, &body, now).await?;
-    let ran = place.cluster.exec(&pod, place.container, &words, BOUNDS).await;
+    let ran = place.cluster.exec(&pod, container, &words, BOUNDS).await;
     ledger.record("script.ran", actor.as_str(), None, &with_result(body, &ran, began), now).await?;
     Ok(ran?.output()?)
 }

@@ -1,6 +1,6 @@
 //! Sends signed messages to other services. The signature has the format of GitHub webhooks.
 
-use crate::endpoint::{Login, hide_credentials, hide_secret};
+use crate::endpoint::{Login, ServiceRoute, hide_credentials, hide_secret};
 use crate::{cluster::error_chain, outside, secret::hide};
 use ring::hmac;
 use std::{path::PathBuf, time::Duration};
@@ -40,7 +40,7 @@ impl Webhook {
             ca_file: to.ca_file.as_deref(),
         };
         let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
-        Ok(Webhook { http: login.client().await?, url: to.url.clone(), key })
+        Ok(Webhook { http: login.client(ServiceRoute::MayUseProxy).await?, url: to.url.clone(), key })
     }
 
     /// Sends a signed body with this content type. Returns the response body.

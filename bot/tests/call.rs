@@ -50,7 +50,9 @@ async fn server(answer: &str) -> (String, Arc<Mutex<Vec<Value>>>) {
         heard.lock().unwrap().push(body);
         if is_page { StatusCode::BAD_GATEWAY } else { StatusCode::OK }
     };
-    let calendar = async move |State(heard): State<Arc<Mutex<Vec<Value>>>>| {
+    let calendar = async move |State(heard): State<Arc<Mutex<Vec<Value>>>>,
+                               headers: axum::http::HeaderMap| {
+        assert!(!headers.contains_key("referer"), "{headers:?}");
         heard.lock().unwrap().push(json!("calendar"));
         answer.clone()
     };
@@ -58,6 +60,7 @@ async fn server(answer: &str) -> (String, Arc<Mutex<Vec<Value>>>) {
         .route("/page", any(keep))
         .route("/lost", any(lose))
         .route("/calendar", any(calendar))
+        .route("/secret", any(async || axum::response::Redirect::temporary("/calendar")))
         .with_state(heard.clone());
     (served(router).await, heard)
 }
@@ -397,7 +400,7 @@ async fn a_calendar_selects_the_approvers_and_cards_name_them() {
         format!("BEGIN:VCALENDAR\r\n{}{}END:VCALENDAR\r\n", shift("Bob", [-1, 1]), shift("Cat", [1, 2]));
     let (address, heard) = server(&calendar).await;
     let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("calendar"), format!("{address}/calendar")).unwrap();
+    std::fs::write(folder.path().join("calendar"), format!("{address}/secret")).unwrap();
     let config = format!(
         "{ROOM}[[call.schedule]]\non_call = \"on-call\"\ncalendar_file = \"{}/calendar\"\n",
         folder.path().display()

@@ -160,6 +160,13 @@ async fn a_command_runs_in_a_pod_of_the_workload_and_its_output_is_not_in_the_au
     assert_eq!(entries.iter().filter(|entry| entry.kind == "script.started").count(), 3);
     assert!(!ran.iter().any(|entry| entry.body.to_string().contains("97%")));
     assert!(ran.iter().any(|entry| entry.body["command"] == "df -h '/da ta'" && entry.body["code"] == 0));
+
+    let containers = ["istio-proxy", "app"].map(|name| json!({"name": name, "image": "shop/any:1"}));
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": "meshed", "namespace": "shop"}, "spec": {"containers": containers}}));
+    env.practice.settled().await;
+    assert_eq!(env.outcome(&full.replace("workload", "\"meshed\"")).await, Truth::Yes);
+    assert_eq!(seen.lock().unwrap().last().unwrap().container, "app");
 }
 
 #[tokio::test]
@@ -240,6 +247,30 @@ async fn a_rule_notifies_people_and_waits_before_it_requests_the_action() {
     assert!(notified, "{due:?}");
     assert_eq!(reconcile(begin + SignedDuration::from_mins(4)).await, 0, "it still waits");
     assert_eq!(reconcile(begin + SignedDuration::from_mins(6)).await, 1, "it requested the restart");
+}
+
+#[tokio::test]
+async fn a_replica_without_a_new_cluster_leaves_its_incident_to_another_one() {
+    let rules = "rule \"restart\" {\n on alert \"Sick\"\n then [ restart(workload) ]\n}\n";
+    let env = Environment::new("condition_new_cluster", rules).await;
+    let (ledger, now) = (&env.app.ledger, Timestamp::now());
+    let config = format!("[heal]\nrules = {:?}\n", env.folder.path().join("rules"));
+    let old = environment::app(ledger.clone(), &config, POLICY);
+    old.healer.rules.reload().unwrap();
+    // Skip the pause of the old replica.
+    old.stop.cancel();
+    ledger.mark_inventory_current("live", &[], now).await.unwrap();
+    let stored = NewEvent { key: "k".into(), event: env.event.clone() };
+    ledger.receive_events("test", &[stored], now).await.unwrap();
+    EventAssigner::default().next_batch(&env.app.healer, || now).await.unwrap();
+    let lease = SignedDuration::from_secs(1);
+    for (replica, now) in [(&old, now), (&env.app, now + lease * 2)] {
+        for stored in ledger.claim_incidents(10, &[], None, lease, now).await.unwrap() {
+            reconciler::handle(&replica.healer, stored).await.unwrap();
+        }
+    }
+    let requests = ledger.requests(&RequestFilter { limit: 10, ..RequestFilter::default() }).await.unwrap();
+    assert_eq!(requests.len(), 1);
 }
 
 #[tokio::test]

@@ -136,8 +136,8 @@ replicas: 2
 resources:
   requests: {cpu: 100m, memory: 128Mi}
   limits: {memory: 512Mi}
-# Such as RUST_LOG, or HTTPS_PROXY. Slack and Discord's gateway need direct connections: Petrel uses
-# no proxy for them.
+# Such as RUST_LOG, or HTTPS_PROXY and NO_PROXY. Some services, such as Slack, need direct
+# connections: see docs/OPERATIONS.md.
 env: []
 nodeSelector: {}
 tolerations: []

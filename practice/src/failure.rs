@@ -218,6 +218,8 @@ impl Failure {
             429 => Failure::new(429, "TooManyRequests", "the server has received too many requests and has asked us to try again later").with(json!({"retryAfterSeconds": 1})),
             503 => Failure::new(503, "ServiceUnavailable", "the server is currently unable to handle the request").with(json!({})),
             504 => Failure::new(504, "Timeout", "the server was unable to return a response in the time allotted, but may still be processing the request").with(json!({})),
+            // An API server that has just started knows no roles yet.
+            403 => Failure::forbidden("", "objects", "", r#"User "petrel" cannot do this: fault switched on (403)"#),
             500 => Failure::internal("fault switched on"),
             other => Failure::new(other, "", format!("fault switched on ({other})")),
         }

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::metric::{
     Measurement, MetricError, MetricScope, Prometheus, Range, SETTLED, check_age, resolution,
 };
-use crate::objects::{Quantity, lasting_containers, pods_of};
+use crate::objects::{Quantity, admitted_containers, pods_of};
 use forecast::capacity::hpa::{HpaInput, NoProposal, Proposal, propose};
 use forecast::capacity::replay::{Autoscaler, ScheduledMinimum};
 use forecast::capacity::{NoRelation, Relation, Replica};
@@ -279,7 +279,7 @@ fn wanted(object: &Value) -> u32 {
 /// Returns the CPU request of one pod, and its limit as a multiple of the request.
 fn size(object: &Value, pods: &[Value]) -> Result<(f64, f64), String> {
     let (mut request, mut limit) = (0.0, Some(0.0));
-    for container in lasting_containers(object, pods) {
+    for container in admitted_containers(object, pods) {
         let amount = |what: &str| {
             let text = container["resources"][what][RESOURCE].as_str()?;
             Some(text.parse::<Quantity>().ok()?.millis() as f64 / 1000.0)

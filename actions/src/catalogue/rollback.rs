@@ -115,7 +115,7 @@ impl WorkloadHistory {
 }
 
 /// Drafts the rollback to `release` with a dry run. Fails if the workload already runs this
-/// release, or if a patch cannot restore its template.
+/// release, or if the patch has no effect.
 async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> Result<Draft> {
     let (wanted, template) = (release.revision, &release.template);
     let (number, current) = (wanted.number, canonical(subject.template()));
@@ -127,18 +127,20 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
     }
     let change = json!({"spec": {"template": strategic_patch(&current, template)}});
     let mut draft = Draft::rollout(subject, PatchKind::Strategic, change).await?;
-    if !is_subset(template, &canonical(&draft.after["spec"]["template"])) {
-        return Err(PlanError::Invalid(format!(
-            "a dry run shows that revision {number} cannot be restored exactly; use set-image \
-             or set-resources"
-        )));
-    }
-    let blast = &mut draft.blast;
-    if *template == wanted.template {
+    let (restored, blast) = (canonical(&draft.after["spec"]["template"]), &mut draft.blast);
+    if !is_subset(template, &restored) {
+        let doubt = format!("a dry run shows that revision {number} cannot be restored exactly");
+        if restored == current {
+            return Err(PlanError::Invalid(format!("{doubt}; use set-image or set-resources")));
+        }
+        let warning = format!("{doubt}; an admission webhook may change it, so check the diff");
+        super::loss::demand_approval(warning, blast);
+    } else if *template == wanted.template {
         // Do not count pods that still run the wanted revision, as in a stuck rollout. The rollback
         // does not replace them. Count at least one, because the release may soon create a pod.
         blast.pods = blast.pods.saturating_sub(wanted.pods).max(1).min(blast.pods);
-    } else {
+    }
+    if *template != wanted.template {
         blast.notes.push(format!(
             "revision {number} was released during a temporary change or a drill; the rollback \
              leaves that change out"

@@ -49,7 +49,15 @@ fn goes_back(past: &[Fields], from: &Value, to: &Value) -> bool {
     });
     is_older_by(&|one, other| one == other)
         || is_older_by(&|one, other| changed.iter().all(|path| one.get(*path) == other.get(*path)))
-        || images.any(|path| is_older_by(&|one, other| one.get(path) == other.get(path)))
+        || images.any(|path| {
+            is_older_by(&|one, other| one.get(path) == other.get(path))
+                || is_older_by(&|one, other| short_image(one, path) == short_image(other, path))
+        })
+}
+
+/// Returns the last part of an image, such as `web:1.41`. A webhook can add a registry mirror.
+fn short_image<'a>(fields: &'a Fields, path: &Path) -> Option<&'a str> {
+    fields.get(path)?.as_str()?.rsplit('/').next()
 }
 
 fn fields(template: &Value) -> Fields {
@@ -94,6 +102,8 @@ mod tests {
             ("1 2 1", "2"),
             ("1 2 1 2 1", "2"),
             ("1 2 1 3", "2"),
+            ("1 mirror/1 1+cpu", "mirror/1"),
+            ("1 mirror/2 mirror/1", "mirror/2"),
             ("1 2 1 debug 1", "2"),
             ("1 2 debug 1", "2"),
             ("1 2 2+restart 1+restart", "2+restart"),

@@ -131,6 +131,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             "an HPA ({name}, {least}-{most}) may scale differently: it measures use against requests"
         ));
     }
+    // A VerticalPodAutoscaler puts this annotation on the pods whose resources it has set.
+    if subject.pods().await?.iter().any(|pod| pod["metadata"]["annotations"]["vpaUpdates"].is_string()) {
+        let note = "a VerticalPodAutoscaler sets the resources of these pods, so it can overrule this change";
+        draft.blast.notes.push(note.into());
+    }
     // The server may format the quantity differently, so verify the value from the dry run.
     let pointer = format!("/spec/template/spec/{list}/{index}/resources");
     if let Some(equals) = draft.after.pointer(&pointer) {

@@ -29,14 +29,22 @@ const PATCH_MISMATCH: &str = "the server rejected our request due to an error in
 
 impl Cluster {
     pub async fn get(&self, object: &ObjectRef) -> Result<Value> {
-        self.read(self.path_of(object).await?, &what(object)).await
+        let (name, mut is_retry) = (what(object), false);
+        loop {
+            match self.read(self.path_of(object).await?, &name).await {
+                // The cluster no longer serves this API version, but the object can exist in
+                // another one. The failed call has removed the old version from the cache.
+                Err(ClusterError::NotFound { what }) if what != name && !is_retry => is_retry = true,
+                result => return result,
+            }
+        }
     }
 
     /// Returns an object, or `None` if it does not exist.
     /// Fails if the cluster does not serve its kind.
     pub async fn find(&self, object: &ObjectRef) -> Result<Option<Value>> {
         let name = what(object);
-        match self.read(self.path_of(object).await?, &name).await {
+        match self.get(object).await {
             // `NotFound` can also mean that the cluster does not serve the kind. Return `None` only
             // if the error names the object itself.
             Err(ClusterError::NotFound { what }) if what == name => Ok(None),
@@ -259,7 +267,7 @@ impl Cluster {
     }
 
     /// Returns the API path of a kind, from the built-in table or by discovery.
-    /// If the cluster does not serve this version, returns the version that the cluster prefers.
+    /// If the cluster does not serve this version, returns another version that has the kind.
     pub(crate) async fn locate_kind(&self, api_version: &str, name: &str) -> Result<KindLocation> {
         if let Some(known) =
             kind::by_kind(api_version, name).filter(|known| known.group() != kind::CLUSTER_API)
@@ -273,26 +281,37 @@ impl Cluster {
         }
         let found = match (self.discover_kind(api_version, name).await, api_version.split_once('/')) {
             (Err(missing @ ClusterError::NotFound { .. }), Some((group, _))) => {
-                match self.read(format!("/apis/{group}"), group).await {
-                    Ok(group) => {
-                        let preferred =
-                            group["preferredVersion"]["groupVersion"].as_str().unwrap_or_default();
-                        let other = self.discover_kind(preferred, name).await.map_err(|_| missing)?;
-                        // Ask for the wanted version again, because the kind may have been defined
-                        // just now.
-                        match self.discover_kind(api_version, name).await {
-                            Err(ClusterError::NotFound { .. }) => other,
-                            found => found?,
-                        }
-                    }
-                    Err(ClusterError::NotFound { .. }) => return Err(missing),
-                    Err(error) => return Err(error),
+                let other = self.discover_in_group(group, name).await?.ok_or(missing)?;
+                // Ask for the wanted version again, because the kind may have been defined just
+                // now.
+                match self.discover_kind(api_version, name).await {
+                    Err(ClusterError::NotFound { .. }) => other,
+                    found => found?,
                 }
             }
             (found, _) => found?,
         };
         self.0.discovered.write().unwrap_or_else(PoisonError::into_inner).insert(key, found.clone());
         Ok(found)
+    }
+
+    /// Searches all versions of an API group for a kind. The preferred version comes first, but
+    /// need not have every kind of the group.
+    async fn discover_in_group(&self, group: &str, name: &str) -> Result<Option<KindLocation>> {
+        let group = match self.read(format!("/apis/{group}"), group).await {
+            Err(ClusterError::NotFound { .. }) => return Ok(None),
+            group => group?,
+        };
+        let preferred = &group["preferredVersion"];
+        let mut versions: Vec<&Value> = items(&group["versions"]).collect();
+        versions.sort_by_key(|version| *version != preferred);
+        for version in versions {
+            match self.discover_kind(version["groupVersion"].as_str().unwrap_or_default(), name).await {
+                Err(ClusterError::NotFound { .. }) => {}
+                found => return found.map(Some),
+            }
+        }
+        Ok(None)
     }
 
     /// Asks the cluster where it serves a kind in this version.

@@ -4,6 +4,7 @@
 
 use super::breaker::Breaker;
 use super::config::{ClusterConfig, is_production};
+use super::connect::cluster_of;
 use super::error::ClusterError;
 use super::kind::KindLocation;
 use super::pool::PoolConfig;
@@ -14,6 +15,7 @@ use crate::metric::{MetricError, Prometheus};
 use crate::similar::nearest;
 use arc_swap::ArcSwap;
 use std::collections::{BTreeMap, HashMap};
+use std::fs::read_to_string;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
@@ -71,12 +73,18 @@ impl Clusters {
     }
 }
 
-/// Returns the address and the certificate authority in a kubeconfig with exactly one cluster, such
-/// as those that `petrel cluster add` writes. Leaves out the token, which clients renew themselves.
+/// Returns what the files of a cluster say about its address and its certificate authority. Leaves
+/// out the token, which clients renew themselves. Returns `None` if a file is unreadable.
 fn server_of(config: &ClusterConfig) -> Option<String> {
-    let file = kube::config::Kubeconfig::read_from(config.kubeconfig.as_ref()?).ok()?;
-    let [only] = file.clusters.as_slice() else { return None };
-    serde_json::to_string(&only.cluster).ok()
+    let Some(path) = &config.kubeconfig else { return read_to_string(config.ca_file.as_ref()?).ok() };
+    let file = kube::config::Kubeconfig::read_from(path).ok()?;
+    let cluster = match file.clusters.as_slice() {
+        [only] => only.cluster.as_ref()?,
+        // Do not follow the current context, which people switch for their own work.
+        _ => cluster_of(&file, Some(config.context.as_ref()?))?,
+    };
+    let authority = cluster.certificate_authority.as_ref().map(read_to_string).transpose().ok()?;
+    serde_json::to_string(&(cluster, authority)).ok()
 }
 
 /// Access to one cluster, with Petrel's own account or as an impersonated user.
@@ -185,5 +193,25 @@ mod tests {
         let clusters = Clusters::new(config("https://blue", "old"));
         assert!(!clusters.replace(config("https://blue", "new")));
         assert!(clusters.replace(config("https://green", "new")));
+    }
+
+    #[test]
+    fn a_cluster_connects_again_if_its_certificate_authority_changes() {
+        let folder = tempfile::tempdir().unwrap();
+        let (authority, kubeconfig) = (folder.path().join("ca.crt"), folder.path().join("config"));
+        let text = "clusters: [{name: a, cluster: {certificate-authority: ca.crt}}, {name: b, cluster: {}}]\n\
+                    contexts: [{name: prod, context: {cluster: a}}]";
+        std::fs::write(&kubeconfig, text).unwrap();
+        for config in [
+            serde_json::json!({"name": "prod", "server": "https://prod", "ca_file": authority}),
+            serde_json::json!({"name": "prod", "kubeconfig": kubeconfig, "context": "prod"}),
+        ] {
+            let configs = |certificate: &str| -> Vec<ClusterConfig> {
+                std::fs::write(&authority, certificate).unwrap();
+                vec![serde_json::from_value(config.clone()).unwrap()]
+            };
+            let clusters = Clusters::new(configs("old"));
+            assert!(!clusters.replace(configs("old")) && clusters.replace(configs("new")), "{config}");
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Calls an HTTP service and reads its response.
 
 use super::config::{EndpointConfig, SecretKey};
-use super::login;
+use super::login::{self, ServiceRoute};
 use crate::cluster::error_chain;
 use crate::outside::CallError;
 use crate::secret::hide;
@@ -18,6 +18,7 @@ const MAX_RESPONSE_BYTES: usize = 8 << 20;
 
 pub struct Endpoint {
     config: EndpointConfig,
+    route: ServiceRoute,
     /// The HTTP client. The first call creates it, because it has to read certificates.
     client: tokio::sync::OnceCell<reqwest::Client>,
 }
@@ -33,7 +34,12 @@ pub struct EndpointResponse {
 impl Endpoint {
     /// Creates the endpoint without reading files or connecting.
     pub fn new(config: EndpointConfig) -> Endpoint {
-        Endpoint { config, client: tokio::sync::OnceCell::new() }
+        Endpoint { config, route: ServiceRoute::Direct, client: tokio::sync::OnceCell::new() }
+    }
+
+    /// Lets the calls use the proxy of the environment.
+    pub(crate) fn allow_proxy(self) -> Endpoint {
+        Endpoint { route: ServiceRoute::MayUseProxy, ..self }
     }
 
     pub fn name(&self) -> &str {
@@ -89,7 +95,8 @@ impl Endpoint {
         body: &Value,
     ) -> Result<EndpointResponse, CallError> {
         let login = self.config.login();
-        let client = self.client.get_or_try_init(|| login.client()).await.map_err(CallError::Failed)?;
+        let client =
+            self.client.get_or_try_init(|| login.client(self.route)).await.map_err(CallError::Failed)?;
         let url = format!("{}{path}", self.config.url.trim_end_matches('/'));
         let can_repeat = method == Method::GET;
         let mut request = client.request(method, url).timeout(TIMEOUT);

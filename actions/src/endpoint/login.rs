@@ -2,11 +2,21 @@
 //! `[cluster.prometheus]` and `[[cluster.endpoint]]` use the same settings.
 
 use crate::cluster::error_chain;
+use crate::outside::client_for;
 use crate::secret::HIDDEN;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::HeaderValue;
 use regex::Regex;
 use std::path::Path;
+
+/// How Petrel reaches a service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ServiceRoute {
+    /// For the services of a cluster.
+    Direct,
+    /// For services that can be on the internet. Calls with TLS obey `HTTPS_PROXY` and `NO_PROXY`.
+    MayUseProxy,
+}
 
 pub struct Login<'a> {
     pub url: &'a str,
@@ -52,12 +62,14 @@ impl Login<'_> {
     }
 
     /// Creates an HTTP client that trusts the configured certificates. Does not connect.
-    pub async fn client(&self) -> Result<reqwest::Client, String> {
+    pub async fn client(&self, route: ServiceRoute) -> Result<reqwest::Client, String> {
         self.check()?;
-        // Disable redirects and proxies, because they could leak the query and the token.
         // GitHub refuses calls without a user agent.
-        let builder = reqwest::Client::builder().user_agent("petrel").no_proxy();
-        let mut builder = builder.redirect(reqwest::redirect::Policy::none());
+        let mut builder = client_for(self.url).user_agent("petrel");
+        // Without TLS, a proxy could read the query and the token.
+        if route == ServiceRoute::Direct || !self.url.starts_with("https://") {
+            builder = builder.no_proxy();
+        }
         if let Some(file) = self.ca_file {
             let pem = read(file).await?;
             let certificates = reqwest::Certificate::from_pem_bundle(pem.as_bytes())

@@ -7,4 +7,4 @@ mod login;
 
 pub use client::{Endpoint, EndpointResponse};
 pub use config::{EndpointConfig, SecretKey};
-pub use login::{Login, hide_credentials, hide_secret};
+pub use login::{Login, ServiceRoute, hide_credentials, hide_secret};

@@ -27,7 +27,7 @@ pub struct Repository<'a> {
 
 impl<'a> Repository<'a> {
     pub fn of(config: &'a GitConfig) -> Result<Repository<'a>, String> {
-        let endpoint = Endpoint::new(config.endpoint()?);
+        let endpoint = Endpoint::new(config.endpoint()?).allow_proxy();
         Ok(Repository { host: config.host, name: &config.repository, base: &config.branch, endpoint })
     }
 }

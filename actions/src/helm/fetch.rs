@@ -6,19 +6,20 @@ use crate::compute::run_cpu_bound;
 use crate::endpoint::hide_credentials;
 use crate::json;
 use crate::json::items;
-use crate::outside::{body, is_loopback};
+use crate::outside::{body, client_for, is_loopback};
 use crate::secret::hide;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use http::header::{ACCEPT, AUTHORIZATION, WWW_AUTHENTICATE};
+use http::header::{ACCEPT, AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use ledger::{Ledger, LedgerError};
-use reqwest::Url;
+use reqwest::{Response, Url};
 use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 
+const MAX_REDIRECTS: usize = 10;
 const HTTP_TIMEOUT: Duration = Duration::from_secs(8);
 const MAX_CHART_BYTES: usize = 4 << 20;
 const MAX_INDEX_BYTES: usize = 32 << 20;
@@ -153,9 +154,40 @@ impl ChartClient {
             }
             _ => None,
         };
-        // Registries redirect to their storage. reqwest does not send the login to other hosts.
-        let http = reqwest::Client::builder().timeout(HTTP_TIMEOUT).build()?;
+        ChartClient::with_login(&source.url, login)
+    }
+
+    fn with_login(source: &str, login: Option<HeaderValue>) -> Result<ChartClient, FetchError> {
+        let http = client_for(source).timeout(HTTP_TIMEOUT).build()?;
         Ok(ChartClient { http, login, token: None })
+    }
+
+    /// Sends a GET request and follows its redirects, for example from a registry to its storage.
+    /// Only the first host gets the credentials. reqwest would send them to another host if that
+    /// host redirects to itself.
+    async fn send(
+        &self,
+        mut url: Url,
+        accept: &str,
+        mut credentials: Option<&HeaderValue>,
+    ) -> Result<Response, FetchError> {
+        for _ in 0..=MAX_REDIRECTS {
+            let mut request = self.http.get(url.clone()).header(ACCEPT, accept);
+            if let Some(credentials) = credentials {
+                request = request.header(AUTHORIZATION, credentials.clone());
+            }
+            let response = request.send().await?;
+            let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
+            let Some(next) = location.and_then(|location| url.join(location.to_str().ok()?).ok()) else {
+                return Ok(response);
+            };
+            if url.scheme() == "https" && next.scheme() != "https" {
+                return Err(FetchError::invalid("its source redirects to an address without HTTPS"));
+            }
+            credentials = credentials.filter(|_| next.origin() == url.origin());
+            url = next;
+        }
+        Err(FetchError::invalid("its source redirects too often"))
     }
 
     /// Fetches a chart from a repository with an `index.yaml`.
@@ -213,18 +245,16 @@ impl ChartClient {
     }
 
     async fn get(&mut self, url: &str, accept: &str, max_bytes: usize) -> Result<Vec<u8>, FetchError> {
+        let url = Url::parse(url).map_err(|_| FetchError::invalid("its source has an invalid address"))?;
         loop {
-            let mut request = self.http.get(url).header(ACCEPT, accept);
-            if let Some(login) = self.token.as_ref().or(self.login.as_ref()) {
-                request = request.header(AUTHORIZATION, login.clone());
-            }
-            let mut response = request.send().await?;
+            let mut response =
+                self.send(url.clone(), accept, self.token.as_ref().or(self.login.as_ref())).await?;
             let challenge = response.headers().get(WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
             if response.status() == StatusCode::UNAUTHORIZED
                 && self.token.is_none()
                 // Ignore a challenge that follows a redirect to another host. That host could
                 // otherwise choose where Petrel sends the credentials.
-                && Url::parse(url).is_ok_and(|asked| asked.origin() == response.url().origin())
+                && url.origin() == response.url().origin()
                 && let Some(challenge) = challenge.and_then(|text| text.strip_prefix("Bearer "))
             {
                 let token = self.token_for(challenge, response.url()).await;
@@ -261,11 +291,7 @@ impl ChartClient {
                 "the registry's token service does not use HTTPS, so Petrel sends it no credentials",
             ));
         }
-        let mut request = self.http.get(url);
-        if let Some(login) = &self.login {
-            request = request.header(AUTHORIZATION, login.clone());
-        }
-        let mut response = request.send().await?;
+        let mut response = self.send(url, "*/*", self.login.as_ref()).await?;
         let status = response.status();
         let answer = body(&mut response, MAX_TOKEN_RESPONSE_BYTES).await?;
         if !status.is_success() {
@@ -395,7 +421,7 @@ mod tests {
         for (answer, token) in [(index, sensitive_header("Bearer t1").ok()), (redirect, None)] {
             let (source, _) = server(answer).await;
             let login = sensitive_header("Basic b3du").ok();
-            let mut client = ChartClient { http: reqwest::Client::new(), login, token };
+            let mut client = ChartClient { token, ..ChartClient::with_login(&source, login).unwrap() };
             client.repository_chart(&source, "web", Some("v1")).await.unwrap_err();
             assert!(!calls.is_empty());
             while let Ok(call) = calls.try_recv() {
@@ -404,10 +430,23 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn a_host_that_redirects_to_itself_gets_no_login() {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let (storage, mut calls) = server("302 Found\r\nlocation: SELF/next\r\n\r\n".into()).await;
+        let (source, _) = server(format!("302 Found\r\nlocation: {storage}/first\r\n\r\n")).await;
+        let mut client = ChartClient::with_login(&source, sensitive_header("Basic b3du").ok()).unwrap();
+        let error = client.get(&source, "*/*", 1).await.unwrap_err();
+        assert_eq!(calls.len(), MAX_REDIRECTS, "{error}");
+        while let Ok(call) = calls.try_recv() {
+            assert!(!call.contains("authorization") && !call.contains("referer"), "{call}");
+        }
+    }
+
     /// Returns the error of a download from the repository at `url`.
     async fn download_error(url: &str) -> FetchError {
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let mut client = ChartClient { http: reqwest::Client::new(), login: None, token: None };
+        let mut client = ChartClient::with_login(url, None).unwrap();
         client.repository_chart(url, "web", Some("v1")).await.unwrap_err()
     }
 
@@ -434,7 +473,7 @@ mod tests {
         let error = download_error(&with_large_token).await;
         assert_eq!(error.to_string(), "cannot sign in: the token response exceeds 256 KiB");
 
-        let mut client = ChartClient { http: reqwest::Client::new(), login: None, token: None };
+        let mut client = ChartClient::with_login(&large, None).unwrap();
         let error = client.get(&large, "*/*", 1 << 20).await.unwrap_err();
         assert_eq!(error.to_string(), "the download exceeds 1 MiB");
 

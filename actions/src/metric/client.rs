@@ -161,7 +161,11 @@ impl Prometheus {
     async fn connect(&self) -> Result<Client> {
         let config = &self.0.config;
         config.check().map_err(|why| self.config_error(why))?;
-        let client = config.login().client().await.map_err(|why| self.config_error(why))?;
+        let client = config
+            .login()
+            .client(crate::endpoint::ServiceRoute::Direct)
+            .await
+            .map_err(|why| self.config_error(why))?;
         Client::from(client, &config.url).map_err(|error| self.config_error(error_chain(&error)))
     }
 

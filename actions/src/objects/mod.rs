@@ -3,6 +3,7 @@
 mod adoption;
 mod age;
 mod annotations;
+mod containers;
 mod copy_finder;
 mod diff;
 mod events;
@@ -31,6 +32,9 @@ pub(crate) use adoption::{can_adopt, has_adopted, would_adopt};
 pub(crate) use age::age;
 pub use age::duration;
 pub(crate) use annotations::{RESTARTED_AT, STEP_ANNOTATION, is_undo_key, request_of_key, step_key};
+pub(crate) use containers::{
+    active_statuses, admitted_containers, container_statuses, default_container, restarts,
+};
 pub use diff::diff;
 pub(crate) use diff::{
     configured, diff_new, diff_removed, diff_with_copies, diff_without_replicas, hides_command, image_change,
@@ -41,13 +45,12 @@ pub(crate) use ledger::Quantity;
 pub(crate) use mask::mask_in_place;
 pub(crate) use masked_diff::{CHANGED, MAY_RUN};
 pub(crate) use pods::{
-    MAX_PODS, amount, belongs_to, controller, is_live, lasting_containers, limits, node_access, pod_selector,
-    pods_controlled_by, pods_of, pods_to_move, pods_with, quantity, requests, service_accounts, share_of,
-    text,
+    MAX_PODS, amount, belongs_to, controller, is_live, limits, node_access, pod_selector, pods_controlled_by,
+    pods_of, pods_to_move, pods_with, quantity, requests, service_accounts, share_of, text,
 };
 pub use redact::redact;
 pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions};
 pub(crate) use secrets::Secrets;
 pub(crate) use selector::{Requirement, Selector};
-pub(crate) use trouble::{container_statuses, in_trouble, is_lost, trouble};
+pub(crate) use trouble::{in_trouble, is_lost, trouble};
 pub use yaml::yaml;

@@ -177,19 +177,6 @@ pub fn requests(pod_spec: &Value) -> BTreeMap<String, i128> {
     total(pod_spec, "requests")
 }
 
-/// Returns the containers that keep running in each pod of a workload. These are the containers and
-/// sidecars of its template, and those that a webhook has added to its newest pod.
-pub fn lasting_containers<'a>(workload: &'a Value, pods: &'a [Value]) -> Vec<&'a Value> {
-    let of = |spec: &'a Value| {
-        let sidecars = items(&spec["initContainers"]).filter(|one| one["restartPolicy"] == "Always");
-        items(&spec["containers"]).chain(sidecars)
-    };
-    let template = &workload["spec"]["template"]["spec"];
-    let newest = pods.iter().max_by_key(|pod| text(pod, "/metadata/creationTimestamp"));
-    let is_added = |found: &&Value| of(template).all(|own| own["name"] != found["name"]);
-    of(template).chain(newest.into_iter().flat_map(|pod| of(&pod["spec"])).filter(is_added)).collect()
-}
-
 /// Returns the limits of a pod, in thousandths of a unit. Adds them up like [`requests`].
 pub fn limits(pod_spec: &Value) -> BTreeMap<String, i128> {
     total(pod_spec, "limits")

@@ -1,5 +1,6 @@
 //! Recognizes containers that crash-loop or cannot start, and pods whose node is down.
 
+use super::container_statuses;
 use crate::json::{has_condition, items};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
@@ -37,11 +38,6 @@ pub fn in_trouble(pod: &Value) -> bool {
 /// Returns the problem in the status of a container, such as `CrashLoopBackOff`.
 pub fn trouble(status: &Value) -> Option<&str> {
     status["state"]["waiting"]["reason"].as_str().filter(|reason| STUCK.contains(reason))
-}
-
-/// Returns the statuses of a pod's init containers and containers.
-pub fn container_statuses(pod: &Value) -> impl Iterator<Item = &Value> {
-    items(&pod["status"]["initContainerStatuses"]).chain(items(&pod["status"]["containerStatuses"]))
 }
 
 #[cfg(test)]

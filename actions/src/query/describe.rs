@@ -204,7 +204,7 @@ fn fields(kind: &str, object: &Value, printed: &QueryTable, now: Timestamp) -> V
     if let Some(owner) = controller(object) {
         add("Controlled by", format!("{} {}", text(&owner["kind"]), text(&owner["name"])));
     }
-    for container in items(&status["containerStatuses"]) {
+    for container in crate::objects::active_statuses(object) {
         add(&format!("Container {}", text(&container["name"])), container_state(container, now));
     }
     for condition in items(&status["conditions"]) {

@@ -9,7 +9,7 @@ use crate::cluster::{
 use crate::metric::{
     MetricError, MetricHistory, MetricScope, NoForecast, Range, SETTLED, account, amount, moment, resolution,
 };
-use crate::objects::{Quantity, accept, duration, lasting_containers, pods_of};
+use crate::objects::{Quantity, accept, admitted_containers, duration, pods_of};
 use crate::policy::Scope;
 use ::forecast::{Forecast, Series};
 use futures::future::BoxFuture;
@@ -242,7 +242,7 @@ fn total_resources(workload: &Value, pods: &[Value], metric: &str) -> TotalResou
         _ => &workload["spec"]["replicas"],
     };
     let replicas = replicas.as_u64().unwrap_or(1) as f64;
-    let containers = lasting_containers(workload, pods);
+    let containers = admitted_containers(workload, pods);
     // If one container has no limit, the whole workload has none.
     let sum = |section: &str| {
         let amounts = containers

@@ -5,9 +5,9 @@ use super::question::{
     since, target, typed,
 };
 use crate::cluster::*;
-use crate::json::{has_condition, items};
+use crate::json::has_condition;
 use crate::lines::{LastLines, count_since, tail};
-use crate::objects::{is_lost, pods_of};
+use crate::objects::{active_statuses, default_container, is_lost, pods_of, restarts};
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
 use ledger::ObjectRef;
@@ -83,7 +83,7 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
                 containers.join(", ")
             )));
         }
-        None => default_container(&pod, &containers),
+        None => pick_container(&pod, previous).unwrap_or_default(),
     };
     let period = matches.get_one::<SignedDuration>("since");
     let recent = match period {
@@ -141,7 +141,7 @@ async fn pick(cluster: &Cluster, target: &ObjectRef, previous: bool) -> Result<(
     let (of, now) = (pods.len(), Timestamp::now());
     pods.into_iter()
         .max_by_key(|pod| {
-            let restarts = if previous { restarts(pod) } else { 0 };
+            let restarts = if previous { active_statuses(pod).map(restarts).sum() } else { 0 };
             let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default().to_string();
             (
                 !is_lost(pod, now),
@@ -155,14 +155,13 @@ async fn pick(cluster: &Cluster, target: &ObjectRef, previous: bool) -> Result<(
         .ok_or_else(|| QueryError::Invalid(format!("{} {} has no pods now", target.kind, target.name)))
 }
 
-fn restarts(pod: &Value) -> u64 {
-    let containers = items(&pod["status"]["containerStatuses"]);
-    containers.filter_map(|container| container["restartCount"].as_u64()).sum()
-}
-
-fn default_container<'a>(pod: &'a Value, containers: &[&'a str]) -> &'a str {
-    let named = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
-    named.filter(|name| containers.contains(name)).or(containers.first().copied()).unwrap_or_default()
+/// Returns the default container. With `previous`, prefers a container that has restarted, because
+/// only such a container has a previous log.
+fn pick_container(pod: &Value, previous: bool) -> Option<&str> {
+    let usual = default_container(pod);
+    let restarted = active_statuses(pod).filter(|status| previous && restarts(status) > 0);
+    let best = restarted.max_by_key(|status| (status["name"].as_str() == usual, restarts(status)));
+    best.and_then(|status| status["name"].as_str()).or(usual)
 }
 
 #[cfg(test)]
@@ -173,5 +172,18 @@ mod tests {
     fn previous_has_the_short_form_of_kubectl() {
         let matches = Logs.command().try_get_matches_from(["logs", "deploy/web", "-p"]).unwrap();
         assert!(matches.get_flag("previous"));
+    }
+
+    #[test]
+    fn the_previous_log_comes_from_a_container_that_has_restarted() {
+        let status = serde_json::json!({
+            "initContainerStatuses": [{"name": "vault", "restartCount": 2}],
+            "containerStatuses": [{"name": "app", "restartCount": 0}],
+        });
+        let pod = serde_json::json!({"spec": {"containers": [{"name": "app"}]}, "status": status});
+        assert_eq!(
+            [false, true].map(|previous| pick_container(&pod, previous)),
+            [Some("app"), Some("vault")]
+        );
     }
 }

@@ -184,15 +184,20 @@ async fn past(
         Err(error) => return (none(), Some(error.to_string())),
     };
     let range = Range::before(now, BACK, STEP);
-    let mut all = none();
-    for (place, resource) in ["cpu", "memory"].into_iter().enumerate() {
+    let read = |resource: &str| {
         // kube-state-metrics also reports the requests of pods that have ended.
         let query = format!(
             "sum by (node) (kube_pod_container_resource_requests{{{labels}resource=\"{resource}\",node!=\"\"}} \
              unless on (namespace, pod) kube_pod_status_phase{{{labels}phase=~\"Succeeded|Failed\"}} == 1)",
             labels = prometheus.labels()
         );
-        let lines = match prometheus.range(&query, range).await {
+        async move { prometheus.range(&query, range).await }
+    };
+    // Ask at the same time, because two timeouts in a row would exceed the time limit of a query.
+    let (cpu, memory) = tokio::join!(read("cpu"), read("memory"));
+    let mut all = none();
+    for (place, answer) in [cpu, memory].into_iter().enumerate() {
+        let lines = match answer {
             Ok(answer) if answer.warnings.is_empty() => answer.data,
             Ok(_) => return (none(), Some("Prometheus returned only a part of the history".into())),
             Err(error) => return (none(), Some(error.to_string())),

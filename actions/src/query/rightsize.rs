@@ -5,7 +5,7 @@ use super::question::{Answer, Query, QueryContext, QueryError, Result, place, re
 use crate::cluster::{Cluster, DAEMON_SETS, DEPLOYMENTS, PODS, Right, STATEFUL_SETS, Verb, may};
 use crate::json::items;
 use crate::metric::{MetricScope, Prometheus, Range, amount};
-use crate::objects::{Quantity, WORKLOADS, accept, pods_of};
+use crate::objects::{Quantity, WORKLOADS, accept, admitted_containers, pods_of};
 use ::forecast::capacity::rightsize::{Histogram, Resource, SizeAdvice, advise};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -60,12 +60,14 @@ async fn look(cluster: &Cluster, namespace: Option<&str>, typed: &str, now: Time
     let prometheus = cluster.prometheus()?;
     let object = cluster.get(&target).await?;
     let pods = pods_of(cluster, &target, &object).await?;
+    let admitted = admitted_containers(&object, &pods);
     let mut rows = Vec::new();
     let mut warnings = Vec::new();
     for resource in [Resource::Cpu, Resource::Memory] {
         let used = used(prometheus, &target, resource, now, &mut warnings).await?;
         for container in items(&object["spec"]["template"]["spec"]["containers"]) {
-            rows.push(row(container, resource, &used, &pods, now));
+            let in_pod = admitted.iter().copied().find(|one| one["name"] == container["name"]);
+            rows.push(row(in_pod.unwrap_or(container), resource, &used, &pods, now));
         }
     }
     rows.sort_by(|a, b| a.container.cmp(&b.container));

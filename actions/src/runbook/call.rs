@@ -133,8 +133,8 @@ impl Planner<'_> {
             let step = Step::OnHost { node: object, command, at_once: 1 };
             return Ok(PlannedStep { diff, ..PlannedStep::new(step) });
         }
-        let first = value["spec"]["containers"][0]["name"].as_str().map(str::to_string);
-        let Some(container) = container.or(first).filter(|_| object.kind == "Pod") else {
+        let usual = crate::objects::default_container(&value).map(str::to_string);
+        let Some(container) = container.or(usual).filter(|_| object.kind == "Pod") else {
             return invalid(format!("{pod} is not a running pod"));
         };
         // No dry run checks the requester's right to run a command. Its WebSocket needs `get`.

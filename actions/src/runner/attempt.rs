@@ -1,7 +1,7 @@
 //! An `Attempt` is one worker's execution of a run. It holds the state that all phases share, and
 //! reads objects from the cluster with retries.
 
-use super::handover::{FailedCalls, has_recent_answer};
+use super::handover::{FailedCalls, LONG_OUTAGE, has_recent_answer};
 use super::lease::{Backoff, Exit, Result, RunLease};
 use super::messages;
 use super::reported_error::ReportedError;
@@ -25,6 +25,10 @@ const MAX_CLUSTER_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum time to wait for a cluster while undoing a temporary change or a drill.
 /// The limit is long, because an outage must not leave such a change in place (G6).
 const REQUIRED_UNDO_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// How long an API server may refuse calls after its start.
+const SERVER_START: Duration = Duration::from_secs(30);
+/// How long to retry calls that lack a right, if the run has seen no outage.
+const MISSING_RIGHT_RETRY: Duration = Duration::from_secs(3);
 /// The `StatusReason` with which Kubernetes rejects a write that is based on an outdated object.
 /// Other reasons of the HTTP status 409, such as `AlreadyExists`, are permanent.
 const OUTDATED_VERSION: &str = "Conflict";
@@ -51,6 +55,8 @@ pub(super) struct Attempt<'a> {
     /// When a call last failed with a transient error, for example in an outage.
     pub last_transient_error: Mutex<Option<Instant>>,
     pub failed_calls: FailedCalls,
+    /// The calls that the cluster has refused because of a missing right.
+    pub missing_rights: FailedCalls,
     /// True while the run has stored Kubernetes warnings, from this worker or an earlier one.
     pub has_warnings: AtomicBool,
 }
@@ -117,15 +123,37 @@ impl<'a> Attempt<'a> {
     /// temporary change or a drill also retries calls that the cluster refused, for a limited time.
     /// Each transient error restarts that time.
     pub fn may_retry(&self, error: &ClusterError, began: Instant) -> bool {
+        if self.is_part_of_outage(error) {
+            return true;
+        }
         let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
+        let refused_for = self.since_transient_error().min(began.elapsed());
+        is_refusal && self.must_undo() && refused_for < self.runner.config.retry_refused_undo
+    }
+
+    /// Returns true for a transient error, and for a 403 that can come from a starting API server.
+    /// Records the error.
+    pub fn is_part_of_outage(&self, error: &ClusterError) -> bool {
         if is_transient(error) {
             self.record_transient_error();
             return true;
         }
-        let last_transient_error = *self.last_transient_error.lock().unwrap_or_else(PoisonError::into_inner);
-        // An API server refuses calls right after its start, so an outage must not use up the time.
-        let refused_since = last_transient_error.map_or(began, |at| at.max(began));
-        is_refusal && self.must_undo() && refused_since.elapsed() < self.runner.config.retry_refused_undo
+        let ClusterError::Forbidden { message } = error else { return false };
+        // A run that was waiting has not seen the outage before the server's start.
+        let lacks_right = message.contains(" is forbidden: User ");
+        let is_new = lacks_right && self.missing_rights.record(Instant::now()) < MISSING_RIGHT_RETRY;
+        is_new || self.may_server_be_starting()
+    }
+
+    /// Returns true shortly after a transient error. An API server that has just started answers
+    /// 403 until it has loaded its roles: <https://github.com/kubernetes/kubernetes/issues/121635>.
+    pub fn may_server_be_starting(&self) -> bool {
+        self.since_transient_error() < SERVER_START.min(self.runner.config.retry_refused_undo)
+    }
+
+    fn since_transient_error(&self) -> Duration {
+        let last = *self.last_transient_error.lock().unwrap_or_else(PoisonError::into_inner);
+        last.map_or(Duration::MAX, |at| at.elapsed())
     }
 
     /// Restarts the time for which [`Attempt::may_retry`] retries refused calls.
@@ -187,7 +215,7 @@ impl<'a> Attempt<'a> {
         if self.runner.clusters.get(name).is_ok_and(|current| !current.is_same(&self.cluster)) {
             return Err(Exit::Stopping);
         }
-        if self.failed_calls.record(Instant::now()) {
+        if self.failed_calls.record(Instant::now()) >= LONG_OUTAGE {
             let watched = self.lease.write(|| self.runner.ledger.watched_clusters()).await?;
             if has_recent_answer(&watched, name) && !self.cluster.answers().await {
                 tracing::warn!("this replica cannot reach the cluster, but another one can");

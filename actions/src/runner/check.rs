@@ -49,19 +49,30 @@ pub(super) struct ConditionVerdict {
     /// True if the cluster did not answer one of the calls, or rejected Petrel's credentials. A
     /// token rotation causes such rejections for a short time.
     pub is_cluster_unreachable: bool,
+    /// True if the cluster answered one of the calls with 403.
+    pub is_forbidden: bool,
     /// True if all wanted pods of a StatefulSet are ready, and it has further pods.
     waits_for_surplus_pods: bool,
 }
 
 impl ConditionVerdict {
     fn new(state: ConditionState) -> ConditionVerdict {
-        ConditionVerdict { state, is_cluster_unreachable: false, waits_for_surplus_pods: false }
+        ConditionVerdict {
+            state,
+            is_cluster_unreachable: false,
+            is_forbidden: false,
+            waits_for_surplus_pods: false,
+        }
     }
 
     /// Returns the verdict after a failed call to the cluster.
     fn inconclusive(why: String, error: &ClusterError) -> ConditionVerdict {
         let state = ConditionState::Inconclusive(why);
-        ConditionVerdict { is_cluster_unreachable: is_transient(error), ..ConditionVerdict::new(state) }
+        ConditionVerdict {
+            is_cluster_unreachable: is_transient(error),
+            is_forbidden: matches!(error, ClusterError::Forbidden { .. }),
+            ..ConditionVerdict::new(state)
+        }
     }
 
     fn cannot_list(what: &str, error: &ClusterError) -> ConditionVerdict {
@@ -73,6 +84,7 @@ impl ConditionVerdict {
         ConditionVerdict {
             state: self.state.worse(other.state),
             is_cluster_unreachable: self.is_cluster_unreachable || other.is_cluster_unreachable,
+            is_forbidden: self.is_forbidden || other.is_forbidden,
             waits_for_surplus_pods: false,
         }
     }

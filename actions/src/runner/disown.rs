@@ -2,7 +2,7 @@
 //! Otherwise the next server-side apply, for example by Helm, would fail with a conflict.
 
 use crate::cluster::ClusterError;
-use crate::runner::attempt::{Attempt, is_transient};
+use crate::runner::attempt::Attempt;
 use crate::runner::lease::{Backoff, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use ledger::{ObjectRef, Plan, RunFailure, RunOutcome, Step};
@@ -34,7 +34,7 @@ impl Attempt<'_> {
             self.lease.ensure_held()?;
             match self.cluster.disown(object, created).await {
                 Ok(()) | Err(ClusterError::NotFound { .. }) => return Ok(()),
-                Err(error) if is_transient(&error) && Instant::now() < give_up => {
+                Err(error) if self.is_part_of_outage(&error) && Instant::now() < give_up => {
                     self.lease.pause(backoff.next()).await?;
                 }
                 Err(error) => {

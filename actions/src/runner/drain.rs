@@ -4,7 +4,7 @@ use crate::catalogue::lost_in_drain;
 use crate::cluster::{Cluster, ClusterError, ListMemory};
 use crate::json::items;
 use crate::objects::{pods_to_move, text};
-use crate::runner::attempt::{Attempt, StepResult, is_transient};
+use crate::runner::attempt::{Attempt, StepResult};
 use crate::runner::effect::Evictions;
 use crate::runner::lease::{Backoff, Result};
 use crate::secret::HIDDEN;
@@ -95,12 +95,13 @@ impl Attempt<'_> {
         let earlier_steps = &self.plan().steps[..index as usize];
         let follows_approval = earlier_steps.iter().any(|step| matches!(step, Step::Approve { .. }));
         let must_stop = || self.lease.ensure_active().is_err() || self.lease.cancelled().is_some();
+        let is_outage = |error: &ClusterError| self.is_part_of_outage(error);
         loop {
             let had_evicted = history.evictions == Evictions::Confirmed;
             let obstacle = if had_evicted { None } else { self.why_must_not_evict().await? };
             let may_evict = Timestamp::now() < until && obstacle.is_none();
             let found = match schedulable(cluster, step.nodes, &must_stop).await {
-                Ok(None) => evict(cluster, step, history, may_evict, &must_stop).await,
+                Ok(None) => evict(cluster, step, history, may_evict, &must_stop, &is_outage).await,
                 // Fail if a node is no longer cordoned. Evicted pods could return to it, and the
                 // drain would never end.
                 Ok(Some(name)) => Ok(Round::Blocked(format!("node {name} is no longer cordoned"))),
@@ -130,7 +131,7 @@ impl Attempt<'_> {
                 Ok(Round::Evicted { left, refused }) => in_words(left, refused),
                 Ok(Round::Delayed(why)) => why,
                 Ok(Round::Blocked(why)) => return Ok(StepResult::Failed(why)),
-                Err(error) if is_transient(&error) => {
+                Err(error) if is_outage(&error) => {
                     Box::pin(self.yield_to_better_connection()).await?;
                     error.to_string()
                 }
@@ -226,6 +227,7 @@ async fn evict(
     history: &mut DrainHistory,
     may_evict: bool,
     must_stop: &(dyn Fn() -> bool + Sync),
+    is_outage: &(dyn Fn(&ClusterError) -> bool + Sync),
 ) -> Result<Round, ClusterError> {
     let uid = |pod: &Value| text(pod, "/metadata/uid");
     let (mut pods, memory) = (Vec::new(), ListMemory::default());
@@ -279,7 +281,7 @@ async fn evict(
             Err(ClusterError::Budget { .. }) => refused += 1,
             // Continue with other pods.
             // For example, the API server cannot evict a pod with two budgets.
-            Err(error) if is_transient(&error) => trouble = Some(without_names(&error, &pod)),
+            Err(error) if is_outage(&error) => trouble = Some(without_names(&error, &pod)),
             Err(error) => return Ok(Round::Blocked(without_names(&error, &pod))),
         }
     }

@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, ClusterError};
 use crate::helm::names::{UNINSTALLED, UNINSTALLING};
 use crate::helm::{self, ProxyRules, Release, ReleaseSnapshots};
 use crate::objects::Secrets;
-use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
+use crate::runner::attempt::{Attempt, StepResult, backoff};
 use crate::runner::lease::{Exit, Result};
 use crate::runner::reported_error::ReportedError;
 use http::{Method, StatusCode};
@@ -222,8 +222,8 @@ impl Attempt<'_> {
     /// An `Err` ends the attempt.
     ///
     /// Unlike [`Attempt::read`], this takes a deadline, so that several reads can share one. It
-    /// does not retry refusals, because only the undo of a temporary change or a drill needs that.
-    /// It also waits if verification has already lost the cluster.
+    /// does not retry lasting refusals, because only the undo of a temporary change or a drill
+    /// needs that. It also waits if verification has already lost the cluster.
     pub(super) async fn read_with_retries<T, F>(
         &self,
         retry_until: Instant,
@@ -235,7 +235,7 @@ impl Attempt<'_> {
         let (mut backoff, mut reported) = (backoff(), ReportedError::default());
         let outcome = loop {
             let error = match read().await {
-                Err(error) if is_transient(&error) && Instant::now() < retry_until => error,
+                Err(error) if self.is_part_of_outage(&error) && Instant::now() < retry_until => error,
                 Err(error) => break ReadOutcome::Unreadable(error),
                 Ok(value) => break ReadOutcome::Read(value),
             };

@@ -64,6 +64,7 @@ mod worker;
 mod written;
 
 pub(crate) use condition::trouble;
+pub use handover::is_known_only_elsewhere;
 pub use health::{TargetHealth, health};
 pub use recheck::CHANGED_IN_OUTAGE;
 pub use records::denial;

@@ -49,6 +49,7 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
                     has_skipped_scaling_check: AtomicBool::new(false),
                     last_transient_error: Default::default(),
                     failed_calls: Default::default(),
+                    missing_rights: Default::default(),
                     has_warnings: AtomicBool::new(claim.run.warnings.is_some()),
                 };
                 match attempt.execute().await {

@@ -94,7 +94,7 @@ impl Attempt<'_> {
                 )) => {
                     return Err(fail_unstarted(&error.to_string(), "Check this admission webhook."));
                 }
-                Err(PlanError::Cluster(error)) if is_transient(&error) => error.to_string(),
+                Err(PlanError::Cluster(error)) if self.is_part_of_outage(&error) => error.to_string(),
                 Err(PlanError::Unavailable(why)) => why,
                 Err(PlanError::Nothing(why)) => {
                     return Err(Exit::Ended(RunOutcome::Cancelled(format!("nothing was done: {why}"))));
@@ -367,6 +367,9 @@ fn hide_secrets(error: PlanError) -> PlanError {
         PlanError::Nothing(why) => PlanError::Nothing(hide(&why)),
         // The cluster's client has masked the answers in these errors, and their kind matters.
         PlanError::Cluster(error) if is_transient(&error) => PlanError::Cluster(error),
+        PlanError::Cluster(ClusterError::Forbidden { message }) => {
+            ClusterError::Forbidden { message: hide(&message) }.into()
+        }
         error => PlanError::Invalid(hide(&error.to_string())),
     }
 }

@@ -50,6 +50,9 @@ impl Attempt<'_> {
                     return Ok(Some(Reverted(format!("{name} was deleted"))));
                 }
                 Err(error) if is_transient(&error) => return Err(error),
+                Err(error @ ClusterError::Forbidden { .. }) if self.may_server_be_starting() => {
+                    return Err(error);
+                }
                 // With impersonation, Petrel itself can lack the right to read an object.
                 _ => continue,
             };

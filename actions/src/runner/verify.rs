@@ -72,6 +72,7 @@ impl Attempt<'_> {
             let check = traced_check(&mut verifier, began.elapsed()).await;
             drop(turn);
             if check.verdict.is_cluster_unreachable {
+                self.record_transient_error();
                 Box::pin(self.yield_to_better_connection()).await?;
             }
             let now = Timestamp::now();
@@ -154,7 +155,8 @@ impl Attempt<'_> {
             }
             ConditionState::Waiting(why) => VerifyOutcome::Fails(format!("{TIME_IS_UP}: {why}")),
             ConditionState::Inconclusive(why) => {
-                let is_outage = deadline.may_wait && check.verdict.is_cluster_unreachable;
+                let is_starting = check.verdict.is_forbidden && self.may_server_be_starting();
+                let is_outage = deadline.may_wait && (check.verdict.is_cluster_unreachable || is_starting);
                 if is_outage && deadline.wait_for_cluster(self.cluster_timeout(), Instant::now()) {
                     return NextStep::Wait(format!("Not verified yet. Trying again: {why}"));
                 }

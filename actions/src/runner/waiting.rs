@@ -1,6 +1,7 @@
 //! Delays approved runs that may not start yet because of their planned start, a freeze or a cap.
 //! Contains the check before the first change, and the reconciler that releases delayed runs.
 
+use super::handover::is_known_only_elsewhere;
 use super::worker::Runner;
 use crate::gate::start;
 use crate::policy::Policy;
@@ -206,6 +207,10 @@ async fn reconsider(
     run: &Run,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
+    // Without the labels of the cluster, this replica could miss a freeze or a cap.
+    if is_known_only_elsewhere(&runner.clusters, &runner.ledger, &request.plan.target.cluster).await? {
+        return Ok(());
+    }
     // If the policy now refuses the run, queue the run anyway. A worker then ends it with the
     // reason.
     let start = start(&runner.clusters, policy, request, now);

@@ -63,10 +63,14 @@ pub(super) fn in_pod(pod: &Value, now: Timestamp) -> Vec<Sighting> {
             let since = time(end, "/finishedAt").unwrap_or(now);
             let expires_at = since.saturating_add(OUT_OF_MEMORY).unwrap_or(Timestamp::MAX);
             if expires_at > now {
-                let limit = list(pod, "/spec/containers").iter().find(|one| one["name"] == name);
-                let limit = limit.map_or("", |one| text(one, "/resources/limits/memory"));
-                let message =
-                    format!("container {name} used more than its memory limit ({limit}) and was killed");
+                let containers = ["/spec/containers", "/spec/initContainers"].map(|at| list(pod, at));
+                let limit = containers.into_iter().flatten().find(|one| one["name"] == name);
+                let message = match limit.map_or("", |one| text(one, "/resources/limits/memory")) {
+                    "" => format!("container {name} ran out of memory and was killed; it has no limit"),
+                    limit => {
+                        format!("container {name} used more than its memory limit ({limit}) and was killed")
+                    }
+                };
                 let sighting = sighting(ProblemKind::OomKilled, name, &message, since);
                 found.push(Sighting { expires_at: Some(expires_at), ..sighting });
             }

@@ -167,6 +167,37 @@ async fn a_plan_warns_if_a_webhook_changes_more_pods_than_the_action() {
 }
 
 #[tokio::test]
+async fn a_rollback_that_a_webhook_rewrites_needs_approval() {
+    let environment = Environment::shop().await;
+    environment.release("Deployment", "checkout", "mirror/checkout:1.42").await;
+    environment.practice.mutate_writes(|object| {
+        object["spec"]["template"]["spec"]["containers"][0]["image"] = json!("mirror/checkout:1.41");
+    });
+    let plan = environment.plan("rollback deploy/checkout --to 1").await.unwrap();
+    assert!(plan.blast.approval_reason.unwrap().contains("cannot be restored exactly"));
+    assert!(plan.diff.contains("mirror/checkout:1.41"), "{}", plan.diff);
+
+    environment.practice.mutate_writes(|object| {
+        object["spec"]["template"]["spec"]["containers"][0]["image"] = json!("mirror/checkout:1.42");
+    });
+    let error = environment.plan("rollback deploy/checkout --to 1").await.unwrap_err();
+    assert!(error.to_string().contains("cannot be restored exactly"), "{error}");
+}
+
+#[tokio::test]
+async fn a_plan_warns_if_a_vertical_autoscaler_sets_the_resources() {
+    let environment = Environment::shop().await;
+    let has_warning = async || {
+        let plan = environment.plan("set-resources deploy/web --limits memory=2Gi").await.unwrap();
+        plan.blast.notes.concat().contains("VerticalPodAutoscaler")
+    };
+    assert!(!has_warning().await);
+    let annotations = json!({"vpaUpdates": "Pod resources updated by web: container 0: memory limit"});
+    environment.set("Pod", &environment.pods("web").await[0], "/metadata/annotations", annotations);
+    assert!(has_warning().await);
+}
+
+#[tokio::test]
 async fn a_rollback_counts_the_first_pod_of_a_release_before_it_exists() {
     let environment = Environment::shop().await;
     environment.practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota",

@@ -328,7 +328,15 @@ async fn a_kind_is_found_in_its_new_version_after_the_old_one_was_removed() {
     let queue = ObjectRef::new("example.org/v1beta1", "Queue", Some("default"), "mail");
     environment.cluster.get(&queue).await.unwrap();
     define(&["v1"]);
-    environment.cluster.get(&queue).await.unwrap_err();
+    // Another kind gives the group a preferred version that has no queues.
+    environment.practice.apply(json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "topics.example.org"},
+        "spec": {
+            "group": "example.org", "scope": "Namespaced", "names": {"plural": "topics", "kind": "Topic"},
+            "versions": [{"name": "v2", "served": true, "storage": true, "schema": schema}],
+        },
+    }));
     assert_eq!(environment.cluster.get(&queue).await.unwrap()["apiVersion"], "example.org/v1");
 }
 

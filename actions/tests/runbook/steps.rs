@@ -294,6 +294,17 @@ async fn people_see_the_command_that_they_approve() {
 }
 
 #[tokio::test]
+async fn a_command_does_not_run_in_the_proxy_of_a_service_mesh() {
+    let environment = Environment::shop().await;
+    let containers = ["linkerd-proxy", "app"].map(|name| json!({"name": name, "image": "shop/any:1"}));
+    environment.practice.apply(json!({"apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": "meshed", "namespace": "shop"}, "spec": {"containers": containers}}));
+    let runbook = runbook("sync-it", "Pod", vec![step("exec", [at("it"), value(json!(["sync"]))])]);
+    let plan = plan(&environment, &runbook, "sync-it pod/meshed").await.unwrap();
+    assert!(matches!(&plan.steps[0], Step::Exec { container, .. } if container == "app"), "{:?}", plan.steps);
+}
+
+#[tokio::test]
 async fn planning_also_reads_objects_that_only_a_wait_needs() {
     let environment = Environment::shop().await;
     let later = call("now", [call("object", [value("ConfigMap"), value("../secrets/x")])]);

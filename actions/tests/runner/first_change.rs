@@ -63,6 +63,16 @@ async fn petrel_plans_again_if_the_cluster_keeps_refusing_the_first_change() {
     assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
 }
 
+#[tokio::test]
+async fn a_run_waits_for_an_api_server_that_refuses_calls_after_its_restart() {
+    let env = Environment::new("first_server_restart").await;
+    env.deployment("checkout", 1).await;
+    let id = ask_earlier(&env, "scale deploy/checkout 2").await;
+    env.practice.faults().fail_next(1, 403);
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::Succeeded).await;
+}
+
 /// Submits a request that was allowed a minute ago, so the runner plans it again.
 async fn ask_earlier(env: &Environment, line: &str) -> RequestId {
     let at = Timestamp::now() - SignedDuration::from_mins(1);

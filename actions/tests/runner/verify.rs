@@ -337,17 +337,19 @@ async fn an_outdated_status_does_not_prove_that_a_deleted_pod_is_replaced() {
 }
 
 #[tokio::test]
-async fn a_good_change_stays_if_the_cluster_answers_again_after_the_deadline() {
-    survives_errors_at_the_deadline("runner_late_answer", 503).await;
+async fn a_good_change_stays_if_the_api_server_restarts_at_the_deadline() {
+    // An API server answers 403 until it has loaded its roles.
+    survives_errors_at_the_deadline("runner_late_answer", &[503, 403]).await;
 }
 
 #[tokio::test]
 async fn a_good_change_stays_if_a_token_rotation_ends_after_the_deadline() {
-    survives_errors_at_the_deadline("runner_late_token", 401).await;
+    survives_errors_at_the_deadline("runner_late_token", &[401]).await;
 }
 
-/// Verifies a good change while the cluster answers all calls at the deadline with this status.
-async fn survives_errors_at_the_deadline(name: &str, status: u16) {
+/// Verifies a good change while the cluster answers all calls at the deadline with these statuses,
+/// one after the other.
+async fn survives_errors_at_the_deadline(name: &str, statuses: &[u16]) {
     let env = Environment::new(name).await;
     env.deployment("checkout", 2).await;
     let mut parts = env.parts();
@@ -361,12 +363,17 @@ async fn survives_errors_at_the_deadline(name: &str, status: u16) {
     let claims = env.ledger.claim_runs("test", Duration::from_secs(60), 1, Timestamp::now()).await.unwrap();
     env.ledger.store_progress(&claims[0].fence, "", Timestamp::now()).await.unwrap();
     env.ledger.release_run(&claims[0].fence).await.unwrap();
-    env.practice.faults().fail_share(1.0, status);
+    env.practice.faults().fail_share(1.0, statuses[0]);
     let _second = env.runner("w2").await;
-    eventually("the card to say that Petrel waits", || async {
-        env.view(id).await.run?.progress.filter(|line| line.starts_with("Not verified yet"))
-    })
-    .await;
+    let mut shown = String::new();
+    for &status in statuses {
+        env.practice.faults().fail_share(1.0, status);
+        shown = eventually("the card to say that Petrel waits", || async {
+            let line = env.view(id).await.run?.progress;
+            line.filter(|line| line.starts_with("Not verified yet") && *line != shown)
+        })
+        .await;
+    }
     env.practice.faults().clear();
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(env.image("checkout"), "shop/app:2");

@@ -2,6 +2,7 @@
 
 use super::login::token;
 use crate::cards::visible;
+use actions::outside::client_for;
 use anyhow::{Context, Result, bail, ensure};
 use reqwest::StatusCode;
 use serde_json::Value;
@@ -38,7 +39,7 @@ impl PetrelClient {
     /// stored.
     pub fn new(url: &str) -> Result<PetrelClient> {
         let token = token(url).context(NO_TOKEN)?;
-        let http = reqwest::Client::builder()
+        let http = client_for(url)
             .timeout(Duration::from_secs(60))
             .build()
             .context("cannot create an HTTP client")?;

@@ -1,10 +1,11 @@
 //! `petrel login` signs in this terminal. The person confirms it in the console, on any device.
 
 use crate::interfaces::bearer::{code, new_secret, session_id};
+use actions::outside::client_for;
 use anstream::println;
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use reqwest::{Client, StatusCode};
+use reqwest::StatusCode;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -28,7 +29,7 @@ impl LoginArgs {
         let base = self.url.trim_end_matches('/');
         let secret = new_secret();
         let id = session_id(&secret);
-        let http = Client::builder()
+        let http = client_for(base)
             .timeout(Duration::from_secs(10))
             .build()
             .context("cannot create an HTTP client")?;

@@ -2,9 +2,10 @@
 //! messages between stdio, one per line, and the server, so it has no rights of its own.
 
 use super::{api::NO_TOKEN, login::token};
+use actions::outside::client_for;
 use anyhow::{Context, Result};
 use clap::Args;
-use reqwest::{Client, StatusCode};
+use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::{process::ExitCode, time::Duration};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, stdin, stdout};
@@ -19,7 +20,7 @@ pub struct Mcp {
 impl Mcp {
     pub async fn run(self) -> Result<ExitCode> {
         let token = token(&self.url).context(NO_TOKEN)?;
-        let http = Client::builder()
+        let http = client_for(&self.url)
             .timeout(Duration::from_secs(120))
             .build()
             .context("cannot create an HTTP client")?;

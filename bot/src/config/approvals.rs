@@ -29,9 +29,10 @@ impl Callbacks {
         // A parsed URL has a slash after its host and contains no `..`, so comparing prefixes is
         // safe.
         let url = Url::parse(address).ok()?;
-        // Some servers decode an encoded slash or backslash first, and then resolve `..`.
+        // Some servers decode an encoded slash or backslash first, and then resolve `..`. Tomcat
+        // reads `..;` as `..`.
         let path = url.path().to_ascii_lowercase();
-        if path.contains("%2f") || path.contains("%5c") {
+        if ["%2f", "%5c", ";", "%3b"].iter().any(|text| path.contains(text)) {
             return None;
         }
         self.0.iter().any(|base| url.as_str().starts_with(base.as_str())).then_some(url)
@@ -75,6 +76,7 @@ mod tests {
             "https://git.example.org/hooks/../admin",
             "https://git.example.org/hooks/..%2fadmin",
             "https://git.example.org/hooks/..%5Cadmin",
+            "https://git.example.org/hooks/..;/admin",
             "http://ci.example.org/",
             "https://ci.example.org:8443/",
             "",

@@ -159,7 +159,7 @@ fn api(table: &str, given: Option<String>, usual: &str) -> Result<String, String
 fn web_address(what: &str, address: SecretString) -> Result<SecretString, String> {
     match Url::parse(address.expose_secret()) {
         Ok(url) if matches!(url.scheme(), "http" | "https") => Ok(address),
-        _ => Err(format!("{what} must be an address that begins with https://")),
+        _ => Err(format!("{what} must be an address that begins with https:// or http://")),
     }
 }
 

@@ -7,6 +7,7 @@ use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use crate::commands::people;
 use crate::config::Notice;
+use actions::runner::is_known_only_elsewhere;
 use heal::react::incident_of;
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::Incident;
@@ -41,9 +42,8 @@ pub async fn work(app: App) {
                 tracing::warn!(request.id = %notice.request, %error, "cannot post a notice; trying again");
             }
         }
-        if !due.is_empty() {
-            ticker.wait(Duration::ZERO);
-        }
+        // Vary the pause. Otherwise this replica would always be the first to see its claim expire.
+        ticker.wait(if due.is_empty() { POLL.mul_f64(0.5 + rand::random::<f64>()) } else { Duration::ZERO });
     }
 }
 
@@ -56,6 +56,10 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
     };
     let request = &view.request;
     let cluster = &request.plan.target.cluster;
+    if is_known_only_elsewhere(&app.clusters, &app.ledger, cluster).await? {
+        // Leave the notice to a replica that also has the rooms of the new cluster.
+        return Ok(());
+    }
     let rooms: BTreeSet<&RoomId> = app.config.rooms_for_notice(due.notice, cluster).collect();
     match due.notice {
         // Skip the notice, because the request no longer waits for approval.

@@ -15,7 +15,7 @@ const END_IN_SHOP: &str = "maintenance --end -c dead -n shop";
 
 const RULE_WITH_COMMAND: &str = r#"rule "restart" {
   on alert "Sick"
-  when exec in pod("db-0") "df" -> parse("([0-9]+)%") > 95
+  when exec in pod("db-0", container: "db") "df" -> parse("([0-9]+)%") > 95
   then [ restart(workload) ]
 }
 "#;

@@ -10,6 +10,7 @@ use crate::healer::Healer;
 use crate::language::ast::RuleCondition;
 use crate::rules::{ConditionResult, Rules, Truth};
 use actions::cluster::Clusters;
+use actions::runner::is_known_only_elsewhere;
 use jiff::Timestamp;
 use ledger::event::Event;
 use ledger::incident::{Alert, Group, Handling, Incident};
@@ -83,10 +84,7 @@ pub async fn work(healer: Healer) {
         for (incident, handling) in claimed {
             let (healer, id) = (healer.clone(), incident.id);
             let task = tasks.spawn(async move {
-                let now = Timestamp::now();
-                // Collect evidence first, because a healing may remove it.
-                evidence::collect(&healer, &incident, &handling, now);
-                if let Err(error) = reconcile(&healer, (incident, handling), now).await {
+                if let Err(error) = handle(&healer, (incident, handling)).await {
                     tracing::warn!(incident.id = %id, %error, "cannot handle an incident; trying again soon");
                 }
             });
@@ -95,6 +93,21 @@ pub async fn work(healer: Healer) {
     }
     // Wait until the current steps have ended.
     while tasks.join_next().await.is_some() {}
+}
+
+/// Handles a claimed incident, or leaves it to a replica that knows its cluster.
+pub async fn handle(healer: &Healer, (incident, handling): (Incident, Handling)) -> Result<()> {
+    if let Some(cluster) = incident.group.cluster()
+        && is_known_only_elsewhere(&healer.clusters, &healer.ledger, cluster).await?
+    {
+        // Outlast the claim. Otherwise this replica would be the first to claim the incident again.
+        healer.stop.run_until_cancelled(tokio::time::sleep(LEASE.unsigned_abs() + POLL * 4)).await;
+        return Ok(());
+    }
+    let now = Timestamp::now();
+    // Collect evidence first, because a healing may remove it.
+    evidence::collect(healer, &incident, &handling, now);
+    reconcile(healer, (incident, handling), now).await
 }
 
 /// Adds received notifications to `heard`. Returns whether some notifications were lost.

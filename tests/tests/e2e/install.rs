@@ -95,6 +95,19 @@ async fn petrel_ask_without_a_token_says_which_token_it_needs() {
 }
 
 #[tokio::test]
+async fn petrel_ask_sends_its_token_for_this_machine_to_no_proxy() {
+    let petrel = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let url = format!("http://{}", petrel.local_addr().expect("an address"));
+    let mut ask = Command::new(program("petrel"));
+    ask.args(["ask", "--url", &url, "whoami"]).env("PETREL_TOKEN", "secret");
+    ask.envs([("HTTP_PROXY", "http://127.0.0.1:9"), ("NO_PROXY", "example.org")]);
+    tokio::select! {
+        call = petrel.accept() => drop(call.expect("a call")),
+        output = ask.kill_on_drop(true).output() => panic!("the call took another route: {output:?}"),
+    }
+}
+
+#[tokio::test]
 async fn the_migration_waits_for_a_database_that_is_still_starting() {
     let env = Environment::new().await.expect("an environment");
     // The database proxy requires an application name in this format.

@@ -133,10 +133,9 @@ impl Rest {
     /// Creates a client. `home` is the URL of Petrel's console.
     pub fn new(config: &DiscordConfig, home: &str) -> Result<Rest, reqwest::Error> {
         let user_agent = user_agent(home);
-        let http = reqwest::Client::builder()
+        let http = actions::outside::client_for(&config.api_url)
             .user_agent(user_agent.clone())
             .timeout(ANSWER_TIMEOUT)
-            .redirect(reqwest::redirect::Policy::none())
             .build()?;
         let (base, token) = (config.api_url.clone(), config.token.clone());
         Ok(Rest { base, token, user_agent, http, rate_limit: Mutex::default() })

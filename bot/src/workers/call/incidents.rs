@@ -27,6 +27,9 @@ const PAGE_INTERVAL: SignedDuration = SignedDuration::from_mins(30);
 /// Delay before checking an incident again after its page. An alert can begin again without a
 /// change of its incident.
 const RECHECK_AFTER_PAGE: SignedDuration = SignedDuration::from_mins(5);
+/// Delay before checking an incident again without a paging service. The next version of the
+/// configuration may have one.
+const RECHECK_WITHOUT_PAGER: SignedDuration = SignedDuration::from_mins(5);
 /// How long Petrel tries to resolve a page that the paging service may never have accepted.
 const UNCERTAIN: SignedDuration = SignedDuration::from_hours(1);
 /// The start of the key that all pages of an alert storm share.
@@ -65,19 +68,21 @@ async fn page_if_needed(
     let Some((incident, handling)) = app.ledger.incident(due.incident).await? else { return Ok(None) };
     let due = &without_forged_keys(due, incident.group.cluster().unwrap_or_default());
     if incident.end.is_some() {
-        let gives_up = due.page.is_none()
-            && incident.ended_at().is_some_and(|ended| now.duration_since(ended) > UNCERTAIN);
+        let is_old = incident.ended_at().is_some_and(|ended| now.duration_since(ended) > UNCERTAIN);
+        let gives_up = due.page.is_none() && is_old;
         let is_resolved = match (pager, due.page.as_ref().or(due.sent.as_ref())) {
             (Some(pager), Some(key)) if !app.ledger.is_paged_for_others(due, key).await? => {
                 open_pages.remove(key);
                 succeeded(app, due, pager.resolve(key).await) || gives_up
             }
+            // A replica with a paging service may take over soon.
+            (None, Some(_)) => is_old,
             _ => true,
         };
         tell_result(app, &incident).await?;
         return Ok((!is_resolved).then_some(RETRY));
     }
-    let Some(pager) = pager else { return Ok(Some(IDLE)) };
+    let Some(pager) = pager else { return Ok(Some(RECHECK_WITHOUT_PAGER)) };
     let idle = Some(if due.page.is_some() { RECHECK_AFTER_PAGE } else { IDLE });
     let Some(since) = unpaged_since(app, due, &incident, now).await? else { return Ok(idle) };
     let Some((why, wait)) = needs_page(app, &incident, &handling, since, now).await? else {

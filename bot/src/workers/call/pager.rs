@@ -32,7 +32,11 @@ impl Pager {
     /// Creates the client of the paging service. Returns `None` if none is configured.
     pub fn new(app: &App) -> Option<Pager> {
         let to = app.config.call.pager.clone()?;
-        match reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build() {
+        let url = match &to {
+            call::PagerSettings::PagerDuty { url, .. } => url,
+            call::PagerSettings::Webhook(url) => url.expose_secret(),
+        };
+        match actions::outside::client_for(url).build() {
             Ok(http) => Some(Pager { http, to, outage: Mutex::default() }),
             Err(error) => {
                 tracing::error!(%error, "cannot page anybody");

@@ -44,7 +44,10 @@ pub fn tokens(text: &str) -> i64 {
 impl<'a> ModelClient<'a> {
     /// Creates a client without connecting to the server.
     pub async fn new(model: &'a LanguageModel) -> Result<ModelClient<'a>, String> {
-        Ok(ModelClient { http: model.login().client().await?, model })
+        Ok(ModelClient {
+            http: model.login().client(actions::endpoint::ServiceRoute::MayUseProxy).await?,
+            model,
+        })
     }
 
     /// Checks whether the server accepts the token.

@@ -6,7 +6,12 @@ mod zones;
 
 use crate::app::App;
 use crate::config::call::{CallSettings, Schedule};
-use actions::{cluster::error_chain, json, outside::body, policy::Policy};
+use actions::{
+    cluster::error_chain,
+    json,
+    outside::{body, client_for},
+    policy::Policy,
+};
 use calendar::Shift;
 use chrono::{TimeDelta, Utc};
 use chrono_tz::Tz;
@@ -128,7 +133,15 @@ async fn read(
 ) -> Result<Vec<Shift>, String> {
     // Remove the URL from errors, because it can contain a secret.
     let failed = |error: reqwest::Error| error_chain(&error.without_url());
-    let http = reqwest::Client::builder().timeout(WITHIN).build().map_err(failed)?;
+    let builder = match schedule {
+        Schedule::Calendar(address) => {
+            // Calendars often redirect. `Referer` would then contain the secret address.
+            let builder = client_for(address.expose_secret()).redirect(Default::default()).referer(false);
+            builder.https_only(address.expose_secret().starts_with("https://"))
+        }
+        Schedule::PagerDuty { url, .. } => client_for(url),
+    };
+    let http = builder.timeout(WITHIN).build().map_err(failed)?;
     let (now, until) = (Utc::now(), Utc::now() + ahead);
     let request = match schedule {
         Schedule::Calendar(address) => http.get(address.expose_secret()),

@@ -399,6 +399,15 @@ action = "*"
 when = '!cluster.production'
 decide = "allow"
 
+# For some changes, such as one that deletes data, Petrel skips the rules that allow without approval.
+[[rule]]
+name = "dangerous changes need one approval everywhere"
+action = "*"
+decide = "approve"
+votes = 1
+from = ["approvers"]
+within = "1h"
+
 [[rule]]
 name = "people on call can use break-glass"
 action = "break-glass"

@@ -5,6 +5,7 @@ use std::fs;
 use tests::discord::{self, permission};
 use tests::environment::{Environment, EnvironmentOptions};
 use tests::slack;
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 #[tokio::test]
 async fn petrel_check_finds_settings_with_which_petrel_does_not_start() {
@@ -19,6 +20,23 @@ async fn petrel_check_finds_settings_with_which_petrel_does_not_start() {
     });
     let output = env.check().await;
     assert!(output.contains("ERROR compliance") && output.contains("64 hex digits"), "{output}");
+}
+
+#[tokio::test]
+async fn a_service_on_the_internet_is_called_through_the_proxy() {
+    let env = Environment::without_replicas(EnvironmentOptions::default()).await.expect("an environment");
+    edit_config(&env, |config| {
+        format!("{config}\n[investigate]\nurl = 'https://llm.invalid'\nmodel = 'm'\n")
+    });
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = format!("http://{}", proxy.local_addr().expect("an address"));
+    let variables = [("HTTPS_PROXY", address.as_str()), ("NO_PROXY", "127.0.0.1")];
+    let first_line = tokio::spawn(async move {
+        BufReader::new(proxy.accept().await.expect("a call").0).lines().next_line().await.expect("a line")
+    });
+    let output = env.check_with_variables(&variables).await;
+    assert!(first_line.is_finished(), "{output}");
+    assert_eq!(first_line.await.expect("a result").as_deref(), Some("CONNECT llm.invalid:443 HTTP/1.1"));
 }
 
 #[tokio::test]

@@ -41,7 +41,7 @@ pub struct Exchange<'a> {
 impl Provider {
     pub async fn discover(issuer: String) -> Result<Provider, String> {
         let address = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let provider: Provider = read(client()?.get(address)).await?;
+        let provider: Provider = read(client(&issuer)?.get(address)).await?;
         match provider.issuer == issuer {
             true => Ok(provider),
             false => Err(format!("the provider reports the issuer {}", provider.issuer)),
@@ -64,7 +64,7 @@ impl Provider {
         exchange: &Exchange<'_>,
         now: Timestamp,
     ) -> Result<Map<String, Value>, String> {
-        let http = client()?;
+        let http = client(&self.issuer)?;
         let mut form = vec![
             ("grant_type", "authorization_code"),
             ("code", exchange.code),
@@ -128,10 +128,8 @@ fn add_claims(claims: &mut Map<String, Value>, mut more: Map<String, Value>) {
     }
 }
 
-/// Creates an HTTP client without redirects, which could send the client secret to another server.
-fn client() -> Result<Client, String> {
-    let client = Client::builder().redirect(reqwest::redirect::Policy::none()).build();
-    client.map_err(|error| error.to_string())
+fn client(issuer: &str) -> Result<Client, String> {
+    actions::outside::client_for(issuer).build().map_err(|error| error.to_string())
 }
 
 async fn read<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
