@@ -13,9 +13,9 @@ pub fn hide(text: &str) -> String {
     replace(text, &find(text), &mut |_| HIDDEN.into())
 }
 
-/// Like [`hide`], but does not take a line of two words, such as `password leak`, for a setting.
-pub(super) fn hide_in_prose(text: &str) -> String {
-    replace(text, &find_with(text, search), &mut |_| HIDDEN.into())
+/// Like [`find`], but does not take a line of two words, such as `password leak`, for a setting.
+pub(super) fn find_in_prose(text: &str) -> Vec<Range<usize>> {
+    find_with(text, search)
 }
 
 /// Replaces each secret by the text that `hidden` returns for it.

@@ -1,8 +1,9 @@
 //! Hides secrets in lines that people type.
 
 use super::named::{is_prose, is_scheme};
-use super::text::hide_in_prose;
+use super::text::{find_in_prose, merged, replace};
 use super::{HIDDEN, is_secret_name, last_name};
+use std::ops::Range;
 
 /// Commands whose `--key` is the name of a label or taint, not a secret.
 const WITH_PUBLIC_KEY: [&str; 4] = ["label", "taint", "untaint", "switch-services"];
@@ -11,94 +12,106 @@ const WITH_PUBLIC_KEY: [&str; 4] = ["label", "taint", "untaint", "switch-service
 /// secret is unknown. So this function hides all text from a secret's name up to the closing quote,
 /// which `hide` does not.
 pub fn hide_typed(text: &str) -> String {
-    let hidden = hide_line(text);
-    let plain = with_plain_dashes(&with_plain_quotes(&hidden));
-    if plain == hidden {
-        return hidden;
+    // Replace only at the end. A hidden word could be what reveals the next secret, as `mysql` is.
+    let mut found = find(text);
+    let (plain, positions) = with_plain_punctuation(text);
+    if plain != text {
+        found.extend(find(&plain).into_iter().map(|secret| positions[secret.start]..positions[secret.end]));
     }
-    // Most patterns for secrets know only ASCII. Change the punctuation only if that hides more.
-    let again = hide_line(&plain);
-    if again == plain { hidden } else { again }
+    replace(text, &merged(found), &mut |_| HIDDEN.into())
 }
 
-/// Replaces the typographic quotes that phones put into a text.
-fn with_plain_quotes(text: &str) -> String {
+/// Replaces the typographic quotes and dashes of phones, because most patterns know only ASCII.
+/// Also returns the position in `text` of each byte of the result, and of its end.
+fn with_plain_punctuation(text: &str) -> (String, Vec<usize>) {
     // Without a partner, `”` means inches, and `’` is an apostrophe.
     let has_double = text.contains(['“', '„']) || text.matches('”').count() > 1;
     let has_single = text.contains(['‘', '‚']);
-    let plain = |(at, c): (usize, char)| match c {
-        '“' | '”' | '„' if has_double => '"',
-        '‘' | '’' | '‚' if has_single && !is_apostrophe(&text[at..]) => '\'',
-        other => other,
-    };
-    text.char_indices().map(plain).collect()
-}
-
-/// Replaces each long dash before a letter with the `--` that somebody has typed on a phone.
-fn with_plain_dashes(text: &str) -> String {
-    let (mut plain, mut chars) = (String::with_capacity(text.len()), text.chars().peekable());
-    while let Some(c) = chars.next() {
+    let (mut plain, mut positions) = (String::with_capacity(text.len()), Vec::new());
+    for (at, c) in text.char_indices() {
+        let precedes_letter = || text[at + c.len_utf8()..].starts_with(|c: char| c.is_ascii_alphabetic());
         match c {
-            '—' | '–' if chars.peek().is_some_and(char::is_ascii_alphabetic) => plain.push_str("--"),
+            '“' | '”' | '„' if has_double => plain.push('"'),
+            '‘' | '’' | '‚' if has_single && !is_apostrophe(&text[at..]) => plain.push('\''),
+            '—' | '–' if precedes_letter() => plain.push_str("--"),
             other => plain.push(other),
         }
+        positions.resize(plain.len(), at);
     }
-    plain
+    positions.push(text.len());
+    (plain, positions)
 }
 
-fn hide_line(text: &str) -> String {
-    match around_public_key(text) {
-        Some((before, after)) => format!("{}--key{}", hide_words(before), hide_words(after)),
-        None => hide_words(text),
+/// Returns the positions of secrets in any order. They can overlap.
+fn find(text: &str) -> Vec<Range<usize>> {
+    let mut text = text.to_string();
+    if let Some(option) = public_key_option(&text) {
+        disguise_name(&mut text, option.end);
     }
+    let mut found = after_names(&text);
+    // `find_in_prose` would take the whole rest of a sentence for the value of a header.
+    for secret in &found {
+        let name = text[..secret.start].trim_end().trim_end_matches([':', '=']);
+        if is_header(name) {
+            let end = name.len();
+            disguise_name(&mut text, end);
+        }
+    }
+    found.extend(find_in_prose(&text));
+    found
 }
 
-/// Returns the text before and after the word `--key`, if the command is in [`WITH_PUBLIC_KEY`].
-fn around_public_key(text: &str) -> Option<(&str, &str)> {
+/// Replaces the last letter of an ASCII name, so that no pattern takes it for the name of a secret.
+fn disguise_name(text: &mut String, end: usize) {
+    text.replace_range(end - 1..end, "x");
+}
+
+/// Returns the position of the word `--key`, if the command is in [`WITH_PUBLIC_KEY`].
+fn public_key_option(text: &str) -> Option<Range<usize>> {
     if !WITH_PUBLIC_KEY.contains(&text.split_whitespace().next()?) {
         return None;
     }
-    let mut rest = text.trim_start();
-    while !rest.is_empty() {
-        let (word, after) = rest.split_at(word_length(rest));
-        if word == "--key" {
-            return Some((&text[..text.len() - rest.len()], after));
-        }
-        rest = after.trim_start();
-    }
-    None
+    words(text).find(|word| &text[word.clone()] == "--key")
 }
 
-fn hide_words(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut rest = text;
+/// Returns the positions of the shell words in a text.
+fn words(text: &str) -> impl Iterator<Item = Range<usize>> {
+    let mut end = 0;
+    std::iter::from_fn(move || {
+        let start = text.len() - text[end..].trim_start().len();
+        end = start + word_length(&text[start..]);
+        (start < end).then_some(start..end)
+    })
+}
+
+/// Finds the secrets that follow a name. Each extends to the end of its shell word.
+fn after_names(text: &str) -> Vec<Range<usize>> {
+    let mut found = Vec::new();
     // The text before the secret that the next word begins or continues, such as `token:`.
     let mut name: Option<&str> = None;
-    while !rest.is_empty() {
-        let space = rest.len() - rest.trim_start().len();
-        out.push_str(&rest[..space]);
-        let word = &rest[space..][..word_length(&rest[space..])];
-        rest = &rest[space + word.len()..];
+    for Range { start, end } in words(text) {
+        let (word, rest) = (&text[start..end], &text[end..]);
         let (shown, secret) = match (name, secret_in(word)) {
             (Some(_), _) => ("", word),
             (None, at) => word.split_at(at.unwrap_or(word.len())),
         };
-        out.push_str(shown);
         if !secret.is_empty() {
-            out.push_str(HIDDEN);
+            found.push(end - secret.len()..end);
         }
-        let is_first = name.is_none_or(|name| out.trim_end_matches(HIDDEN).trim_end().ends_with(name));
+        let is_first = name.is_none_or(|name| text[..start].trim_end().ends_with(name));
         let continued = Some(name.unwrap_or(shown)).filter(|name| continues(name, is_first, secret, rest));
         name = if announces(word) { Some(word) } else { continued };
     }
-    let (hidden, plain) = (hide_in_prose(&out), with_plain_quotes(&out));
-    if plain == out {
-        return hidden;
-    }
-    // `hide_in_prose` hides only the first word of a secret in typographic quotes. With plain
-    // quotes, it hides all words.
-    let plain = hide_in_prose(&plain);
-    if plain == with_plain_quotes(&hidden) { hidden } else { plain }
+    found
+}
+
+fn is_header(name: &str) -> bool {
+    ends_with_word(name, "authorization") || ends_with_word(name, "cookie")
+}
+
+/// Like [`str::ends_with`], but ignores the case.
+fn ends_with_word(text: &str, word: &str) -> bool {
+    text.get(text.len().saturating_sub(word.len())..).is_some_and(|end| end.eq_ignore_ascii_case(word))
 }
 
 /// Returns true if the secret after `name` goes on from `word` into `rest`, as in `Bearer abc` or
@@ -106,9 +119,8 @@ fn hide_words(text: &str) -> String {
 fn continues(name: &str, is_first: bool, word: &str, rest: &str) -> bool {
     /// How many words without `=` can stand between two pairs of a header.
     const MAX_GAP: usize = 4;
-    let name = name.trim_end_matches([':', '=']).to_ascii_lowercase();
-    let is_authorization = name.ends_with("authorization");
-    let is_header = is_authorization || name.ends_with("cookie");
+    let name = name.trim_end_matches([':', '=']);
+    let is_authorization = ends_with_word(name, "authorization");
     let mut next = rest.split_whitespace().take(MAX_GAP).take_while(|word| !is_option(word)).peekable();
     let scheme = word.trim_end_matches(':');
     let is_name = !scheme.is_empty()
@@ -116,7 +128,7 @@ fn continues(name: &str, is_first: bool, word: &str, rest: &str) -> bool {
     let may_be_scheme = is_scheme(scheme) || is_first && is_authorization && is_name && !is_prose(scheme);
     next.peek().is_some()
         && (may_be_scheme
-            || is_header && (word == "=" || word.ends_with(';') || next.any(|word| word.contains('='))))
+            || is_header(name) && (word == "=" || word.ends_with(';') || next.any(|word| word.contains('='))))
 }
 
 /// Returns true for words such as `-c` and `--why`, but not for most tokens that begin with a dash.
@@ -219,15 +231,15 @@ mod tests {
             ("x --password 'two words' -n shop", "x --password (hidden) -n shop"),
             ("x SECRET=\"two words\" y", "x SECRET=(hidden) y"),
             ("x SECRET=“two words” y", "x SECRET=(hidden) y"),
-            ("x —why 'use —password hunter2' y", "x --why 'use --password (hidden) y"),
-            ("{“password”: “Zx9abc”}", "{\"password\": \"(hidden)\"}"),
+            ("x —why 'use —password hunter2' y", "x —why 'use —password (hidden) y"),
+            ("{“password”: “Zx9abc”}", "{“password”: (hidden)"),
             ("users’ key: revoked. See INC-1", "users’ key: (hidden) See INC-1"),
             ("admins’ token: Zx9, password: 'a b'", "admins’ token: (hidden) password: (hidden)"),
-            ("curl —user a:Zx9abc h", "curl --user a:(hidden) h"),
+            ("curl —user a:Zx9abc h", "curl —user a:(hidden) h"),
             ("label node/n1 —key tier —why “it’s new”", "label node/n1 —key tier —why “it’s new”"),
             ("x SECRET=‘it’s two words’ y", "x SECRET=(hidden) y"),
             ("x SECRET=”two words” y", "x SECRET=(hidden) y"),
-            ("x —password hunter2 y", "x --password (hidden) y"),
+            ("x —password hunter2 y", "x —password (hidden) y"),
             ("x SECRET=two\\ words y", "x SECRET=(hidden) y"),
             ("x SECRET='never closed y", "x SECRET=(hidden)"),
             ("x --why \"a=b apiKey=k v\" -n shop", "x --why \"a=b apiKey=(hidden) -n shop"),
@@ -265,6 +277,26 @@ mod tests {
         for line in ["curl -u “ann:aa Zx9abc1” h", "password = “aa Zx9abc1”", "{”password”: ”Zx9abc1”}"]
         {
             assert!(!hide_typed(line).contains("Zx9abc1"), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_hidden_word_does_not_uncover_the_rest_of_a_secret() {
+        for line in [
+            "new key: -----BEGIN PRIVATE KEY----- MC4CAQAwZx9abc1 -----END PRIVATE KEY-----",
+            "TLS_KEY=-----BEGIN PRIVATE KEY----- MC4CAQAwZx9abc1 -----END PRIVATE KEY-----",
+            "Cookie: a=1 and -----BEGIN PRIVATE KEY----- MC4CAQAwZx9abc1 -----END PRIVATE KEY-----",
+            "can't log in with --password 'correct Zx9abc1 battery'",
+            "can't log in with -H 'Authorization: Basic Zx9abc1'",
+            "can't log in with -H 'Cookie: a=1; sid=Zx9abc1'",
+            "Server=db;Password=correct Zx9abc1;Port=1",
+            "Driver=x;Pwd={correct -b Zx9abc1};",
+            "can't use password = 'correct -b Zx9abc1'",
+            "x --env A=a;Password=b -n shop --why postgres://ann:Zx9abc1@db",
+            "changed the password: mysql -pZx9abc1",
+            "key: DB_PASSWORD, value: Zx9abc1",
+        ] {
+            assert!(!hide_typed(line).contains("Zx9abc1"), "{}", hide_typed(line));
         }
     }
 
