@@ -44,6 +44,8 @@ const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long the runner retries a refused undo, so that an operator has time to replace the
 /// cluster's token.
 const RETRY_REFUSED_UNDO_FOR: Duration = Duration::from_secs(600);
+/// How long an API server works on a call, by default.
+const API_SERVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// See [`RunnerConfig::max_runs`].
 const MAX_RUNS: usize = 256;
 /// The exit code after a second signal. Shells use it for a process that SIGINT has ended.
@@ -350,6 +352,7 @@ fn start_runner(app: &App, tasks: &TaskTracker) {
         lease: app.config.runner.lease,
         stable_for: app.config.runner.stable_for,
         retry_refused_undo: RETRY_REFUSED_UNDO_FOR,
+        can_arrive_for: API_SERVER_TIMEOUT,
     };
     let runner = Runner {
         ledger: app.ledger.clone(),

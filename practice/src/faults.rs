@@ -21,6 +21,7 @@ pub struct Faults {
     /// The HTTP status with which an admission webhook denies all mutating calls, or 0.
     deny_writes: AtomicU16,
     drop_answers: AtomicU32,
+    late_write: Mutex<Option<Duration>>,
     drop_watches: watch::Sender<u64>,
     expire_watches: watch::Sender<u64>,
     watches_gone: AtomicBool,
@@ -78,6 +79,7 @@ impl Default for Faults {
             failing_path: Mutex::default(),
             deny_writes: AtomicU16::new(0),
             drop_answers: AtomicU32::new(0),
+            late_write: Mutex::default(),
             drop_watches: watch::Sender::new(0),
             expire_watches: watch::Sender::new(0),
             watches_gone: AtomicBool::new(false),
@@ -111,7 +113,7 @@ impl Faults {
     pub fn spare_reads(&self, on: bool) {
         self.spare_reads.store(on, SeqCst);
     }
-    /// Limits the failures of `fail_next` and `fail_share` to paths that end with this text.
+    /// Limits `fail_next`, `fail_share` and `deliver_late` to paths that end with this text.
     pub fn fail_only(&self, path: &str) {
         *self.failing_path.lock().unwrap() = path.into();
     }
@@ -122,6 +124,10 @@ impl Faults {
     /// The next `n` mutating calls take effect, but their connection breaks before the answer.
     pub fn drop_answers(&self, n: u32) {
         self.drop_answers.store(n, SeqCst);
+    }
+    /// The next real write gets the status 504 from a gateway, which delivers it after `delay`.
+    pub fn deliver_late(&self, delay: Duration) {
+        *self.late_write.lock().unwrap() = Some(delay);
     }
     /// Closes the port and all connections, or opens the same port again.
     pub fn refuse(&self, on: bool) {
@@ -156,6 +162,7 @@ impl Faults {
         self.fail_only("");
         self.deny_writes(0);
         self.drop_answers(0);
+        self.late_write.lock().unwrap().take();
         self.watches_gone(false);
         self.lose_route(None);
         self.remove_audit_ids(false);
@@ -197,13 +204,19 @@ impl Faults {
             tokio::time::sleep(Duration::from_micros(latency)).await;
         }
         let unlucky = rand::random::<f64>() * 1e6 < f64::from(self.fail_share_ppm.load(SeqCst));
-        let is_spared =
-            is_read && self.spare_reads.load(SeqCst) || !path.ends_with(&*self.failing_path.lock().unwrap());
+        let is_spared = is_read && self.spare_reads.load(SeqCst) || !self.can_fail(path);
         if !is_spared && (take_one(&self.fail_next) || unlucky) {
             Fate::Fail(self.fail_code.load(SeqCst))
         } else {
             Fate::Handle
         }
+    }
+    /// Returns the delay of a write that must arrive late.
+    pub(crate) fn take_late_write(&self, path: &str) -> Option<Duration> {
+        self.late_write.lock().unwrap().take_if(|_| self.can_fail(path))
+    }
+    fn can_fail(&self, path: &str) -> bool {
+        path.ends_with(&*self.failing_path.lock().unwrap())
     }
     pub(crate) fn denial_code(&self) -> Option<u16> {
         Some(self.deny_writes.load(SeqCst)).filter(|code| *code != 0)

@@ -131,7 +131,8 @@ async fn handle(cluster: Arc<Cluster>, mut request: Request<Incoming>) -> io::Re
         _ => {}
     }
     let is_read = parts.method.is_safe() || parts.uri.query().is_some_and(|query| query.contains("dryRun="));
-    if let Fate::Fail(code) = cluster.faults.meet(parts.uri.path(), is_read).await {
+    let delay = if is_read { None } else { cluster.faults.take_late_write(parts.uri.path()) };
+    if let (Fate::Fail(code), None) = (cluster.faults.meet(parts.uri.path(), is_read).await, delay) {
         return Ok(refusal(&Failure::fault(code)));
     }
     if let Some(code) = cluster.faults.denial_code().filter(|_| !parts.method.is_safe()) {
@@ -185,6 +186,13 @@ async fn handle(cluster: Arc<Cluster>, mut request: Request<Incoming>) -> io::Re
             }
             Err(failure) => refusal(&failure),
         });
+    }
+    if let Some(delay) = delay {
+        tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            let _ = routes::route(&cluster, &call).await;
+        });
+        return Ok(refusal(&Failure::fault(504)));
     }
     let result = routes::route(&cluster, &call).await;
     let applied = result.is_ok() && call.method != http::Method::GET && !matches!(call.dry_run(), Ok(true));

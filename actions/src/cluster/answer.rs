@@ -63,20 +63,21 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
         403 => ClusterError::Forbidden { message },
         400 | 413 | 415 | 422 => ClusterError::Invalid { message },
         429 if budget() => ClusterError::Budget { message },
-        // After a server error or the timeout of a gateway (408, 499), a write may have happened.
-        408 | 499.. if writes && !is_denied && !is_refused_before_storage(&whole) => {
-            ClusterError::Unreachable {
-                cluster: cluster.to_string(),
-                why: format!("{what}: {message} ({status})"),
-            }
-        }
+        _ if writes && may_be_stored(status, &whole) => ClusterError::Unreachable {
+            cluster: cluster.to_string(),
+            why: format!("{what}: {message} ({status})"),
+        },
         _ => other(),
     }
 }
 
-/// Returns true for server errors that the API server reports before it stores a change.
-fn is_refused_before_storage(message: &str) -> bool {
-    ["failed calling webhook", "more than one PodDisruptionBudget"].iter().any(|text| message.contains(text))
+/// Returns true for an error after which a write may have happened, or may still happen: a server
+/// error, or the timeout of a gateway (408, 499).
+pub fn may_be_stored(status: u16, message: &str) -> bool {
+    /// The API server reports these server errors before it stores a change.
+    const REFUSALS: [&str; 2] = ["failed calling webhook", "more than one PodDisruptionBudget"];
+    let is_refused = is_denied_by_webhook(message) || REFUSALS.iter().any(|text| message.contains(text));
+    matches!(status, 408 | 499..) && !is_refused
 }
 
 pub fn is_denied_by_webhook(message: &str) -> bool {

@@ -3,7 +3,7 @@
 
 use super::release::{Release, are_known};
 use super::snapshots::{LastContent, ReleaseSnapshots, WriteTarget};
-use crate::cluster::{Cluster, ClusterError, is_denied_by_webhook};
+use crate::cluster::{Cluster, ClusterError, is_denied_by_webhook, may_be_stored};
 use futures::{StreamExt, stream::FuturesUnordered};
 use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
@@ -115,7 +115,7 @@ impl ApiProxy {
             return Ok(refusal(StatusCode::PAYLOAD_TOO_LARGE, "the object is too large"));
         };
         let body = body.to_bytes();
-        let mut content = None;
+        let mut write = None;
         if let Some(snapshots) = snapshots.filter(|_| parts.method != Method::GET) {
             let target =
                 snapshots.target_of(&parts.method, path, &crate::json::read(&body).unwrap_or_default());
@@ -123,7 +123,7 @@ impl ApiProxy {
                 self.may_have_new_kinds.store(true, Relaxed);
             }
             match snapshots.why_not_writable(cluster, &parts.method, target).await {
-                Ok(None) => content = target.content(),
+                Ok(None) => write = Some((snapshots, target.content())),
                 Ok(Some(why)) => return Ok(refusal(StatusCode::FORBIDDEN, &why)),
                 Err(error) => return Ok(try_again(&error)),
             }
@@ -134,7 +134,7 @@ impl ApiProxy {
         }
         let is_history = parts.method == Method::GET
             && (path.contains("owner%3Dhelm") || path.contains("/secrets/sh.helm.release."));
-        if is_history || content.is_some() {
+        if is_history || write.is_some() {
             parts.headers.insert(ACCEPT, JSON);
         }
         let is_cached = is_about_kinds(path) && !self.may_have_new_kinds.load(Relaxed);
@@ -142,8 +142,8 @@ impl ApiProxy {
         let must_repeat = parts.method == Method::GET && snapshots.is_some() && !is_about_kinds(path);
         let deletes = parts.method == Method::DELETE;
         let call = cluster.forward(parts.method, path, &parts.headers, body.to_vec());
-        let answer = match content.filter(|_| !deletes) {
-            Some(content) => record_write(content, call).await,
+        let answer = match write {
+            Some((snapshots, content)) => record_write(snapshots, content.filter(|_| !deletes), call).await,
             None if is_cached => self.discover(path, &parts.headers, call).await,
             None => call.await,
         };
@@ -209,24 +209,26 @@ pub fn is_about_kinds(path: &str) -> bool {
     )
 }
 
-/// Makes a call that writes an object, and updates `content` from the response.
+/// Makes a call that writes or deletes an object, and updates `content` from the response.
 async fn record_write(
-    content: &LastContent,
+    snapshots: &ReleaseSnapshots,
+    content: Option<&LastContent>,
     call: impl Future<Output = Result<Response<Body>, ClusterError>>,
 ) -> Result<Response<Body>, ClusterError> {
-    // The content stays unknown unless the response is clear.
-    let before = content.replace(None);
+    // The write stays unanswered, and the content unknown, unless the response is clear.
+    snapshots.unanswered_writes.fetch_add(1, Relaxed);
+    let before = content.and_then(|content| content.replace(None));
     let (parts, body) = call.await?.into_parts();
     let Ok(body) = Limited::new(body, 2 * MAX_BODY_BYTES).collect().await.map(Collected::to_bytes) else {
         return Ok(unreadable());
     };
     let stored: Option<Value> = crate::json::read(&body).ok();
-    // A webhook that is down causes the status 500, although nothing was written.
     let message = stored.as_ref().and_then(|status| status["message"].as_str()).unwrap_or_default();
-    if parts.status.is_success() {
-        content.replace(stored);
-    } else if parts.status.is_client_error() || message.contains("webhook") {
-        content.replace(before);
+    if !may_be_stored(parts.status.as_u16(), message) {
+        snapshots.unanswered_writes.fetch_sub(1, Relaxed);
+        if let Some(content) = content {
+            content.replace(if parts.status.is_success() { stored } else { before });
+        }
     }
     Ok(Response::from_parts(parts, Body::from(body)))
 }

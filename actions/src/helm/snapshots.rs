@@ -10,7 +10,7 @@ use http::Method;
 use ledger::ObjectRef;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, OnceLock, PoisonError};
 use tokio::sync::OnceCell;
 
@@ -69,6 +69,8 @@ pub struct ReleaseSnapshots {
     is_taken_over: AtomicBool,
     /// The first workload in which Petrel has found somebody else's pod template.
     kept_workload: OnceLock<ObjectRef>,
+    /// The number of forwarded writes that the API server has neither confirmed nor refused.
+    pub(super) unanswered_writes: AtomicUsize,
 }
 
 pub struct ObjectSnapshot {
@@ -127,11 +129,16 @@ impl ReleaseSnapshots {
             checked_before_deletions: OnceCell::new(),
             is_taken_over: false.into(),
             kept_workload: OnceLock::new(),
+            unanswered_writes: 0.into(),
         })
     }
 
     pub fn all(&self) -> impl Iterator<Item = &ObjectSnapshot> {
         self.by_path.values()
+    }
+
+    pub fn has_unanswered_writes(&self) -> bool {
+        self.unanswered_writes.load(Relaxed) > 0
     }
 
     /// Returns why Petrel has stopped forwarding the writes of `helm`, if it has.

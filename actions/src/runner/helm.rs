@@ -7,7 +7,6 @@ use super::helm_history::{
     read_newest, result_from_history,
 };
 use super::messages;
-use super::step::CAN_ARRIVE_FOR;
 use crate::cluster::{Cluster, ClusterError};
 use crate::helm::names::{UNINSTALLED, UNINSTALLING};
 use crate::helm::{self, ProxyRules, Release, ReleaseSnapshots};
@@ -19,7 +18,6 @@ use http::{Method, StatusCode};
 use jiff::Timestamp;
 use ledger::{ObjectRef, Phase, RequestFilter, RequestState, RunOutcome, Step, Wait};
 use serde_json::Value;
-use std::time::Duration;
 use tokio::time::Instant;
 
 /// The fields of a [`Step::Helm`], with the step's place in the run.
@@ -135,6 +133,10 @@ impl Attempt<'_> {
         step: &HelmStep<'_>,
         snapshots: &mut Option<ReleaseSnapshots>,
     ) -> Result<StepResult> {
+        // Nobody knows whether all writes of an earlier worker's `helm` have got an answer.
+        if self.is_left_over(step.phase, step.index) {
+            self.wait_for_late_write(Timestamp::now()).await?;
+        }
         let mut retry_until = Instant::now() + self.cluster_timeout();
         let mut exit: Option<HelmExit> = None;
         loop {
@@ -148,16 +150,6 @@ impl Attempt<'_> {
             };
             let facts = self.helm_facts(step, newest.as_ref(), exit.as_ref()).await?;
             let history = self.step_in_history(step, newest.as_ref(), facts.has_started);
-            // A call of a crashed worker's `helm` can still arrive, and create a revision.
-            let begun_at = self.record(step.phase, step.index).map(|record| record.intended_at);
-            if history == StepInHistory::NotApplied
-                && facts.too_late.is_some()
-                && self.is_left_over(step.phase, step.index)
-                && begun_at.is_some_and(|at| Timestamp::now() < at + CAN_ARRIVE_FOR)
-            {
-                self.lease.pause(Duration::from_secs(1)).await?;
-                continue;
-            }
             if let Some(result) = result_from_history(&step.release.name, history, facts) {
                 return Ok(result);
             }
@@ -179,6 +171,9 @@ impl Attempt<'_> {
                 continue;
             };
             exit = Some(self.run_helm(&as_requester, step, snapshots).await);
+            if snapshots.has_unanswered_writes() {
+                self.wait_for_late_write(Timestamp::now()).await?;
+            }
             // The change can take longer than Petrel waits for the cluster.
             retry_until = Instant::now() + self.cluster_timeout();
         }

@@ -130,8 +130,8 @@ impl<'a> Attempt<'a> {
             return Ok((StepResult::Failed("this version of Petrel cannot execute this step".into()), None));
         };
         let can_repeat = matches!(method.as_str(), "GET" | "PUT");
-        let mut may_have_happened = method != "GET" && self.is_left_over(phase, index);
-        if may_have_happened && !can_repeat {
+        let mut unanswered_at = (method != "GET" && self.is_left_over(phase, index)).then(Timestamp::now);
+        if unanswered_at.is_some() && !can_repeat {
             return Ok((StepResult::Unknown(LEFT_OVER.into()), None));
         }
         let (Ok(method), Ok(Value::String(address))) =
@@ -145,7 +145,7 @@ impl<'a> Attempt<'a> {
         let give_up = Instant::now() + self.cluster_timeout();
         let (mut backoff, mut reported) = (backoff(), ReportedError::default());
         self.lease.release_permit();
-        let mut is_retry = may_have_happened;
+        let mut is_retry = unanswered_at.is_some();
         loop {
             if phase == Phase::Undo
                 && is_retry
@@ -158,7 +158,7 @@ impl<'a> Attempt<'a> {
             if step.is_change()
                 && let Some(why) = self.why_must_not_send(phase).await?
             {
-                let result = match may_have_happened {
+                let result = match unanswered_at.is_some() {
                     true => StepResult::Unknown(format!("the call was not repeated, because {why}")),
                     false => StepResult::NotSent(why),
                 };
@@ -171,19 +171,22 @@ impl<'a> Attempt<'a> {
             };
             let (why, is_over) = match called {
                 Ok(given) => {
+                    if let Some(at) = unanswered_at {
+                        self.wait_for_late_write(at).await?;
+                    }
                     let kept = kept(json!({"headers": given.headers, "body": given.body}));
                     return Ok((StepResult::Done, kept.filter(|_| answer.is_some())));
                 }
                 Err(CallError::NotSent(why)) => (why, false),
                 Err(CallError::Failed(why)) => (why, true),
                 Err(CallError::Lost(why)) => {
-                    may_have_happened |= method != Method::GET;
+                    unanswered_at = (method != Method::GET).then(Timestamp::now);
                     (why, !can_repeat)
                 }
             };
             if is_over || Instant::now() >= give_up {
                 let result =
-                    if may_have_happened { StepResult::Unknown(why) } else { StepResult::Failed(why) };
+                    if unanswered_at.is_some() { StepResult::Unknown(why) } else { StepResult::Failed(why) };
                 return Ok((result, None));
             }
             if phase == Phase::Act

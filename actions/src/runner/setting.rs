@@ -6,7 +6,6 @@ use super::act::recorded_result;
 use super::question::DECISION_TIMEOUT;
 use super::records::recorded_why;
 use super::reported_error::ReportedError;
-use super::step::CAN_ARRIVE_FOR;
 use super::undo_step::{UndoStart, UndoStepResult};
 use super::written::contains;
 use crate::objects::redact;
@@ -195,7 +194,8 @@ impl Attempt<'_> {
             if record.state == StepState::Done {
                 writes.confirmed = Some(overlaid(writes.confirmed.unwrap_or_default(), body));
             } else {
-                writes.settle_at = writes.settle_at.max(record.ended_at.map(|at| at + CAN_ARRIVE_FOR));
+                let settle_at = record.ended_at.map(|at| at + self.runner.config.can_arrive_for);
+                writes.settle_at = writes.settle_at.max(settle_at);
             }
         }
         writes

@@ -29,9 +29,6 @@ pub(super) const EXEC_LIMITS: ExecLimits = ExecLimits { takes: Duration::from_se
 /// The label of the signature in [`StepOutcome::unscaled_signature`].
 pub(super) const UNSCALED: &str = "spec without replicas";
 
-/// How long a change that got no answer can still arrive. The API server has the same time limit.
-pub(super) const CAN_ARRIVE_FOR: Duration = Duration::from_secs(60);
-
 const NO_OBJECT: &str = "this step changes no object";
 
 /// The state of a step between its calls of the cluster.
@@ -144,8 +141,7 @@ impl Attempt<'_> {
         Box::pin(self.drive_step(context)).await
     }
 
-    /// Returns until when an unanswered call of this run can still make the change that `undo`
-    /// takes back.
+    /// Returns until when an unanswered call can still make the change that `undo` takes back.
     pub fn can_arrive_until(&self, undo: &Step) -> Option<Timestamp> {
         let is_deletion = matches!(undo, Step::Delete { .. });
         let is_write = |step: &Step| match step {
@@ -162,7 +158,7 @@ impl Attempt<'_> {
             StepState::Unknown => record.ended_at,
             _ => StepOutcome::of(record)?.unanswered_at,
         });
-        unanswered.max().map(|at| at + CAN_ARRIVE_FOR)
+        unanswered.max().map(|at| at + self.runner.config.can_arrive_for)
     }
 
     /// If `step` deletes an object, waits until no unanswered creation of it can arrive. Otherwise
@@ -176,7 +172,18 @@ impl Attempt<'_> {
             "Petrel deletes {kind} {name} within a minute. Until then, a lost call could create it again."
         ))
         .await?;
-        self.lease.pause(left.min(CAN_ARRIVE_FOR)).await?;
+        self.lease.pause(left.min(self.runner.config.can_arrive_for)).await?;
+        self.clear_progress().await
+    }
+
+    /// Waits until a write that got no answer at `unanswered_at` can no longer arrive. Otherwise it
+    /// could overwrite a later step, the undo, or the next request (G5).
+    pub async fn wait_for_late_write(&self, unanswered_at: Timestamp) -> Result<()> {
+        let left = (unanswered_at + self.runner.config.can_arrive_for).duration_since(Timestamp::now());
+        let Ok(left) = Duration::try_from(left) else { return Ok(()) };
+        self.show_progress("Waiting for up to a minute, because an unanswered call could still arrive.")
+            .await?;
+        self.lease.pause(left).await?;
         self.clear_progress().await
     }
 
@@ -270,7 +277,8 @@ impl Attempt<'_> {
         step: &Step,
         began: Instant,
     ) -> Result<AfterCall> {
-        let has_settled = context.unanswered_at.is_none_or(|at| Timestamp::now() >= at + CAN_ARRIVE_FOR);
+        let can_arrive_for = self.runner.config.can_arrive_for;
+        let has_settled = context.unanswered_at.is_none_or(|at| Timestamp::now() >= at + can_arrive_for);
         let seen = match self.cluster.get(context.object).await {
             Ok(seen) => Some(seen),
             Err(ClusterError::NotFound { .. }) => None,

@@ -26,11 +26,12 @@ impl Attempt<'_> {
         let give_up = began + self.cluster_timeout();
         let (mut backoff, mut reported) = (backoff(), ReportedError::default());
         let mut may_be_paused = self.is_left_over(phase, index);
-        loop {
+        let mut unanswered_at = may_be_paused.then(Timestamp::now);
+        let why_unknown = loop {
             if let Some(why) = self.why_must_not_send(phase).await? {
                 // An earlier attempt may have paused the GitOps tool. Return `Unknown`, so that the
                 // undo resumes the tool.
-                return Ok(StepResult::Unknown(why));
+                break why;
             }
             self.lease.ensure_active()?;
             let error = match self.cluster.get(owner).await {
@@ -52,6 +53,10 @@ impl Attempt<'_> {
                     };
                     match sent {
                         Ok(_) => return Ok(StepResult::Done),
+                        Err(error @ ClusterError::Unreachable { .. }) => {
+                            unanswered_at = Some(Timestamp::now());
+                            error
+                        }
                         Err(error) => error,
                     }
                 }
@@ -72,10 +77,14 @@ impl Attempt<'_> {
                 (true, _) => {
                     StepResult::Failed(format!("{what} is still paused: {error}. Resume it by hand"))
                 }
-                (false, true) => StepResult::Unknown(format!("{what} may be paused: {error}")),
+                (false, true) => break format!("{what} may be paused: {error}"),
                 (false, false) => StepResult::Failed(format!("{what} cannot be paused: {error}")),
             });
+        };
+        if let Some(at) = unanswered_at {
+            self.wait_for_late_write(at).await?;
         }
+        Ok(StepResult::Unknown(why_unknown))
     }
 
     /// Ends a verified run.

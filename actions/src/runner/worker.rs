@@ -25,6 +25,8 @@ pub struct RunnerConfig {
     pub stable_for: Duration,
     /// How long to repeat the undo of a temporary change or a drill if the cluster refuses it.
     pub retry_refused_undo: Duration,
+    /// How long a change that got no answer can still arrive.
+    pub can_arrive_for: Duration,
 }
 
 #[derive(Clone)]

@@ -320,18 +320,11 @@ async fn an_api_fault_affects_one_namespace_and_is_removed() {
 #[tokio::test]
 async fn a_creation_that_arrives_after_its_retry_does_not_bring_the_fault_back() {
     let (env, id, _) = broken("drill_late_copy", "drill erroring-api ns/shop --for 5s").await;
-    // A gateway keeps the first creation, and answers that the server is too slow.
-    let faults = env.practice.faults();
-    faults.spare_reads(true);
-    faults.fail_only("validatingwebhookconfigurations");
-    faults.fail_next(1, 504);
+    env.practice.faults().fail_only("validatingwebhookconfigurations");
+    env.practice.faults().deliver_late(std::time::Duration::from_secs(45));
     let _runner = env.runner("w1").await;
     env.until(id, &[RequestState::Verifying]).await;
-    let mut late = webhook(&env).expect("the retry has created it");
-    late["metadata"] = json!({"name": "petrel-drill-shop", "annotations": late["metadata"]["annotations"]});
-    tokio::time::sleep(std::time::Duration::from_secs(45)).await;
-    let object = ObjectRef::new("admissionregistration.k8s.io/v1", WEBHOOK, None, "petrel-drill-shop");
-    env.admin().create(&object, &late, WriteMode::Real).await.expect_err("the name is still taken");
+    tokio::time::sleep(std::time::Duration::from_secs(46)).await;
     env.ends(id, RequestState::RolledBack).await;
     assert!(webhook(&env).is_none());
 }

@@ -59,6 +59,8 @@ pub struct Environment {
     pub practice: Practice,
     /// The cluster's configuration. Each runner has its own connections, like a separate process.
     pub config: ClusterConfig,
+    /// How long runners wait for a write that got no answer.
+    pub can_arrive_for: Duration,
     clusters: Clusters,
     policy: PolicyHandle,
     url: String,
@@ -96,6 +98,7 @@ pub struct RunnerParts {
     pub configs: Vec<ClusterConfig>,
     pub stable_for: Duration,
     pub max_runs: usize,
+    can_arrive_for: Duration,
     policy: PolicyHandle,
 }
 
@@ -112,6 +115,7 @@ impl RunnerParts {
                 lease,
                 stable_for: self.stable_for,
                 retry_refused_undo: Duration::from_secs(5),
+                can_arrive_for: self.can_arrive_for,
             },
             starts: Histogram::new([1.0]),
             rooms: BTreeMap::new(),
@@ -154,6 +158,7 @@ impl Environment {
             ledger: connect(&url, test_keys()).await,
             practice,
             config,
+            can_arrive_for: Duration::from_mins(1),
             clusters,
             policy,
             url,
@@ -193,9 +198,10 @@ impl Environment {
         file
     }
 
-    /// Starts a runner with its own connections. Its leases last one second.
+    /// Starts a runner with its own connections. Its leases last five seconds. On a busy machine, a
+    /// runner would lose a shorter lease.
     pub async fn runner(&self, worker: &str) -> RunnerTask {
-        self.runner_with(worker, Duration::from_secs(1)).await
+        self.runner_with(worker, Duration::from_secs(5)).await
     }
 
     pub async fn runner_with(&self, worker: &str, lease: Duration) -> RunnerTask {
@@ -207,6 +213,7 @@ impl Environment {
         RunnerParts {
             stable_for: Duration::ZERO,
             max_runs: 256,
+            can_arrive_for: self.can_arrive_for,
             url: self.url.clone(),
             keys: test_keys(),
             configs: vec![self.config.clone()],

@@ -273,6 +273,27 @@ async fn healing_joins_the_pause_of_another_temporary_change() {
     assert_eq!(request.ask.parameters["for_s"], 7200);
 }
 
+#[tokio::test]
+async fn a_pause_that_arrives_after_a_cancellation_does_not_stay() {
+    let mut env = Environment::new("runner_late_pause").await;
+    env.can_arrive_for = Duration::from_secs(15);
+    application(&env, json!({})).await;
+    let before = sync(&env);
+    let id = env.ask("scale deploy/checkout 4 --for 1h").await;
+    let faults = env.practice.faults();
+    faults.fail_only("/applications/store");
+    faults.spare_reads(true);
+    faults.deliver_late(Duration::from_secs(10));
+    faults.fail_share(1.0, 504);
+    let _runner = env.runner("w1").await;
+    eventually("a retry", async || env.view(id).await.run.is_some_and(|run| run.progress.is_some())).await;
+    env.cancel(id).await;
+    eventually("the late pause", async || sync(&env) != before).await;
+    faults.clear();
+    env.end(id).await;
+    assert_eq!(sync(&env), before);
+}
+
 /// The test kills the runner after each of its writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_sync_stays_paused_after_crashes_and_failures() {

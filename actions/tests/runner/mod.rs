@@ -36,6 +36,7 @@ mod plans;
 mod release;
 mod release_failure;
 mod release_fixes;
+mod release_late;
 mod rollback;
 mod rollout;
 mod rotate;

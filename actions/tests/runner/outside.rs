@@ -32,7 +32,9 @@ fn service(url: &str) -> EndpointConfig {
 /// Creates a cluster with a Deployment, and a runbook for it that calls the service `es`.
 pub async fn environment(name: &str, service_at: &str, runbook: Runbook) -> Environment {
     load_runbooks(vec![runbook.load()]);
-    let env = Environment::new(name).await.configured(|config| config.endpoints = vec![service(service_at)]);
+    let mut env =
+        Environment::new(name).await.configured(|config| config.endpoints = vec![service(service_at)]);
+    env.can_arrive_for = std::time::Duration::from_secs(10);
     env.deployment("checkout", 1).await;
     env
 }
@@ -171,10 +173,12 @@ async fn a_put_without_an_answer_is_sent_again() {
     });
     let stand_in = stand_in.await;
     let steps = vec![http("PUT", "es/_cluster/settings")];
-    let env = environment("outside_put", &stand_in.url, runbook("set-it", "Deployment", steps)).await;
+    let mut env = environment("outside_put", &stand_in.url, runbook("set-it", "Deployment", steps)).await;
+    env.can_arrive_for = std::time::Duration::from_secs(15);
     let id = env.ask("set-it deploy/checkout").await;
-    let _runner = env.runner("w1").await;
+    let (began, _runner) = (std::time::Instant::now(), env.runner("w1").await);
     let (state, note) = env.end(id).await;
+    assert!(began.elapsed() >= env.can_arrive_for, "a lost copy could overwrite the next change");
     assert_eq!((state, count(&stand_in, "PUT")), (RequestState::Succeeded, 5), "{note}");
 }
 

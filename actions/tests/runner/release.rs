@@ -94,7 +94,8 @@ impl Helm {
             return None;
         }
         helm::configure(Settings { program: program.clone(), sources: Vec::new() });
-        let env = Environment::new(name).await;
+        let mut env = Environment::new(name).await;
+        env.can_arrive_for = std::time::Duration::from_secs(1);
         // Use an administrator, because the generated roles do not include Secrets.
         // Helm needs them.
         env.admin();

@@ -214,19 +214,19 @@ async fn an_interrupted_uninstall_does_not_remove_a_new_installation() {
 
 #[tokio::test]
 async fn a_cancelled_change_does_not_start_helm_after_a_crash() {
-    let Some(helm) = Helm::new("release_cancelled_crash").await else { return };
+    let Some(mut helm) = Helm::new("release_cancelled_crash").await else { return };
+    helm.env.can_arrive_for = Duration::from_secs(3);
     let chart = helm.upload("1.0.0", WORKLOAD).await;
     let id = helm.env.ask(&format!("helm-install web {chart}")).await;
     let (ledger, now) = (&helm.env.ledger, Timestamp::now());
     let claim = ledger.claim_runs("dead", Duration::ZERO, 1, now).await.unwrap().remove(0);
-    let begun_at = now - Duration::from_secs(57);
-    ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({"key": ""}), begun_at).await.unwrap();
+    ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({"key": ""}), now).await.unwrap();
     helm.env.cancel(id).await;
     let _runner = helm.env.runner("w2").await;
     // The dead worker may have installed the chart's definitions, so the run goes through its undo.
     helm.env.ends(id, RequestState::RolledBack).await;
     assert_eq!(helm.env.effects(), []);
-    assert!(Timestamp::now() >= begun_at + Duration::from_mins(1), "a call of helm could still arrive");
+    assert!(Timestamp::now() >= now + helm.env.can_arrive_for, "a call of helm could still arrive");
 }
 
 #[tokio::test]

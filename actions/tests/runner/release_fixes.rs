@@ -213,6 +213,18 @@ async fn a_change_that_waits_for_slow_hooks_of_its_requester_lets_a_break_glass_
 }
 
 #[tokio::test]
+async fn a_write_that_a_broken_webhook_refuses_does_not_delay_the_undo() {
+    let Some(mut helm) = Helm::new("release_refused_write").await else { return };
+    helm.env.can_arrive_for = std::time::Duration::from_hours(1);
+    let _runner = helm.env.runner("w1").await;
+    let id = upgrade_until_hook(&helm, "pre-upgrade").await;
+    helm.env.practice.apply(super::environment::broken_webhook("UPDATE", "deployments"));
+    end_hook(&helm, "Complete").await;
+    let (_, note) = helm.env.end(id).await;
+    assert!(note.contains("failed calling webhook"), "{note}");
+}
+
+#[tokio::test]
 async fn a_fix_during_a_hook_remains() {
     let cases = [("pre-upgrade", "Complete"), ("post-upgrade", "Complete"), ("post-upgrade", "Failed")];
     for (number, (event, end)) in cases.into_iter().enumerate() {

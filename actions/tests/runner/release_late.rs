@@ -1,0 +1,105 @@
+//! Tests writes of `helm` that a gateway delivers after it has answered with a timeout.
+
+use super::environment::{NAMESPACE, eventually};
+use super::release::{HOOK, Helm, LEVEL, WORKLOAD};
+use ledger::RequestState;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const DELAY: Duration = Duration::from_secs(15);
+
+/// Returns an environment whose runners wait long enough for a late write.
+async fn patient(name: &str) -> Option<Helm> {
+    let mut helm = Helm::new(name).await?;
+    helm.env.can_arrive_for = DELAY + Duration::from_secs(3);
+    Some(helm)
+}
+
+fn deliver_late(helm: &Helm, path: &str) {
+    helm.env.practice.faults().fail_only(path);
+    helm.env.practice.faults().deliver_late(DELAY);
+}
+
+#[tokio::test]
+async fn a_late_write_of_an_upgrade_does_not_outlive_the_undo() {
+    let Some(helm) = patient("release_late_upgrade").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    deliver_late(&helm, "/deployments/web");
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    eventually("the late write", async || helm.env.image("web") == "shop/app:2").await;
+    helm.env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(helm.env.image("web"), "shop/app:1");
+}
+
+#[tokio::test]
+async fn a_late_deletion_of_an_upgrade_does_not_remove_what_the_undo_restores() {
+    let Some(helm) = patient("release_late_deletion").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", &format!("{WORKLOAD}---{LEVEL}")).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let bare = helm.upload("1.0.1", WORKLOAD).await;
+    deliver_late(&helm, "/configmaps/level");
+    let id = helm.env.ask(&format!("helm-upgrade web {bare} --set image=crash")).await;
+    helm.env.ends(id, RequestState::RolledBack).await;
+    sleep(DELAY).await;
+    assert!(helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").is_some());
+}
+
+#[tokio::test]
+async fn a_late_revision_does_not_block_the_release() {
+    let Some(helm) = patient("release_late_revision").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    deliver_late(&helm, "/secrets");
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    helm.env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(helm.history().await[0].status, "deployed");
+}
+
+#[tokio::test]
+async fn a_late_write_of_an_undo_arrives_before_the_run_ends() {
+    let Some(helm) = patient("release_late_undo").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
+    eventually("the broken image", async || helm.env.image("web") == "crash").await;
+    deliver_late(&helm, "/deployments/web");
+    helm.env.ends(id, RequestState::Unknown).await;
+    assert_eq!(helm.env.image("web"), "shop/app:1");
+}
+
+#[tokio::test]
+async fn a_restart_does_not_end_the_wait_for_a_late_write() {
+    let Some(helm) = patient("release_late_restart").await else { return };
+    let first = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", &WORKLOAD.replace("{{ .Values.image }}", "crash")).await;
+    deliver_late(&helm, "/secrets");
+    let id = helm.env.ask(&format!("helm-install web {chart}")).await;
+    let progress = async || helm.env.view(id).await.run.and_then(|run| run.progress);
+    eventually("the wait", async || progress().await.is_some_and(|line| line.contains("unanswered"))).await;
+    first.stop().await;
+    let _second = helm.env.runner("w2").await;
+    helm.env.end(id).await;
+    sleep(DELAY).await;
+    assert!(helm.history().await.is_empty());
+}
+
+#[tokio::test]
+async fn after_a_crash_the_undo_waits_for_a_late_write() {
+    let Some(helm) = patient("release_late_crash").await else { return };
+    let first = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", &format!("{WORKLOAD}{HOOK}")).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    deliver_late(&helm, "/deployments/web");
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    eventually("the failure", async || helm.history().await[0].status == "failed").await;
+    drop(first);
+    let _second = helm.env.runner("w2").await;
+    eventually("the late write", async || helm.env.image("web") == "shop/app:2").await;
+    helm.env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(helm.env.image("web"), "shop/app:1");
+}
