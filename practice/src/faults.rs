@@ -22,6 +22,7 @@ pub struct Faults {
     deny_writes: AtomicU16,
     drop_answers: AtomicU32,
     late_write: Mutex<Option<Duration>>,
+    hang_writes: AtomicU32,
     drop_watches: watch::Sender<u64>,
     expire_watches: watch::Sender<u64>,
     watches_gone: AtomicBool,
@@ -80,6 +81,7 @@ impl Default for Faults {
             deny_writes: AtomicU16::new(0),
             drop_answers: AtomicU32::new(0),
             late_write: Mutex::default(),
+            hang_writes: AtomicU32::new(0),
             drop_watches: watch::Sender::new(0),
             expire_watches: watch::Sender::new(0),
             watches_gone: AtomicBool::new(false),
@@ -113,7 +115,7 @@ impl Faults {
     pub fn spare_reads(&self, on: bool) {
         self.spare_reads.store(on, SeqCst);
     }
-    /// Limits `fail_next`, `fail_share` and `deliver_late` to paths that end with this text.
+    /// Limits failing, late and hanging calls to paths that end with this text.
     pub fn fail_only(&self, path: &str) {
         *self.failing_path.lock().unwrap() = path.into();
     }
@@ -128,6 +130,10 @@ impl Faults {
     /// The next real write gets the status 504 from a gateway, which delivers it after `delay`.
     pub fn deliver_late(&self, delay: Duration) {
         *self.late_write.lock().unwrap() = Some(delay);
+    }
+    /// The next `n` real writes get no answer, and have no effect.
+    pub fn hang_writes(&self, n: u32) {
+        self.hang_writes.store(n, SeqCst);
     }
     /// Closes the port and all connections, or opens the same port again.
     pub fn refuse(&self, on: bool) {
@@ -162,6 +168,7 @@ impl Faults {
         self.fail_only("");
         self.deny_writes(0);
         self.drop_answers(0);
+        self.hang_writes(0);
         self.late_write.lock().unwrap().take();
         self.watches_gone(false);
         self.lose_route(None);
@@ -202,6 +209,9 @@ impl Faults {
         let latency = self.latency_us.load(SeqCst);
         if latency > 0 {
             tokio::time::sleep(Duration::from_micros(latency)).await;
+        }
+        if !is_read && self.can_fail(path) && take_one(&self.hang_writes) {
+            std::future::pending::<()>().await;
         }
         let unlucky = rand::random::<f64>() * 1e6 < f64::from(self.fail_share_ppm.load(SeqCst));
         let is_spared = is_read && self.spare_reads.load(SeqCst) || !self.can_fail(path);

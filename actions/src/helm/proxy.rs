@@ -23,6 +23,8 @@ const MAX_BODY_BYTES: usize = 3 << 20;
 const LARGEST_HISTORY: usize = 64 << 20;
 /// Maximum size of all cached discovery responses in bytes.
 const MAX_DISCOVERY_BYTES: usize = 16 << 20;
+/// Maximum time for one call. An API server gives up after 60 s, but a gateway may never answer.
+const CALL_TIMEOUT: Duration = Duration::from_secs(65);
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// A callback that decides whether `helm` may make a call, given its method, path and body. The
@@ -89,7 +91,7 @@ impl ApiProxy {
                     Ok((socket, _)) => {
                         let _ = socket.set_nodelay(true);
                         let (server, socket) = (http1::Builder::new(), TokioIo::new(socket));
-                        let service = service_fn(move |request| self.pass(cluster, rules, request));
+                        let service = service_fn(move |request| self.pass_in_time(cluster, rules, request));
                         connections.push(server.serve_connection(socket, service));
                     }
                     // The process has too many open files. Try again.
@@ -98,6 +100,21 @@ impl ApiProxy {
                 Some(_) = connections.next() => {}
             }
         }
+    }
+
+    /// Like [`ApiProxy::pass`], with a time limit. The events of a watch can follow later.
+    async fn pass_in_time(
+        &self,
+        cluster: &Cluster,
+        rules: ProxyRules<'_>,
+        request: Request<Incoming>,
+    ) -> Result<Response<Body>, Infallible> {
+        let is_read = request.method() == Method::GET;
+        tokio::time::timeout(CALL_TIMEOUT, self.pass(cluster, rules, request)).await.unwrap_or_else(|_| {
+            let why = format!("the cluster has not answered within {} s", CALL_TIMEOUT.as_secs());
+            let response = refusal(StatusCode::GATEWAY_TIMEOUT, &why);
+            Ok(if is_read { with_retry(response) } else { response })
+        })
     }
 
     async fn pass(

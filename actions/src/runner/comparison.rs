@@ -431,7 +431,8 @@ impl Attempt<'_> {
     pub fn last_writes(&self, object: &ObjectRef, now: Timestamp) -> Option<LastWrites> {
         let newest = self.changes_of(object).find(|record| record.state == StepState::Done);
         let exceeded = newest.and_then(|record| StepOutcome::of(record)?.deadline_exceeded_at);
-        Some(LastWrites { ago_s: now.duration_since(self.last_change()?).as_secs(), exceeded })
+        let ago_s = now.duration_since(self.last_change()?).as_secs();
+        Some(LastWrites { ago_s, exceeded, is_fault: self.plan().is_drill() && !self.is_undoing })
     }
 }
 

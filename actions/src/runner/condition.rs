@@ -79,6 +79,8 @@ pub(super) struct LastWrites {
     pub ago_s: i64,
     /// See [`StepOutcome::deadline_exceeded_at`](super::effect::StepOutcome).
     pub exceeded: Option<String>,
+    /// True if the change is the fault of a drill, whose rollout is meant to get stuck.
+    pub is_fault: bool,
 }
 
 /// Checks a condition against its object, which is `None` if it does not exist. For
@@ -372,7 +374,8 @@ fn deployment(seen: &Value, written: Option<&LastWrites>) -> ConditionState {
 /// Neither `observedGeneration` nor `lastTransitionTime` tells the two apart.
 fn is_of_our_rollout(exceeded: &Value, seen: &Value, written: Option<&LastWrites>) -> bool {
     written.is_none_or(|written| {
-        written.ago_s >= number(seen, "/spec/progressDeadlineSeconds")
+        !written.is_fault
+            && written.ago_s >= number(seen, "/spec/progressDeadlineSeconds")
             && (written.exceeded.is_none()
                 || written.exceeded.as_deref() != text(exceeded, "/lastUpdateTime"))
     })

@@ -73,7 +73,7 @@ fn an_exceeded_deadline_fails_only_the_rollout_that_exceeded_it() {
         ("its time began with the rollout before ours", None, 20, "10:20", false),
     ];
     for (what, exceeded, ago_s, updated_at, fails) in table {
-        let written = LastWrites { ago_s, exceeded: exceeded.map(String::from) };
+        let written = LastWrites { ago_s, exceeded: exceeded.map(String::from), is_fault: false };
         let found = super::evaluate(&condition, Some(&seen(updated_at)), Some(&written));
         assert_eq!(matches!(found, Fails(_)), fails, "{what}: {found:?}");
     }

@@ -129,16 +129,19 @@ impl Attempt<'_> {
 
     /// Runs `helm` unless the history shows a result. Sets `snapshots` before `helm` starts.
     async fn complete_helm_step(
-        &self,
+        &mut self,
         step: &HelmStep<'_>,
         snapshots: &mut Option<ReleaseSnapshots>,
     ) -> Result<StepResult> {
         // Nobody knows whether all writes of an earlier worker's `helm` have got an answer.
-        if self.is_left_over(step.phase, step.index) {
+        let is_left_over = self.is_left_over(step.phase, step.index);
+        if is_left_over {
             self.wait_for_late_write(Timestamp::now()).await?;
         }
         let mut retry_until = Instant::now() + self.cluster_timeout();
         let mut exit: Option<HelmExit> = None;
+        let mut unchecked = self.plan().step(step.phase, step.index);
+        unchecked = unchecked.filter(|_| is_left_over && step.phase == Phase::Act);
         loop {
             self.lease.ensure_active()?;
             let (cluster, release) = (&self.cluster, step.release);
@@ -150,8 +153,15 @@ impl Attempt<'_> {
             };
             let facts = self.helm_facts(step, newest.as_ref(), exit.as_ref()).await?;
             let history = self.step_in_history(step, newest.as_ref(), facts.has_started);
+            let has_begun = facts.is_partly_uninstalled;
             if let Some(result) = result_from_history(&step.release.name, history, facts) {
                 return Ok(result);
+            }
+            // The earlier worker has not begun the change, and others may have made one since (G3).
+            if let Some(planned) = unchecked.take().filter(|_| !has_begun) {
+                Box::pin(self.recheck_before_step(step.index, planned)).await?;
+                retry_until = Instant::now() + self.cluster_timeout();
+                continue;
             }
             // Run `helm` with the requester's permissions, even for an undo. An undo applies hooks
             // and stored manifests, which the requester may have written.

@@ -49,16 +49,19 @@ async fn a_fault_that_nobody_repairs_is_removed_when_the_drill_ends() {
 }
 
 #[tokio::test]
-async fn a_drill_that_ends_early_says_why() {
-    let env = Environment::new("drill_ends_early").await;
+async fn a_drill_outlasts_the_progress_deadline_and_can_be_repaired_afterwards() {
+    let env = Environment::new("drill_progress_deadline").await;
     let mut deployment = super::environment::deployment("checkout", 1, "shop/app:1");
     deployment["spec"]["progressDeadlineSeconds"] = json!(5);
     env.practice.apply(deployment);
     env.practice.settled().await;
     let id = env.ask("drill bad-image deploy/checkout --for 10m").await;
     let _runner = env.runner("w1").await;
-    let note = env.ends(id, RequestState::RolledBack).await;
-    assert!(note.starts_with("verification failed: ") && note.contains("the drill restored"), "{note}");
+    let status = || env.get("Deployment", "checkout").expect("it")["status"].to_string();
+    eventually("the deadline", async || status().contains("ProgressDeadlineExceeded")).await;
+    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    env.ends(env.ask("rollback deploy/checkout").await, RequestState::Succeeded).await;
+    env.ends(id, RequestState::Succeeded).await;
 }
 
 #[tokio::test]

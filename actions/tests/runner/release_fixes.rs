@@ -276,6 +276,29 @@ async fn after_a_crash_during_helm_only_a_fix_prevents_the_undo() {
 }
 
 #[tokio::test]
+async fn after_a_crash_helm_starts_only_if_its_plan_still_holds() {
+    for has_fix in [true, false] {
+        let Some(helm) = Helm::new(&format!("release_crash_before_{has_fix}")).await else { return };
+        let (env, first) = (&helm.env, helm.env.runner("w1").await);
+        let chart = helm.upload("1.0.0", WORKLOAD).await;
+        helm.succeeds(&format!("helm-install web {chart}")).await;
+        first.stop().await;
+        let id = env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+        let (lease, now) = (std::time::Duration::ZERO, jiff::Timestamp::now());
+        let claim = env.ledger.claim_runs("dead", lease, 1, now).await.unwrap().remove(0);
+        env.ledger.intend_step(&claim.fence, ledger::Phase::Act, 0, &json!({"key": ""}), now).await.unwrap();
+        if has_fix {
+            fix_image(&helm).await;
+        }
+        let _second = env.runner("w2").await;
+        // The policy needs no approval for the new plan.
+        env.ends(id, RequestState::Succeeded).await;
+        let request = env.view(id).await.request;
+        assert_eq!(request.plan.diff.contains("shop/app:fix"), has_fix, "{}", request.plan.diff);
+    }
+}
+
+#[tokio::test]
 async fn the_next_worker_notices_a_fix_in_a_field_that_the_upgrade_has_removed() {
     let Some(helm) = Helm::new("release_takeover_fix").await else { return };
     let first = helm.env.runner("w1").await;

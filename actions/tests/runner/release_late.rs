@@ -73,6 +73,20 @@ async fn a_late_write_of_an_undo_arrives_before_the_run_ends() {
 }
 
 #[tokio::test]
+async fn a_write_that_hangs_ends_long_before_the_time_limit_of_helm() {
+    let Some(helm) = Helm::new("release_hanging_write").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    helm.env.practice.faults().fail_only("/deployments/web");
+    helm.env.practice.faults().hang_writes(1);
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    sleep(Duration::from_mins(1)).await;
+    let note = helm.env.ends(id, RequestState::RolledBack).await;
+    assert!(note.contains("has not answered within 65 s"), "{note}");
+}
+
+#[tokio::test]
 async fn a_restart_does_not_end_the_wait_for_a_late_write() {
     let Some(helm) = patient("release_late_restart").await else { return };
     let first = helm.env.runner("w1").await;
