@@ -3,8 +3,8 @@
 use super::effect::{StepOutcome, step_key};
 use super::helm_guard::CallGuard;
 use super::helm_history::{
-    HelmFacts, NewestRevision, StepInHistory, find_in_history, is_approved_revision, is_uninstall,
-    read_newest, result_from_history,
+    DEFINITIONS_NOTE, HelmFacts, NewestRevision, StepInHistory, find_in_history, is_approved_revision,
+    is_uninstall, read_newest, result_from_history,
 };
 use super::messages;
 use crate::cluster::{Cluster, ClusterError};
@@ -153,13 +153,19 @@ impl Attempt<'_> {
             };
             let facts = self.helm_facts(step, newest.as_ref(), exit.as_ref()).await?;
             let history = self.step_in_history(step, newest.as_ref(), facts.has_started);
-            let has_begun = facts.is_partly_uninstalled;
+            let (has_begun, has_definitions) = (facts.is_partly_uninstalled, facts.has_definitions);
             if let Some(result) = result_from_history(&step.release.name, history, facts) {
                 return Ok(result);
             }
             // The earlier worker has not begun the change, and others may have made one since (G3).
             if let Some(planned) = unchecked.take().filter(|_| !has_begun) {
-                Box::pin(self.recheck_before_step(step.index, planned)).await?;
+                let mut checked = Box::pin(self.recheck_before_step(step.index, planned)).await;
+                if let Err(Exit::Ended(outcome)) = &mut checked
+                    && let Some(note) = outcome.note_mut().filter(|_| has_definitions)
+                {
+                    *note = format!("{}{DEFINITIONS_NOTE}", note.trim_end_matches('.'));
+                }
+                checked?;
                 retry_until = Instant::now() + self.cluster_timeout();
                 continue;
             }

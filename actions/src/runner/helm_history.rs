@@ -5,7 +5,7 @@ use crate::cluster::{Cluster, ClusterError};
 use crate::helm::{self, Release, Revision, names::DEPLOYED};
 use ledger::{ObjectRef, Step};
 
-const DEFINITIONS_NOTE: &str = ". The CustomResourceDefinitions of the chart may remain";
+pub(super) const DEFINITIONS_NOTE: &str = ". The CustomResourceDefinitions of the chart may remain";
 
 #[derive(Debug)]
 pub(super) struct NewestRevision {

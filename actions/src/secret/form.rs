@@ -101,7 +101,7 @@ static LEADS: LazyLock<Regex> = LazyLock::new(|| {
         r"hooks\.slack\.com/[a-z]{1,20}/|discord(?:app)?\.com/api/webhooks/",
         r"IncomingWebhook/|api\.telegram\.org/(?:file/)?bot[0-9]+:",
         // The output of `vault operator init`, `vault operator rekey` and `vault server -dev`.
-        r"(?:Key [0-9]+|Unseal Key):[ \t]+",
+        r"(?:Key [0-9]+|(?:Unseal|Recovery) Key):[ \t]+",
     ];
     regex(&format!(r"(?-u)\b(?:{})", leads.join("|")))
 });

@@ -40,6 +40,7 @@ fn only_secrets_are_hidden_in_text() {
         ("//r.io/:_auth=YTpodW50ZXIy", "//r.io/:_auth=(hidden)"),
         ("auth: YW5uOmh1bnRlcjI=\nport: 80", "auth: (hidden)\nport: 80"),
         ("Unseal Key 1: 4jYbl2CBIv6SpkKj6H+s9iD32k5/fGkLzlosrrq/JgOm", "Unseal Key 1: (hidden)"),
+        ("Recovery Key: 4jYbl2CBIv6SpkKj6H+s9iD32k5/fGkLzlosrrq/JgOm", "Recovery Key: (hidden)"),
         ("PIN=1234 otp=123456", "PIN=(hidden) otp=(hidden)"),
         ("JSESSIONID=0a1b; Path=/", "JSESSIONID=(hidden); Path=/"),
         ("user=ann pass=hunter2", "user=ann pass=(hidden)"),
