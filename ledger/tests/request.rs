@@ -261,12 +261,35 @@ async fn a_list_of_open_requests_does_not_read_the_ended_ones() {
     for _ in 0..100 {
         assert_eq!(ledger.requests(&filter).await.unwrap(), std::slice::from_ref(&open));
     }
-    // Postgres updates its statistics when the connections end.
+    assert!(requests_read_by_100_scans(ledger, &sql).await < 50_000);
+}
+
+/// Closes the ledger, because Postgres updates its statistics when the connections end.
+async fn requests_read_by_100_scans(ledger: Ledger, sql: &sqlx::PgPool) -> i64 {
     ledger.close().await;
     let scans = "select seq_scan + idx_scan from pg_stat_user_tables where relname = 'request'";
-    testing::eventually("the statistics", async || count(&sql, scans).await >= 100).await;
-    let rows = "select seq_tup_read + idx_tup_fetch from pg_stat_user_tables where relname = 'request'";
-    assert!(count(&sql, rows).await < 50_000);
+    testing::eventually("the statistics", async || count(sql, scans).await >= 100).await;
+    count(sql, "select seq_tup_read + idx_tup_fetch from pg_stat_user_tables where relname = 'request'").await
+}
+
+#[tokio::test]
+async fn the_lists_that_each_run_needs_do_not_read_the_whole_queue() {
+    let (ledger, sql) = fresh_with_sql("queuelist").await;
+    submitted(&ledger, "queued", needs(1)).await;
+    let copies = "insert into request select copy.* from request r, generate_series(1, 3000) n,
+        json_populate_record(r, json_build_object('id', md5(n::text)::uuid, 'key', n, 'target', n)) copy";
+    write(&sql, copies).await;
+    write(&sql, "analyze request").await;
+    let open = submitted(&ledger, "checkout", needs(1)).await;
+    let running =
+        RequestFilter { states: vec![RequestState::Running], limit: 50, ..RequestFilter::default() };
+    let targets = vec![open.plan.target.key()];
+    let for_target = RequestFilter { states: vec![RequestState::Awaiting], targets, ..running.clone() };
+    for _ in 0..100 {
+        assert_eq!(ledger.requests(&running).await.unwrap(), []);
+        assert_eq!(ledger.requests(&for_target).await.unwrap(), std::slice::from_ref(&open));
+    }
+    assert!(requests_read_by_100_scans(ledger, &sql).await < 50_000);
 }
 
 #[tokio::test]

@@ -262,12 +262,8 @@ impl Ledger {
         if !filter.states.is_empty() {
             let states: Vec<&str> = filter.states.iter().map(|state| state.as_str()).collect();
             query.push(" and state = any(").push_bind(states).push(")");
-            // The state has no index. Without this condition, Postgres reads all ended requests.
             if !filter.states.iter().any(|state| state.is_final()) {
-                query.push(
-                    " and id = any(array(select id from request where expires_at is not null
-                          union select request from run where ended_at is null))",
-                );
+                only_open(&mut query, filter);
             }
         }
         if let Some(ids) = &filter.ids {
@@ -414,4 +410,19 @@ impl Ledger {
             target_busy: counts.target_busy.map(RequestId),
         })
     }
+}
+
+/// Narrows a query for open requests, because the state has no index. Otherwise Postgres would read
+/// all ended requests. Each run makes such queries, so they must not read the whole queue either.
+fn only_open(query: &mut QueryBuilder<Postgres>, filter: &RequestFilter) {
+    query.push(
+        " and id = any(array(select request from run where ended_at is null and started_at is not null",
+    );
+    if filter.states.iter().any(|state| matches!(state, RequestState::Awaiting | RequestState::Approved)) {
+        query.push(" union select id from request where expires_at is not null");
+        if let [target] = filter.targets.as_slice() {
+            query.push(" and target = ").push_bind(target);
+        }
+    }
+    query.push("))");
 }
