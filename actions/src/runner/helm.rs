@@ -309,7 +309,7 @@ impl Attempt<'_> {
         // An uninstall that has begun continues in a freeze, like every run after its first change.
         let too_late = match is_partly_uninstalled {
             true => (is_act && self.is_grace_period_over(now)).then(|| messages::EXPIRED.into()),
-            false => self.why_must_not_send(step.phase).await?,
+            false => self.why_must_not_repeat(step.phase).await?,
         };
         let has_started = exit.is_some() || self.is_left_over(step.phase, step.index);
         let definitions = step.chart["definitions"].as_str().unwrap_or_default();

@@ -156,7 +156,7 @@ impl<'a> Attempt<'a> {
             is_retry = true;
             let body = self.with_live_values(body).await;
             if step.is_change()
-                && let Some(why) = self.why_must_not_send(phase).await?
+                && let Some(why) = self.why_must_not_repeat(phase).await?
             {
                 let result = match unanswered_at.is_some() {
                     true => StepResult::Unknown(format!("the call was not repeated, because {why}")),

@@ -13,9 +13,29 @@ use serde_json::json;
 /// Maximum number of break-glass requests that Petrel compares with a plan.
 const MAX_COMPARED: u32 = 1_000;
 
+const OVERTAKEN: &str = "it could overwrite a newer break-glass change";
+
 impl Attempt<'_> {
     /// Ends the run if `plan` may overwrite a break-glass change that is newer than its approval.
     pub async fn ensure_not_overtaken(&self, plan: &Plan) -> Result<()> {
+        if self.is_overtaken(plan).await? {
+            let note = messages::nothing_done(OVERTAKEN, "Request the change again if it is still needed.");
+            return Err(Exit::Ended(RunOutcome::Failed(note)));
+        }
+        Ok(())
+    }
+
+    /// Returns why a change must not be sent again, for example after a crash or a lost answer.
+    /// Like [`Attempt::why_must_not_send`], but a break-glass change also stops the first change.
+    pub async fn why_must_not_repeat(&self, phase: Phase) -> Result<Option<String>> {
+        let is_first_change = phase == Phase::Act && !self.has_changed();
+        if is_first_change && Box::pin(self.is_overtaken(self.plan())).await? {
+            return Ok(Some(OVERTAKEN.into()));
+        }
+        self.why_must_not_send(phase).await
+    }
+
+    async fn is_overtaken(&self, plan: &Plan) -> Result<bool> {
         use RequestState::{Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
         let (ledger, request) = (&self.runner.ledger, self.request());
         // Search the whole cluster, because requests with different targets can change one object.
@@ -30,19 +50,17 @@ impl Attempt<'_> {
         // Of two break-glass requests, the newer one wins.
         others.retain(|other| !request.ask.break_glass || other.asked_at() > request.asked_at());
         if others.is_empty() {
-            return Ok(());
+            return Ok(false);
         }
         let approved_at = self.approved_at().await?;
         for other in others {
             let Some(view) = self.lease.write(|| ledger.view(other.id)).await? else { continue };
             let conflicts = |theirs: &Step| plan.steps.iter().any(|ours| may_overwrite(ours, theirs));
             if steps_executed_after(&view, approved_at).any(conflicts) {
-                let why = "it could overwrite a newer break-glass change";
-                let note = messages::nothing_done(why, "Request the change again if it is still needed.");
-                return Err(Exit::Ended(RunOutcome::Failed(note)));
+                return Ok(true);
             }
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Returns the time of the first vote, or `asked_at` if the request needs no votes.

@@ -295,7 +295,7 @@ impl Attempt<'_> {
             }
             ChangeEvidence::Ours => StepResult::Done,
             ChangeEvidence::Overtaken => context.overtaken_result(seen.as_ref()),
-            ChangeEvidence::NotYet => match self.why_must_not_send(context.phase).await? {
+            ChangeEvidence::NotYet => match self.why_must_not_repeat(context.phase).await? {
                 Some(why) if has_settled => too_late_result(step, why),
                 Some(why) => return Ok(AfterCall::Wait(why)),
                 None => {

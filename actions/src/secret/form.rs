@@ -96,7 +96,7 @@ static TOKENS: LazyLock<Regex> = LazyLock::new(|| {
 /// Matches text that a credential follows, such as `Bearer ` or the start of a Slack webhook's URL.
 static LEADS: LazyLock<Regex> = LazyLock::new(|| {
     let leads = [
-        r"(?i:bearer|basic)[ \t]+",
+        r#"(?i:bearer["']?|basic)[ \t]+"#,
         // Webhooks of Slack, Discord, Teams and Telegram.
         r"hooks\.slack\.com/[a-z]{1,20}/|discord(?:app)?\.com/api/webhooks/",
         r"IncomingWebhook/|api\.telegram\.org/(?:file/)?bot[0-9]+:",

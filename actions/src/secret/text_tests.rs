@@ -97,6 +97,7 @@ fn only_secrets_are_hidden_in_text() {
         ("curl -H 'Authorization: Token abc' http://x", "curl -H 'Authorization: Token (hidden)' http://x"),
         ("map[Authorization:[Basic YTpi] Accept:[*/*]]", "map[Authorization:[Basic (hidden)] Accept:[*/*]]"),
         ("> Cookie: session=a; theme=b", "> Cookie: (hidden)"),
+        ("sent 'Bearer' 0123456789abcdef0 to x", "sent 'Bearer' (hidden) to x"),
         ("sent bearer 0123456789abcdef0 to x", "sent bearer (hidden) to x"),
         ("authorization=9f8e7d6c5b4a3210 status=401", "authorization=(hidden)"),
         // Secrets inside the value of a secret name, and in triple quotes.

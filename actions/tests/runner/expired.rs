@@ -2,6 +2,7 @@
 //! An approval can expire like this in a long outage, or with a restored backup.
 
 use super::environment::Environment;
+use super::plans;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     APPROVAL_LASTS_S, Claim, Condition, Formula, Item, MaskedPlanWithDigest, ObjectRef, Phase, Plan, Request,
@@ -247,6 +248,35 @@ async fn an_interrupted_first_change_is_not_repeated_in_a_freeze_or_under_a_stri
         let _runner = env.runner("w2").await;
         let note = env.ends(claim.request.id, RequestState::Failed).await;
         assert!(note.contains(why) && note.ends_with("Request the change again."), "{note}");
+        assert_eq!(env.effects(), []);
+    }
+}
+
+#[tokio::test]
+async fn an_interrupted_first_change_is_not_repeated_after_a_break_glass_change() {
+    let address = Formula::Value("es/_cluster/settings".into());
+    let call = Step::Http { method: "PUT".into(), address, body: json!({"level": 1}), answer: None };
+    let deletion = Step::Delete { object: plans::object("checkout"), grace_period_seconds: None };
+    for (name, interrupted, urgent_step, state) in [
+        ("runner_overtaken_deletion", deletion, plans::scale("checkout", 9), RequestState::Failed),
+        ("runner_overtaken_call", call.clone(), call, RequestState::Unknown),
+    ] {
+        let env = plans::environment(name).await;
+        let claim =
+            claimed_with(&env, SignedDuration::from_mins(-10), |plan| plan.steps = vec![interrupted]).await;
+        intend(&env, &claim).await;
+        let mut urgent = env.planned("scale deploy/cart 4", |plan| plan.steps = vec![urgent_step]).await;
+        urgent.ask.break_glass = true;
+        env.submit(&urgent).await;
+        let claims = env.ledger.claim_runs("busy", Duration::from_hours(1), 2, Timestamp::now()).await;
+        let (urgent, older): (Vec<_>, Vec<_>) =
+            claims.expect("claims").into_iter().partition(|claim| claim.request.ask.break_glass);
+        complete_first_step(&env, &urgent[0]).await;
+        env.ledger.release_run(&older[0].fence).await.expect("a release");
+
+        let _runner = env.runner("w2").await;
+        let note = env.ends(claim.request.id, state).await;
+        assert!(note.contains("a newer break-glass change"), "{note}");
         assert_eq!(env.effects(), []);
     }
 }

@@ -230,6 +230,21 @@ async fn a_cancelled_change_does_not_start_helm_after_a_crash() {
 }
 
 #[tokio::test]
+async fn an_interrupted_install_that_has_expired_names_the_definitions_that_may_remain() {
+    let Some(helm) = Helm::new("release_expired_crash").await else { return };
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    let asked = Timestamp::now() - Duration::from_secs(ledger::APPROVAL_LASTS_S as u64);
+    let request = helm.env.planned_at(&format!("helm-install web {chart}"), asked, |_| {}).await;
+    let (id, ledger) = (helm.env.submit(&request).await, &helm.env.ledger);
+    let soon = asked + Duration::from_secs(1);
+    let claim = ledger.claim_runs("dead", Duration::ZERO, 1, soon).await.unwrap().remove(0);
+    ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({"key": ""}), soon).await.unwrap();
+    let _runner = helm.env.runner("w2").await;
+    let note = helm.env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("expired") && note.contains("CustomResourceDefinitions of the chart"), "{note}");
+}
+
+#[tokio::test]
 async fn a_hook_that_still_runs_after_the_undo_is_named_and_not_deleted() {
     let Some(helm) = Helm::new("release_hook_runs").await else { return };
     let first = helm.env.runner("w1").await;

@@ -1,12 +1,13 @@
 //! Tests runbooks, from the command to the end of the run.
 
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
+use super::plans;
 use crate::{environment::with_rights, runbook::write::*};
 use actions::{
     catalogue::load_runbooks,
     runbook::{Runbook, Statement},
 };
-use ledger::{FormulaOperation::*, RequestState};
+use ledger::{FormulaOperation::*, RequestState, Step};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -331,4 +332,37 @@ async fn a_set_cannot_remove_a_field_that_only_an_earlier_command_creates() {
     env.deployment("checkout", 1).await;
     let why = env.refused("limit-it deploy/checkout").await;
     assert!(why.contains("cannot see what an earlier step changes"), "{why}");
+}
+
+#[tokio::test]
+async fn a_creation_that_arrives_after_its_retry_does_not_outlive_a_later_deletion() {
+    let object = ledger::ObjectRef::new("v1", "ConfigMap", Some(NAMESPACE), "scratch");
+    let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "scratch"}});
+    let create = Step::Create { object: object.clone(), body };
+    let delete = Step::Delete { object, grace_period_seconds: None };
+    let cleanup = Step::OnStop { when: None, steps: vec![delete.clone()] };
+    let wait = plans::wait(None, 3600);
+    let check = async |name: &str, steps: Vec<Step>| {
+        let mut env = plans::environment(name).await;
+        env.can_arrive_for = Duration::from_secs(15);
+        env.practice.faults().fail_only("/configmaps");
+        env.practice.faults().deliver_late(Duration::from_secs(10));
+        let _runner = env.runner("w1").await;
+        let id = plans::ask(&env, steps, ledger::Flow::default()).await;
+        plans::paused(&env, id).await;
+        env.cancel(id).await;
+        env.end(id).await;
+        let creations = || env.effects().into_iter().filter(|effect| effect.verb == "create").count();
+        assert_eq!(creations(), 1, "{name}");
+        tokio::time::sleep(Duration::from_secs(11)).await;
+        assert_eq!(
+            (creations(), env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "scratch")),
+            (1, None),
+            "{name}"
+        );
+    };
+    tokio::join!(
+        Box::pin(check("runner_late_copy_step", vec![create.clone(), delete, wait.clone()])),
+        Box::pin(check("runner_late_copy_cleanup", vec![cleanup, create, wait])),
+    );
 }

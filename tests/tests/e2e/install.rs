@@ -108,6 +108,17 @@ async fn petrel_ask_sends_its_token_for_this_machine_to_no_proxy() {
 }
 
 #[tokio::test]
+async fn a_proxy_that_is_not_trusted_causes_one_warning() {
+    let mut env = Environment::new().await.expect("an environment");
+    env.start().await.expect("a replica");
+    for _ in 0..2 {
+        let call = tests::http::client().post(format!("{}/sign-in", env.replicas[0].base));
+        call.header("x-forwarded-for", "192.0.2.1").form(&[("token", "x")]).send().await.expect("an answer");
+    }
+    assert_eq!(env.logs().matches("ignoring X-Forwarded-For").count(), 1, "{}", env.logs());
+}
+
+#[tokio::test]
 async fn the_migration_waits_for_a_database_that_is_still_starting() {
     let env = Environment::new().await.expect("an environment");
     // The database proxy requires an application name in this format.
