@@ -120,8 +120,8 @@ impl Discord {
         }
     }
 
-    pub fn break_token(&self) {
-        self.lock().token_broken = true;
+    pub fn break_token(&self, broken: bool) {
+        self.lock().token_broken = broken;
     }
 
     /// While `broken` is true, the address for resuming sessions closes each connection

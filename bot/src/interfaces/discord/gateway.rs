@@ -5,7 +5,6 @@
 //! new sessions instead of resuming. Both would lose events.
 
 use super::client::Discord;
-use super::rest::Failed;
 use super::session::{Disconnect, Reconnect, SessionState};
 use futures::{SinkExt, StreamExt};
 use ledger::Outage;
@@ -14,7 +13,6 @@ use secrecy::ExposeSecret;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use serenity::all::{GatewayIntents, Opcode};
-use serenity::constants::close_codes;
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::time::{Duration, Instant};
@@ -154,10 +152,7 @@ async fn connection(
                     ));
                 }
             },
-            // The gateway would reject this token too.
-            Err(Failed::Token(_) | Failed::Refused { status: 401, .. }) => {
-                return Disconnect::Closed(Some(close_codes::AUTHENTICATION_FAILED));
-            }
+            // After a rejected token, the API client itself limits how often Petrel calls Discord.
             Err(error) => return Disconnect::Unreachable(error.to_string()),
         },
     };

@@ -62,7 +62,7 @@ async fn petrel_check_says_what_is_missing_and_how_to_fix_it() {
     reports.push(report(&env, "a channel archived, one hidden").await);
 
     env.slack().break_auth(Some("token_revoked"));
-    env.discord().break_token();
+    env.discord().break_token(true);
     reports.push(report(&env, "tokens revoked").await);
 
     insta::assert_snapshot!("petrel_check", reports.join("\n\n"));

@@ -156,6 +156,19 @@ async fn a_replica_whose_token_discord_rejects_leaves_the_gateway_to_another() {
 }
 
 #[tokio::test]
+async fn the_gateway_connects_when_discords_api_accepts_the_token_again() {
+    let mut env = Environment::without_replicas(over_connections()).await.expect("an environment");
+    env.discord().break_token(true);
+    let replica = env.spawn().expect("a replica");
+    let has_advice = || env.replicas[replica].process.tail().contains("rejects the bot's token");
+    wait::until_true("advice in the log", has_advice).await;
+    env.discord().break_token(false);
+    // Petrel makes no calls for a minute.
+    tokio::time::sleep(Duration::from_mins(1)).await;
+    wait::until_true("a connection", || env.discord().connections() == 1).await;
+}
+
+#[tokio::test]
 async fn a_replica_that_cannot_reach_discord_leaves_the_gateway_to_another() {
     let mut env = Environment::without_replicas(over_connections()).await.expect("an environment");
     let config = fs::read_to_string(env.config()).expect("the config");

@@ -36,7 +36,7 @@ async fn tokens_channels_and_permissions_are_checked_with_discords_codes() {
     env.discord.open_to_bots(&env.ann, false);
     assert_eq!(env.code("POST", &path, hello).await, (403, 50278));
     assert_eq!(env.discord.invalid_requests(), 4);
-    env.discord.break_token();
+    env.discord.break_token(true);
     assert_eq!(env.call("GET", "/users/@me", Value::Null).await.0, 401);
 }
 
