@@ -45,6 +45,11 @@ pub fn approved(rendered: &Release) -> Value {
     })
 }
 
+/// Returns true if the chart of a step has CustomResourceDefinitions in its folder `crds`.
+pub fn has_definitions(chart: &Value) -> bool {
+    chart["definitions"].as_str().is_some_and(|text| !text.trim().is_empty())
+}
+
 /// Returns the release that an approved chart creates.
 /// Returns `None` for plans from before Petrel stored the hooks of a chart.
 pub fn release(chart: &Value) -> Option<Release> {

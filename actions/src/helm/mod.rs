@@ -21,7 +21,7 @@ mod source;
 mod stored;
 mod values;
 
-pub(crate) use chart::{contains, release as approved_release, removed_by_uninstall};
+pub(crate) use chart::{contains, has_definitions, release as approved_release, removed_by_uninstall};
 pub(crate) use fetch::{FetchError, fetch};
 pub use health::{health, object_names};
 pub(crate) use permit::{Permit, change_permit, waiting_place};

@@ -132,12 +132,19 @@ impl ApiProxy {
             return Ok(refusal(StatusCode::PAYLOAD_TOO_LARGE, "the object is too large"));
         };
         let body = body.to_bytes();
-        let mut write = None;
+        let (mut write, mut version) = (None, None);
         if let Some(snapshots) = snapshots.filter(|_| parts.method != Method::GET) {
             let target =
                 snapshots.target_of(&parts.method, path, &crate::json::read(&body).unwrap_or_default());
             if matches!(target, WriteTarget::Hook(_) | WriteTarget::OtherObject) {
                 self.may_have_new_kinds.store(true, Relaxed);
+            }
+            // Read the version first, so that the write fails if the object changes after its check.
+            if parts.method == Method::PATCH {
+                match target.version(cluster).await {
+                    Ok(current) => version = current,
+                    Err(error) => return Ok(try_again(&error)),
+                }
             }
             match snapshots.why_not_writable(cluster, &parts.method, target).await {
                 Ok(None) => write = Some((snapshots, target.content())),
@@ -158,7 +165,9 @@ impl ApiProxy {
         // After a failed read, `helm` would silently skip the deletion of that object.
         let must_repeat = parts.method == Method::GET && snapshots.is_some() && !is_about_kinds(path);
         let deletes = parts.method == Method::DELETE;
-        let call = cluster.forward(parts.method, path, &parts.headers, body.to_vec());
+        let conditional = version.and_then(|version| requiring_version(&body, version));
+        let is_conditional = conditional.is_some();
+        let call = cluster.forward(parts.method, path, &parts.headers, conditional.unwrap_or(body.into()));
         let answer = match write {
             Some((snapshots, content)) => record_write(snapshots, content.filter(|_| !deletes), call).await,
             None if is_cached => self.discover(path, &parts.headers, call).await,
@@ -167,6 +176,11 @@ impl ApiProxy {
         Ok(match answer {
             Ok(answer) if is_history && answer.status().is_success() => checked(answer, knows).await,
             Ok(answer) if deletes && !answer.status().is_success() => self.remember_refusal(answer).await,
+            Ok(mut answer) if is_conditional && answer.status() == StatusCode::CONFLICT => {
+                // `helm` repeats a call only after a server error.
+                *answer.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+                with_retry(answer)
+            }
             Ok(answer) if must_repeat && answer.status().is_server_error() => with_retry(answer),
             Ok(answer) => answer,
             Err(error) if must_repeat => try_again(&error),
@@ -224,6 +238,15 @@ pub fn is_about_kinds(path: &str) -> bool {
         path[..],
         ["version"] | ["api"] | ["api", _] | ["apis"] | ["apis", _] | ["apis", _, _] | ["openapi", ..]
     )
+}
+
+/// Makes a patch fail unless its object has this resource version. A patch that arrives late then
+/// cannot overwrite somebody's fix (G7). Returns `None` for a JSON patch, which is a list.
+fn requiring_version(patch: &[u8], version: Value) -> Option<Vec<u8>> {
+    let mut patch: Value = crate::json::read(patch).ok()?;
+    let metadata = patch.as_object_mut()?.entry("metadata").or_insert_with(|| json!({}));
+    metadata.as_object_mut()?.insert("resourceVersion".into(), version);
+    Some(patch.to_string().into_bytes())
 }
 
 /// Makes a call that writes or deletes an object, and updates `content` from the response.

@@ -258,6 +258,14 @@ fn if_available<T>(read: Result<T, ClusterError>) -> Result<Option<T>, ClusterEr
 }
 
 impl<'a> WriteTarget<'a> {
+    /// Returns the current resource version of a protected object, if it exists.
+    pub async fn version(self, cluster: &Cluster) -> Result<Option<Value>, ClusterError> {
+        let (WriteTarget::Protected(snapshot) | WriteTarget::Hook(Some(snapshot))) = self else {
+            return Ok(None);
+        };
+        Ok(cluster.find(&snapshot.object).await?.map(|live| live["metadata"]["resourceVersion"].clone()))
+    }
+
     /// Returns where the proxy must record the result of the write, if anywhere.
     pub fn content(self) -> Option<&'a LastContent> {
         match self {

@@ -312,7 +312,6 @@ impl Attempt<'_> {
             false => self.why_must_not_repeat(step.phase).await?,
         };
         let has_started = exit.is_some() || self.is_left_over(step.phase, step.index);
-        let definitions = step.chart["definitions"].as_str().unwrap_or_default();
         Ok(HelmFacts {
             last_error,
             has_uninstall_failed: uninstalls && is_act && matches!(exit, Some(HelmExit::Failed(_))),
@@ -321,7 +320,7 @@ impl Attempt<'_> {
             has_started,
             is_undo: !is_act,
             is_stopped: matches!(exit, Some(HelmExit::Stopped(_))),
-            has_definitions: has_started && !definitions.trim().is_empty(),
+            has_definitions: has_started && helm::has_definitions(step.chart),
         })
     }
 

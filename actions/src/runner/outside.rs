@@ -151,6 +151,9 @@ impl<'a> Attempt<'a> {
                 && is_retry
                 && let Some(result) = Box::pin(self.recheck_setting(index, step)).await?
             {
+                if let Some(at) = unanswered_at {
+                    self.wait_for_late_write(at).await?;
+                }
                 return Ok((result, None));
             }
             is_retry = true;

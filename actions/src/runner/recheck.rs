@@ -32,6 +32,9 @@ const MAX_PLANS: u32 = 5;
 pub const CHANGED_IN_OUTAGE: &str =
     "nothing was done: the target has changed while this fix waited after an outage of Petrel";
 
+const LEFTOVER_DEFINITIONS: &str = "an interrupted attempt may have installed the CustomResourceDefinitions \
+    of the chart, and they remain even if this plan does not run";
+
 /// The result of the check before the first change.
 enum Recheck {
     /// The approved plan is still valid. Contains the step's object, unless the step creates it.
@@ -81,7 +84,10 @@ impl Attempt<'_> {
                     self.ensure_may_change(index).await?;
                     return Ok(seen);
                 }
-                Ok(Recheck::Differs(plan)) => {
+                Ok(Recheck::Differs(mut plan)) => {
+                    if self.has_begun(index) && has_definitions(step) {
+                        plan.blast.notes.push(LEFTOVER_DEFINITIONS.into());
+                    }
                     self.abandon_step(index, "someone else changed the target after the approval").await?;
                     Box::pin(self.ensure_no_outdated_fix(&plan)).await?;
                     Box::pin(self.replan(&plan, Timestamp::now())).await?;
@@ -389,6 +395,10 @@ impl Attempt<'_> {
             }
         }
     }
+}
+
+fn has_definitions(step: &Step) -> bool {
+    matches!(step, Step::Helm { chart, .. } if helm::has_definitions(chart))
 }
 
 /// Hides the secrets in a planning error, which can quote parameters and objects of the cluster.

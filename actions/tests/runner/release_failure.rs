@@ -245,6 +245,28 @@ async fn an_interrupted_install_that_has_expired_names_the_definitions_that_may_
 }
 
 #[tokio::test]
+async fn the_new_plan_of_an_interrupted_install_names_the_definitions_that_may_remain() {
+    let Some(helm) = Helm::new("release_replanned_crash").await else { return };
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    let id = helm.env.ask(&format!("helm-install web {chart}")).await;
+    let (ledger, now) = (&helm.env.ledger, Timestamp::now());
+    let claim = ledger.claim_runs("dead", Duration::ZERO, 1, now).await.unwrap().remove(0);
+    ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({"key": ""}), now).await.unwrap();
+    helm.env.practice.apply(json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "shops.example.org"},
+        "spec": {
+            "group": "example.org", "scope": "Namespaced", "names": {"plural": "shops", "kind": "Shop"},
+            "versions": [{"name": "v1", "served": true, "storage": true}],
+        },
+    }));
+    let _runner = helm.env.runner("w2").await;
+    let request = helm.env.until(id, &[RequestState::Awaiting]).await.request;
+    let notes = request.plan.blast.notes.join("; ");
+    assert!(notes.contains("an interrupted attempt may have installed"), "{notes}: {:?}", request.note);
+}
+
+#[tokio::test]
 async fn a_hook_that_still_runs_after_the_undo_is_named_and_not_deleted() {
     let Some(helm) = Helm::new("release_hook_runs").await else { return };
     let first = helm.env.runner("w1").await;

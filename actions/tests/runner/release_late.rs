@@ -2,7 +2,9 @@
 
 use super::environment::{NAMESPACE, eventually};
 use super::release::{HOOK, Helm, LEVEL, WORKLOAD};
-use ledger::RequestState;
+use actions::cluster::WriteMode;
+use ledger::{PatchKind, RequestState};
+use serde_json::json;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -31,6 +33,40 @@ async fn a_late_write_of_an_upgrade_does_not_outlive_the_undo() {
     eventually("the late write", async || helm.env.image("web") == "shop/app:2").await;
     helm.env.ends(id, RequestState::RolledBack).await;
     assert_eq!(helm.env.image("web"), "shop/app:1");
+}
+
+#[tokio::test]
+async fn a_late_write_of_an_upgrade_does_not_overwrite_a_fix() {
+    let Some(helm) = patient("release_late_fix").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    deliver_late(&helm, "/deployments/web");
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    eventually("the failure", async || helm.history().await[0].status == "failed").await;
+    change_image(&helm, "shop/app:3").await;
+    helm.env.ends(id, RequestState::Failed).await;
+    assert_eq!(helm.env.image("web"), "shop/app:3");
+}
+
+async fn change_image(helm: &Helm, image: &str) {
+    let patch = json!([{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": image}]);
+    let (cluster, web) = (helm.env.admin(), super::plans::object("web"));
+    cluster.patch(&web, PatchKind::Json, &patch, WriteMode::Real).await.expect("a fix");
+}
+
+#[tokio::test]
+async fn an_upgrade_repeats_a_write_after_a_conflict() {
+    let Some(helm) = Helm::new("release_conflict").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let faults = helm.env.practice.faults();
+    faults.fail_only("/deployments/web");
+    faults.spare_reads(true);
+    faults.fail_next(2, 409);
+    helm.succeeds(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    assert_eq!(helm.env.image("web"), "shop/app:2");
 }
 
 #[tokio::test]

@@ -75,6 +75,25 @@ fn write_setting(method: &str, fields: &[&'static str]) -> Statement {
 }
 
 #[tokio::test]
+async fn a_run_waits_for_the_lost_copy_of_an_undo_even_if_the_setting_is_restored() {
+    let writes = AtomicU32::new(0);
+    let stand_in = StandIn::start(move |line| match line.split(' ').next() {
+        Some("GET") => (200, json!({"a": u32::from(writes.load(Ordering::Relaxed) == 1)}).to_string()),
+        Some("PUT") => (if writes.fetch_add(1, Ordering::Relaxed) == 0 { 200 } else { 504 }, "{}".into()),
+        _ => (400, "{}".into()),
+    });
+    let stand_in = stand_in.await;
+    let steps = vec![write_setting("PUT", &["a"]), http("POST", "es/_flush")];
+    let runbook = Runbook { undo_on_failure: true, ..runbook("set-twice", "Deployment", steps) };
+    let mut env = environment("outside_late_undo", &stand_in.url, runbook).await;
+    env.can_arrive_for = std::time::Duration::from_secs(15);
+    let id = env.ask("set-twice deploy/checkout").await;
+    let (began, _runner) = (std::time::Instant::now(), env.runner("w1").await);
+    env.ends(id, RequestState::RolledBack).await;
+    assert!(began.elapsed() >= env.can_arrive_for, "a lost copy could overwrite the next change");
+}
+
+#[tokio::test]
 async fn an_unconfirmed_setting_that_arrives_late_is_taken_back() {
     let (writes, reads) = (AtomicU32::new(0), AtomicU32::new(0));
     let stand_in = StandIn::start(move |line| match line.starts_with("GET") {
