@@ -3,7 +3,8 @@
 use crate::environment::{self, ledger, served, token};
 use crate::handover::wait_for_handover;
 use axum::{Router, extract::State, http::HeaderMap, routing::post};
-use bot::{app::App, interfaces::api::proof, serve, workers::checkpoint};
+use bot::interfaces::api::{Approval, proof};
+use bot::{app::App, serve, workers::checkpoint};
 use ed25519_dalek::{Signature, SigningKey};
 use jiff::Timestamp;
 use ledger::testing::PATIENCE;
@@ -104,6 +105,19 @@ async fn a_person_cannot_exclude_an_approver_by_naming_them_as_the_starter() {
     let typed = json!({"line": "external ns/shop Deploy --started-by bob -c prod-eu"});
     let (_, answer) = env.call("ann", Method::POST, "/ask", typed).await;
     assert!(answer.to_string().contains("only a machine, such as a pipeline, may set this"), "{answer}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_succeeds_despite_its_cancellation_gets_no_proof() {
+    let env = Environment::new("approvals_cancelled").await;
+    let (_, asked) = env.ask(json!({})).await;
+    let id = asked["id"].as_str().unwrap();
+    assert!(env.vote("bob", id, "approve").await.is_success());
+    assert_eq!(env.decision(id).await["state"], "approved");
+    let mut view = env.app.ledger.view(id.parse().unwrap()).await.unwrap().unwrap();
+    view.request.cancel = Some(environment::actor("bob"));
+    let approval = json!(Approval::of(&env.app, &view).ok());
+    assert_eq!((&approval["state"], &approval["proof"]), (&json!("cancelled"), &Value::Null));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use bot::workers::{next_cluster, outbox};
 use bot::{app::App, cards::Card, interfaces::platform::ConsoleRooms, serve};
 use jiff::{SignedDuration, Timestamp};
 use ledger::testing::{self, PATIENCE, eventually};
-use ledger::{Ask, EntryFilter, Person, Request, RequestId, RequestOrigin, RunOutcome};
+use ledger::{Ask, Claim, EntryFilter, Person, Phase, Request, RequestId, RequestOrigin, RunOutcome};
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
 use std::{collections::HashSet, sync::Arc};
@@ -186,17 +186,54 @@ async fn a_change_does_not_continue_over_a_newer_change_on_the_next_cluster() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cancelled_change_on_the_next_cluster_counts_only_if_it_has_begun() {
+    for has_begun in [true, false] {
+        let store = ledger(&format!("releases_then_begun_{has_begun}")).await;
+        let app = app(store.clone(), "[[room]]\nid = \"console:ops\"\n", POLICY);
+        upgrade_before_prod_us(&app, "ann").await;
+        let (mut ask, mut plan, now) = (testing::ask("web"), testing::plan("web"), Timestamp::now());
+        (ask.target.cluster, plan.target.cluster) = ("prod-us".into(), "prod-us".into());
+        let shown = testing::masked_plan(&plan);
+        let request = Request::new(RequestId::new(), ask, shown, testing::allow(), "p".into(), now);
+        store.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
+        let fence = store.claim_runs("w", PATIENCE, 1, now).await.unwrap().remove(0).fence;
+        if has_begun {
+            store.intend_step(&fence, Phase::Act, 0, &json!({}), now).await.unwrap();
+        }
+        store.end_run(&fence, &RunOutcome::Cancelled("cancelled by bob".into()), now).await.unwrap();
+        let why = why_it_stops(&app).await.text.unwrap();
+        assert_eq!(why.contains("a newer change"), has_begun, "{why}");
+        app.stop.cancel();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_that_succeeds_despite_its_cancellation_does_not_continue() {
+    let app = app(ledger("releases_then_cancelled").await, "[[room]]\nid = \"console:ops\"\n", POLICY);
+    let Claim { request, fence, .. } = verifying_upgrade(&app, "ann").await;
+    app.ledger.cancel(request.id, &actor("bob"), None, None, Timestamp::now()).await.unwrap();
+    app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();
+    assert_eq!(why_it_stops(&app).await.text.as_deref(), Some("Somebody has cancelled the request."));
+    app.stop.cancel();
+}
+
 /// Stores a successful upgrade with `--then prod-us`, requested by `person` as `console:ann`.
 async fn upgrade_before_prod_us(app: &App, person: &str) {
+    let fence = verifying_upgrade(app, person).await.fence;
+    app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();
+}
+
+async fn verifying_upgrade(app: &App, person: &str) -> Claim {
     let (store, plan, now) = (&app.ledger, testing::plan("web"), Timestamp::now());
     let (parameters, person) = (json!({"chart": "shop/web", "then": "prod-us"}), Person(person.into()));
     let ask = Ask { action: "helm-upgrade".into(), parameters, person, ..testing::ask("web") };
     let request =
         Request::new(RequestId::new(), ask, testing::masked_plan(&plan), testing::allow(), "p".into(), now);
     store.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
-    let fence = store.claim_runs("w", PATIENCE, 1, now).await.unwrap().remove(0).fence;
-    store.begin_verify(&fence, now, now).await.unwrap();
-    store.end_run(&fence, &RunOutcome::Succeeded, now).await.unwrap();
+    let claim = store.claim_runs("w", PATIENCE, 1, now).await.unwrap().remove(0);
+    store.begin_verify(&claim.fence, now, now).await.unwrap();
+    claim
 }
 
 /// Starts the workers, and returns the card about a change that does not continue.

@@ -69,6 +69,10 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
             Some(who) if who.person != ask.person => SubmitOutcome::Rejected(Rejection::NoPlan(
                 "The requester's identity now belongs to somebody else.".into(),
             )),
+            // A cancellation can come too late for the run, but not for the next cluster.
+            _ if request.cancel.is_some() => {
+                SubmitOutcome::Rejected(Rejection::NoPlan("Somebody has cancelled the request.".into()))
+            }
             _ if is_overtaken(app, request, &ask).await? => SubmitOutcome::Rejected(Rejection::NoPlan(
                 "Somebody has made a newer change there. Request yours again if it is still needed.".into(),
             )),
@@ -106,12 +110,12 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
 /// Whether `next` could overwrite a change that somebody requested after the person typed their
 /// command: a change of the same release or objects, or a break-glass change in its namespace.
 async fn is_overtaken(app: &App, previous: &Request, next: &Ask) -> Result<bool, LedgerError> {
-    use RequestState::{Approved, Running, Succeeded, Unknown, Verifying};
+    use RequestState::{Approved, Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
     if app.ledger.request_by_key(&next.key).await?.is_some() {
         return Ok(false);
     }
     let filter = RequestFilter {
-        states: vec![Approved, Running, Verifying, Succeeded, Unknown],
+        states: vec![Approved, Running, Verifying, Succeeded, Unknown, Cancelled, Failed],
         cluster: Some(next.target.cluster.clone()),
         namespace: next.target.namespace.clone(),
         limit: MAX_SEARCHED,
@@ -126,7 +130,13 @@ async fn is_overtaken(app: &App, previous: &Request, next: &Ask) -> Result<bool,
                 && other.plan.objects().iter().any(|theirs| {
                     objects.iter().any(|ours| (&ours.kind, &ours.name) == (&theirs.kind, &theirs.name))
                 });
-        if conflicts && other.asked_at() > previous.asked_at() {
+        if !conflicts || other.asked_at() <= previous.asked_at() {
+            continue;
+        }
+        // The changes of a cancelled or failed request can remain, if it has begun a step.
+        if !matches!(other.state, Cancelled | Failed)
+            || app.ledger.view(other.id).await?.is_some_and(|view| !view.steps.is_empty())
+        {
             return Ok(true);
         }
     }

@@ -150,6 +150,8 @@ impl Approval {
         let request = &view.request;
         let state = match request.state {
             RequestState::Succeeded if !request.has_succeeded => "failed",
+            // The cancellation came after the runner's last check.
+            RequestState::Succeeded if request.cancel.is_some() => "cancelled",
             // A freeze or a cap can delay the result beyond the end of the approval.
             RequestState::Succeeded if Timestamp::now().as_second() >= claims(view).exp => "expired",
             RequestState::Succeeded => "approved",
@@ -175,6 +177,7 @@ impl Approval {
                 ("expired", RequestState::Succeeded) => {
                     Some("people approved it, but the approval has expired; ask again".into())
                 }
+                ("cancelled", RequestState::Succeeded) => Some("somebody has cancelled it".into()),
                 _ => view.note(),
             },
             url: app.config.address(&format!("/requests/{}", request.id)),
