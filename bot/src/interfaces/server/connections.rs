@@ -2,7 +2,7 @@
 
 use super::client::network;
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -51,6 +51,8 @@ pub struct Connections(Arc<Mutex<OpenConnections>>);
 struct OpenConnections {
     limits: ConnectionLimits,
     open: HashMap<u64, OpenConnection>,
+    /// The open connections in the order of closing, so that a flood needs no search through all.
+    order: BTreeSet<ClosingRank>,
     /// The number of connections from each network, without trusted proxies.
     by_network: HashMap<IpAddr, usize>,
     /// The number of connections from each trusted proxy.
@@ -72,6 +74,20 @@ struct OpenConnection {
     displaced: CancellationToken,
 }
 
+/// Sorts idle connections first, and then those with the oldest request.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ClosingRank {
+    is_answering: bool,
+    since: Instant,
+    id: u64,
+}
+
+impl OpenConnection {
+    fn rank(&self, id: u64) -> ClosingRank {
+        ClosingRank { is_answering: self.answering > 0, since: self.since, id }
+    }
+}
+
 /// An open connection. Dropping this value allows another connection.
 pub struct ConnectionPermit {
     of: Connections,
@@ -85,11 +101,11 @@ pub struct ResponseGuard(Arc<ConnectionPermit>);
 
 impl Connections {
     pub fn new(limits: ConnectionLimits) -> Connections {
-        let (open, by_network) = (HashMap::new(), HashMap::new());
         Connections(Arc::new(Mutex::new(OpenConnections {
             limits,
-            open,
-            by_network,
+            open: HashMap::new(),
+            order: BTreeSet::new(),
+            by_network: HashMap::new(),
             by_proxy: HashMap::new(),
             next: 0,
             warned: None,
@@ -118,6 +134,7 @@ impl Connections {
             answering: 0,
             displaced: displaced.clone(),
         };
+        table.order.insert(entry.rank(id));
         table.open.insert(id, entry);
         ConnectionPermit { of: self.clone(), id, is_proxied, displaced }
     }
@@ -158,13 +175,13 @@ impl OpenConnections {
             true => Some(entry.network) != busiest,
             false => entry.is_proxied,
         };
-        let candidates = self
-            .open
-            .iter()
-            .filter(|(_, entry)| of.is_none_or(|network| !entry.is_proxied && entry.network == network));
-        let least = candidates
-            .min_by_key(|(id, entry)| (is_spared(entry), entry.answering > 0, entry.since, **id))
-            .map(|(id, _)| *id);
+        let candidates = || {
+            (self.order.iter())
+                .filter_map(|rank| self.open.get_key_value(&rank.id))
+                .filter(|(_, entry)| of.is_none_or(|network| !entry.is_proxied && entry.network == network))
+        };
+        let unspared = candidates().find(|(_, entry)| !is_spared(entry));
+        let least = unspared.or_else(|| candidates().next()).map(|(id, _)| *id);
         if let Some(entry) = least.and_then(|id| self.remove(id)) {
             entry.displaced.cancel();
         }
@@ -176,6 +193,7 @@ impl OpenConnections {
 
     fn remove(&mut self, id: u64) -> Option<OpenConnection> {
         let entry = self.open.remove(&id)?;
+        self.order.remove(&entry.rank(id));
         let counts = self.counts(entry.is_proxied);
         if let Some(count) = counts.get_mut(&entry.network) {
             *count -= 1;
@@ -234,7 +252,12 @@ impl ConnectionPermit {
     }
 
     fn update(&self, change: impl FnOnce(&mut OpenConnection)) {
-        self.of.table().open.get_mut(&self.id).map(change);
+        let OpenConnections { open, order, .. } = &mut *self.of.table();
+        if let Some(entry) = open.get_mut(&self.id) {
+            order.remove(&entry.rank(self.id));
+            change(entry);
+            order.insert(entry.rank(self.id));
+        }
     }
 }
 
@@ -327,6 +350,7 @@ mod tests {
         let proxied: Vec<_> = (0..50).map(|_| all.open(address(1), true, now)).collect();
         assert!(proxied.iter().all(is_open));
         drop((greedy, proxied, other));
-        assert!(all.table().open.is_empty() && all.table().by_network.is_empty());
+        let table = all.table();
+        assert!(table.open.is_empty() && table.order.is_empty() && table.by_network.is_empty());
     }
 }
