@@ -213,7 +213,8 @@ async fn a_change_that_succeeds_despite_its_cancellation_does_not_continue() {
     let app = app(ledger("releases_then_cancelled").await, "[[room]]\nid = \"console:ops\"\n", POLICY);
     let Claim { request, fence, .. } = verifying_upgrade(&app, "ann").await;
     app.ledger.cancel(request.id, &actor("bob"), None, None, Timestamp::now()).await.unwrap();
-    app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();
+    let ended = app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();
+    assert!(ended.note.unwrap().ends_with("the cancellation came too late"));
     assert_eq!(why_it_stops(&app).await.text.as_deref(), Some("Somebody has cancelled the request."));
     app.stop.cancel();
 }

@@ -391,6 +391,23 @@ async fn the_next_step_needs_approval_if_the_target_has_changed_during_an_outage
     assert!(handling.note.as_ref().is_some_and(|note| note.contains("by hand")), "{handling:?}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cancellation_that_comes_too_late_for_a_request_still_stops_its_rule() {
+    let (mut sim, shop) = (Simulation::new("healing_late_cancellation").await, Shop::start().await);
+    sim.rules = folder_with_rule(r#"on alert "Sick" { then [ restart(workload), restart(workload) ] }"#);
+    sim.now = Timestamp::now();
+    let id = start_restart(&mut sim, &shop).await.id;
+    let (ledger, now) = (sim.app.ledger.clone(), sim.now);
+    let fence = ledger.claim_runs("w", Duration::from_secs(60), 1, now).await.unwrap().remove(0).fence;
+    ledger.begin_verify(&fence, now, now).await.unwrap();
+    ledger.cancel(id, &actor("bob"), None, None, now).await.unwrap();
+    ledger.end_run(&fence, &RunOutcome::Succeeded, now).await.unwrap();
+    sim.advance_minutes(1);
+    assert_eq!(sim.reconciled_incident().await.0.healings[0].result, Some(HealingResult::NotDone));
+    let requests = ledger.requests(&RequestFilter { limit: 9, ..RequestFilter::default() }).await.unwrap();
+    assert_eq!(requests.len(), 1);
+}
+
 /// Starts a rule with `verify` and `else`, and cancels its request as the runner would.
 async fn with_overtaken_request(name: &str, shop: &Shop) -> Simulation {
     let mut sim = Simulation::new(name).await;

@@ -186,7 +186,7 @@ fn follow_up(
             handling.note = Some(note.clone());
             (handling.unplanned, handling.plan_error) = (None, None);
             // The change of a request stays if somebody cancels it during its verification.
-            let has_stayed = view.request.state == RequestState::Cancelled
+            let has_stayed = matches!(view.request.state, RequestState::Cancelled | RequestState::Succeeded)
                 && view.steps.iter().any(|step| step.state == StepState::Done);
             ending.acted |= *end == StepEnd::Done || has_stayed;
             if view.request.note.as_deref() == Some(actions::runner::CHANGED_IN_OUTAGE) {

@@ -232,6 +232,8 @@ async fn follow(
         _ => None,
     });
     let end = match request.state {
+        // A cancellation can come too late for the request, but it still stops the rule.
+        RequestState::Succeeded if request.cancel.is_some() => StepEnd::NotDone,
         RequestState::Succeeded if request.has_succeeded => StepEnd::Done,
         RequestState::Succeeded => StepEnd::Failed,
         // Somebody has stopped the request, so it has not failed, even if its undo has a problem.
@@ -245,7 +247,11 @@ async fn follow(
         RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => StepEnd::Failed,
         // A temporary change counts as done once it is verified and in effect. The rule does not
         // wait for its end.
-        RequestState::Running if request.plan.temporary_until(&view.steps).is_some() => StepEnd::Done,
+        RequestState::Running
+            if request.cancel.is_none() && request.plan.temporary_until(&view.steps).is_some() =>
+        {
+            StepEnd::Done
+        }
         // If the run waits for a person's decision about a failure, the step counts as failed. The
         // rule does not wait for the decision.
         RequestState::Running if stuck.is_some() => StepEnd::Failed,

@@ -3,7 +3,7 @@
 use super::request_note::decided_by;
 use crate::{
     Actor, Ask, Decision, Digest, MaskedPlan, MaskedPlanWithDigest, Person, Quorum, Refusal, RequestId,
-    RequestState, RunFailure, RunOutcome, Tally, Verdict, Vote, Wait, tally,
+    RequestState, RunFailure, RunOutcome, Tally, UndoWhen, Verdict, Vote, Wait, tally,
 };
 use jiff::Timestamp;
 
@@ -300,7 +300,14 @@ impl Request {
             return Err(self.too_late_refusal(now));
         }
         let (state, failure) = (outcome.state(), outcome.failure());
-        let note = outcome.into_note(&self.plan);
+        let mut note = outcome.into_note(&self.plan);
+        // The cancellation of a temporary change only ends it early, so it is never too late.
+        if has_succeeded && self.cancel.is_some() && self.plan.flow.undo != UndoWhen::Always {
+            note = match self.plan.steps.is_empty() {
+                true => "somebody has cancelled it, so the external change must not go ahead".into(),
+                false => format!("{note}; the cancellation came too late"),
+            };
+        }
         Ok(Request { has_succeeded, failure, ..self.with_state(state, Some(note), now) })
     }
 

@@ -177,7 +177,6 @@ impl Approval {
                 ("expired", RequestState::Succeeded) => {
                     Some("people approved it, but the approval has expired; ask again".into())
                 }
-                ("cancelled", RequestState::Succeeded) => Some("somebody has cancelled it".into()),
                 _ => view.note(),
             },
             url: app.config.address(&format!("/requests/{}", request.id)),
