@@ -38,6 +38,21 @@ pub(crate) fn indented(value: &Value, limit: usize) -> Option<String> {
     written(limit, |out| serde_json::to_writer_pretty(out, value))
 }
 
+/// Escapes the characters of a JSON text that YAML 1.1 does not accept or reads as line breaks.
+/// Helm parses JSON as YAML, and so does the API server in a server-side apply.
+pub(crate) fn escape_for_yaml(json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    for c in json.chars() {
+        match c {
+            '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
+                text.push_str(&format!("\\u{:04x}", u32::from(c)));
+            }
+            c => text.push(c),
+        }
+    }
+    text
+}
+
 /// Formats JSON for people. Leaves out the indentation if it needs too much memory.
 pub fn pretty(value: &Value) -> String {
     formatted(value, |out| serde_json::to_writer_pretty(out, value)).unwrap_or_else(|| flat(value))

@@ -203,20 +203,8 @@ fn cleaned(document: &Value) -> Value {
 }
 
 /// Returns JSON text that YAML parsers read in the same way, or `None` if it exceeds `limit` bytes.
-/// Escapes characters that YAML 1.1 does not accept or reads as line breaks.
 pub fn unambiguous_json(value: &Value, limit: usize) -> Option<String> {
-    let mut text = String::new();
-    for c in crate::json::indented(value, limit)?.chars() {
-        match c {
-            '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' => {
-                text.push_str(&format!("\\u{:04x}", u32::from(c)));
-            }
-            c => text.push(c),
-        }
-        if text.len() > limit {
-            return None;
-        }
-    }
+    let text = crate::json::escape_for_yaml(&crate::json::indented(value, limit)?);
     // Escape `<no value>`, because `helm` removes it from everything that a template prints.
     Some(text.replace("<no value>", r"\u003cno value>")).filter(|text| text.len() <= limit)
 }

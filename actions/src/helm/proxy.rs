@@ -11,7 +11,7 @@ use http_body_util::{BodyExt, Collected, Limited};
 use hyper::{body::Bytes, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use kube::client::Body;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::{collections::HashMap, convert::Infallible, io, sync::OnceLock, time::Duration};
 use tokio::{net::TcpListener, sync::Mutex};
@@ -132,17 +132,17 @@ impl ApiProxy {
             return Ok(refusal(StatusCode::PAYLOAD_TOO_LARGE, "the object is too large"));
         };
         let body = body.to_bytes();
-        let (mut write, mut version) = (None, None);
+        let (mut write, mut preconditions) = (None, Map::new());
         if let Some(snapshots) = snapshots.filter(|_| parts.method != Method::GET) {
             let target =
                 snapshots.target_of(&parts.method, path, &crate::json::read(&body).unwrap_or_default());
             if matches!(target, WriteTarget::Hook(_) | WriteTarget::OtherObject) {
                 self.may_have_new_kinds.store(true, Relaxed);
             }
-            // Read the version first, so that the write fails if the object changes after its check.
+            // Read these first, so that the write fails if the object changes after its check.
             if parts.method == Method::PATCH {
-                match target.version(cluster).await {
-                    Ok(current) => version = current,
+                match target.preconditions(cluster).await {
+                    Ok(current) => preconditions = current,
                     Err(error) => return Ok(try_again(&error)),
                 }
             }
@@ -165,7 +165,7 @@ impl ApiProxy {
         // After a failed read, `helm` would silently skip the deletion of that object.
         let must_repeat = parts.method == Method::GET && snapshots.is_some() && !is_about_kinds(path);
         let deletes = parts.method == Method::DELETE;
-        let conditional = version.and_then(|version| requiring_version(&body, version));
+        let conditional = with_preconditions(&body, preconditions);
         let is_conditional = conditional.is_some();
         let call = cluster.forward(parts.method, path, &parts.headers, conditional.unwrap_or(body.into()));
         let answer = match write {
@@ -240,13 +240,16 @@ pub fn is_about_kinds(path: &str) -> bool {
     )
 }
 
-/// Makes a patch fail unless its object has this resource version. A patch that arrives late then
-/// cannot overwrite somebody's fix (G7). Returns `None` for a JSON patch, which is a list.
-fn requiring_version(patch: &[u8], version: Value) -> Option<Vec<u8>> {
+/// Adds fields to the `metadata` of a patch. Returns `None` if there are none, and for a JSON patch,
+/// which is a list.
+fn with_preconditions(patch: &[u8], fields: Map<String, Value>) -> Option<Vec<u8>> {
+    if fields.is_empty() {
+        return None;
+    }
     let mut patch: Value = crate::json::read(patch).ok()?;
     let metadata = patch.as_object_mut()?.entry("metadata").or_insert_with(|| json!({}));
-    metadata.as_object_mut()?.insert("resourceVersion".into(), version);
-    Some(patch.to_string().into_bytes())
+    metadata.as_object_mut()?.extend(fields);
+    Some(crate::json::escape_for_yaml(&patch.to_string()).into_bytes())
 }
 
 /// Makes a call that writes or deletes an object, and updates `content` from the response.

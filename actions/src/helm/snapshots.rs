@@ -8,7 +8,7 @@ use crate::json::items;
 use crate::objects::{WORKLOADS, are_unique, merge_key};
 use http::Method;
 use ledger::ObjectRef;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -29,6 +29,10 @@ const OTHER_PROTECTED_KINDS: [&str; 8] = [
 
 /// `helm` replaces these maps as a whole, so it also discards an added key.
 const ATOMIC_MAPS: [&str; 4] = ["nodeSelector", "podSelector", "selector", "valueFrom"];
+
+/// How many attempts to patch an object require its resource version. Later ones do not, because an
+/// object whose status changes all the time must still be rolled back. `helm` tries 11 times.
+const MAX_PATCHES_WITH_VERSION: usize = 3;
 
 /// Returns true if somebody else's change of this object prevents a rollback.
 pub fn is_protected(object: &ObjectRef) -> bool {
@@ -79,6 +83,8 @@ pub struct ObjectSnapshot {
     /// The content when `helm` started.
     pub first: Option<Value>,
     pub last: LastContent,
+    /// How often `helm` has tried to patch the object.
+    patches: AtomicUsize,
 }
 
 /// An object as `helm` last found or wrote it. `None` if it is missing, or its content is unknown.
@@ -110,7 +116,10 @@ impl ReleaseSnapshots {
             let read = async { Ok((cluster.path_of(object).await?, cluster.find(object).await?)) };
             if let Some((path, first)) = if_available(read.await)? {
                 let (manifests, last) = (manifests.clone(), LastContent(Mutex::new(first.clone())));
-                by_path.insert(path, ObjectSnapshot { object: object.clone(), manifests, first, last });
+                by_path.insert(
+                    path,
+                    ObjectSnapshot { object: object.clone(), manifests, first, last, patches: 0.into() },
+                );
             }
         }
         let mut hook_paths = BTreeSet::new();
@@ -258,12 +267,16 @@ fn if_available<T>(read: Result<T, ClusterError>) -> Result<Option<T>, ClusterEr
 }
 
 impl<'a> WriteTarget<'a> {
-    /// Returns the current resource version of a protected object, if it exists.
-    pub async fn version(self, cluster: &Cluster) -> Result<Option<Value>, ClusterError> {
+    /// Returns the fields of `metadata` that make a patch fail if somebody changes or deletes its
+    /// protected object first. A patch that arrives late then cannot overwrite a fix.
+    pub async fn preconditions(self, cluster: &Cluster) -> Result<Map<String, Value>, ClusterError> {
         let (WriteTarget::Protected(snapshot) | WriteTarget::Hook(Some(snapshot))) = self else {
-            return Ok(None);
+            return Ok(Map::new());
         };
-        Ok(cluster.find(&snapshot.object).await?.map(|live| live["metadata"]["resourceVersion"].clone()))
+        let Some(live) = cluster.find(&snapshot.object).await? else { return Ok(Map::new()) };
+        let is_busy = snapshot.patches.fetch_add(1, Relaxed) >= MAX_PATCHES_WITH_VERSION;
+        let names: &[&str] = if is_busy { &["uid"] } else { &["uid", "resourceVersion"] };
+        Ok(names.iter().map(|name| (name.to_string(), live["metadata"][name].clone())).collect())
     }
 
     /// Returns where the proxy must record the result of the write, if anywhere.

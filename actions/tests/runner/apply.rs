@@ -53,6 +53,18 @@ pub fn data(env: &Environment) -> Option<Value> {
 }
 
 #[tokio::test]
+async fn a_value_keeps_a_character_that_yaml_reads_as_a_line_break() {
+    let env = Environment::new("runner_apply_line_break").await;
+    let _runner = env.runner("w1").await;
+    applied(&env, &[settings(json!({"text": "old"}))]).await;
+    let mut ask = ask_to_apply(&[]);
+    let file = settings(json!({"text": "one two"})).to_string().replace(' ', r"\u0085");
+    ask.parameters["manifests"] = file.into();
+    env.ends(super::order::submit(&env, ask).await, RequestState::Succeeded).await;
+    assert_eq!(data(&env), Some(json!({"text": "one\u{85}two"})));
+}
+
+#[tokio::test]
 async fn a_file_creates_and_changes_objects_and_the_next_one_removes_what_it_no_longer_has() {
     let env = Environment::new("runner_apply").await;
     env.deployment("checkout", 1).await;

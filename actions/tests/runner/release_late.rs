@@ -56,7 +56,22 @@ async fn change_image(helm: &Helm, image: &str) {
 }
 
 #[tokio::test]
-async fn an_upgrade_repeats_a_write_after_a_conflict() {
+async fn a_late_write_of_an_upgrade_does_not_bring_a_deleted_object_back() {
+    let Some(helm) = patient("release_late_deleted").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    deliver_late(&helm, "/deployments/web");
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    eventually("the failure", async || helm.history().await[0].status == "failed").await;
+    helm.env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "web");
+    helm.env.end(id).await;
+    let has_new_image = |body: &serde_json::Value| body.to_string().contains("shop/app:2");
+    assert!(!helm.env.effects().iter().any(|effect| has_new_image(&effect.body["spec"])));
+}
+
+#[tokio::test]
+async fn an_upgrade_of_an_object_that_changes_all_the_time_finally_requires_no_version() {
     let Some(helm) = Helm::new("release_conflict").await else { return };
     let _runner = helm.env.runner("w1").await;
     let chart = helm.upload("1.0.0", WORKLOAD).await;
@@ -64,9 +79,24 @@ async fn an_upgrade_repeats_a_write_after_a_conflict() {
     let faults = helm.env.practice.faults();
     faults.fail_only("/deployments/web");
     faults.spare_reads(true);
-    faults.fail_next(2, 409);
+    faults.fail_next(3, 409);
     helm.succeeds(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    let patch = helm.env.effects().into_iter().rfind(|effect| effect.body["kind"] == "Deployment");
+    let metadata = &patch.expect("a patch").body["metadata"];
+    assert!(metadata["uid"].is_string() && metadata["resourceVersion"].is_null(), "{metadata}");
     assert_eq!(helm.env.image("web"), "shop/app:2");
+}
+
+#[tokio::test]
+async fn the_preconditions_of_an_update_leave_its_values_unchanged() {
+    let Some(helm) = Helm::new("release_line_break").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", LEVEL).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let chart = helm.upload("1.0.1", &LEVEL.replace("info", r#""one\u0085two""#)).await;
+    helm.succeeds(&format!("helm-upgrade web {chart}")).await;
+    let level = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it");
+    assert_eq!(level["data"]["LEVEL"], "one\u{85}two");
 }
 
 #[tokio::test]

@@ -109,7 +109,10 @@ impl Call {
         if self.content_type.contains("protobuf") {
             return protobuf::value(&self.body).ok_or_else(|| wrong("this kind must be JSON here".into()));
         }
-        match serde_json::from_slice(&self.body) {
+        // A real server also parses JSON as YAML 1.1, which folds this line break into a space.
+        let folded = (self.content_type.contains("yaml"))
+            .then(|| String::from_utf8_lossy(&self.body).replace('\u{85}', " "));
+        match serde_json::from_slice(folded.as_ref().map_or(&self.body[..], String::as_bytes)) {
             Ok(value) => Ok(value),
             Err(_) if self.content_type.contains("yaml") => {
                 serde_saphyr::from_slice(&self.body).map_err(|error| wrong(error.to_string()))
