@@ -30,8 +30,8 @@ const OTHER_PROTECTED_KINDS: [&str; 8] = [
 /// `helm` replaces these maps as a whole, so it also discards an added key.
 const ATOMIC_MAPS: [&str; 4] = ["nodeSelector", "podSelector", "selector", "valueFrom"];
 
-/// How many attempts to patch an object require its resource version. Later ones do not, because an
-/// object whose status changes all the time must still be rolled back. `helm` tries 11 times.
+/// Number of attempts to patch an object that require its resource version. Later ones omit it, so
+/// that frequent changes of the status cannot block `helm`, which gives up after 11 attempts.
 const MAX_PATCHES_WITH_VERSION: usize = 3;
 
 /// Returns true if somebody else's change of this object prevents a rollback.

@@ -25,8 +25,8 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Returns why a change must not be sent again, for example after a crash or a lost answer.
-    /// Like [`Attempt::why_must_not_send`], but a break-glass change also stops the first change.
+    /// Like [`Attempt::why_must_not_send`], for a change that may follow a crash or a lost answer.
+    /// Also refuses the run's first change if the plan could overwrite a newer break-glass change.
     pub async fn why_must_not_repeat(&self, phase: Phase) -> Result<Option<String>> {
         let is_first_change = phase == Phase::Act && !self.has_changed();
         if is_first_change && Box::pin(self.is_overtaken(self.plan())).await? {

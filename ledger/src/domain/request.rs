@@ -304,7 +304,7 @@ impl Request {
         // The cancellation of a temporary change only ends it early, so it is never too late.
         if has_succeeded && self.cancel.is_some() && self.plan.flow.undo != UndoWhen::Always {
             note = match self.plan.steps.is_empty() {
-                true => "somebody has cancelled it, so the external change must not go ahead".into(),
+                true => "the request was cancelled, so the external change must not go ahead".into(),
                 false => format!("{note}; the cancellation came too late"),
             };
         }

@@ -51,7 +51,7 @@ pub struct Connections(Arc<Mutex<OpenConnections>>);
 struct OpenConnections {
     limits: ConnectionLimits,
     open: HashMap<u64, OpenConnection>,
-    /// The open connections in the order of closing, so that a flood needs no search through all.
+    /// The open connections in the order of closing, so that a search can stop early.
     order: BTreeSet<ClosingRank>,
     /// The number of connections from each network, without trusted proxies.
     by_network: HashMap<IpAddr, usize>,
@@ -180,7 +180,7 @@ impl OpenConnections {
                 .filter_map(|rank| self.open.get_key_value(&rank.id))
                 .filter(|(_, entry)| of.is_none_or(|network| !entry.is_proxied && entry.network == network))
         };
-        let unspared = candidates().find(|(_, entry)| !is_spared(entry));
+        let unspared = candidates().find(|(_, entry)| of.is_some() || !is_spared(entry));
         let least = unspared.or_else(|| candidates().next()).map(|(id, _)| *id);
         if let Some(entry) = least.and_then(|id| self.remove(id)) {
             entry.displaced.cancel();
