@@ -38,6 +38,11 @@ pub(crate) fn indented(value: &Value, limit: usize) -> Option<String> {
     written(limit, |out| serde_json::to_writer_pretty(out, value))
 }
 
+/// Returns JSON that a YAML parser reads as the same value.
+pub(crate) fn for_yaml(value: &Value) -> String {
+    escape_for_yaml(&value.to_string())
+}
+
 /// Escapes the characters of a JSON text that YAML 1.1 does not accept or reads as line breaks.
 /// Helm parses JSON as YAML, and so does the API server in a server-side apply.
 pub(crate) fn escape_for_yaml(json: &str) -> String {

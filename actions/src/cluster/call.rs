@@ -134,7 +134,7 @@ impl Cluster {
         let body = match call.body {
             Some((content_type, value)) => {
                 request = request.header(http::header::CONTENT_TYPE, content_type);
-                Body::from(crate::json::escape_for_yaml(&value.to_string()).into_bytes())
+                Body::from(crate::json::for_yaml(value).into_bytes())
             }
             None => Body::empty(),
         };

@@ -6,6 +6,7 @@
 
 use super::names::{HOOK_ANNOTATION, RESOURCE_POLICY_ANNOTATION};
 use super::release::{ChartInfo, Hook, Release, STEP};
+use crate::json::for_yaml;
 use crate::objects::configured;
 use crate::yaml::without_lists;
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -226,8 +227,8 @@ pub fn archive(chart: &Value, key: &str) -> std::io::Result<Vec<u8>> {
     let mut metadata = chart["metadata"].clone();
     metadata["annotations"][STEP] = key.into();
     let mut files = vec![
-        ("chart/Chart.yaml", metadata.to_string()),
-        ("chart/values.yaml", chart["defaults"].to_string()),
+        ("chart/Chart.yaml", for_yaml(&metadata)),
+        ("chart/values.yaml", for_yaml(&chart["defaults"])),
         ("chart/manifests.yaml", text("manifests")),
         ("chart/notes.txt", text("notes")),
         ("chart/templates/all.yaml", r#"{{ .Files.Get "manifests.yaml" }}"#.into()),
@@ -251,8 +252,8 @@ pub fn schema(rendered: &Release) -> Option<Value> {
 pub fn only_values(rendered: &Release, schema: &Value) -> std::io::Result<Vec<u8>> {
     let (name, version) = (&rendered.chart.metadata["name"], &rendered.chart.metadata["version"]);
     pack(&[
-        ("chart/Chart.yaml", json!({"apiVersion": "v2", "name": name, "version": version}).to_string()),
-        ("chart/values.yaml", rendered.chart.values.to_string()),
+        ("chart/Chart.yaml", for_yaml(&json!({"apiVersion": "v2", "name": name, "version": version}))),
+        ("chart/values.yaml", for_yaml(&rendered.chart.values)),
         ("chart/values.schema.json", schema.to_string()),
     ])
 }
@@ -322,6 +323,14 @@ fn tar(files: &[(&str, String)]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_files_for_helm_have_no_character_that_yaml_would_change() {
+        let odd = json!({"text": "a\u{85}b"});
+        let packed = archive(&json!({"metadata": odd, "defaults": odd}), "key").unwrap();
+        let files = std::io::read_to_string(flate2::read::GzDecoder::new(&packed[..])).unwrap();
+        assert_eq!(files.matches(r"a\u0085b").count(), 2);
+    }
 
     #[test]
     fn a_schema_cannot_name_another_file_or_address() {

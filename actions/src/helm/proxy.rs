@@ -147,7 +147,7 @@ impl ApiProxy {
                 }
             }
             match snapshots.why_not_writable(cluster, &parts.method, target).await {
-                Ok(None) => write = Some((snapshots, target.content())),
+                Ok(None) => write = Some((snapshots, target)),
                 Ok(Some(why)) => return Ok(refusal(StatusCode::FORBIDDEN, &why)),
                 Err(error) => return Ok(try_again(&error)),
             }
@@ -167,9 +167,12 @@ impl ApiProxy {
         let deletes = parts.method == Method::DELETE;
         let conditional = with_preconditions(&body, preconditions);
         let is_conditional = conditional.is_some();
-        let call = cluster.forward(parts.method, path, &parts.headers, conditional.unwrap_or(body.into()));
+        let body = escaped_if_yaml(conditional.unwrap_or(body.into()), &parts.headers);
+        let call = cluster.forward(parts.method, path, &parts.headers, body);
         let answer = match write {
-            Some((snapshots, content)) => record_write(snapshots, content.filter(|_| !deletes), call).await,
+            Some((snapshots, target)) => {
+                record_write(snapshots, target.content().filter(|_| !deletes), call).await
+            }
             None if is_cached => self.discover(path, &parts.headers, call).await,
             None => call.await,
         };
@@ -177,6 +180,9 @@ impl ApiProxy {
             Ok(answer) if is_history && answer.status().is_success() => checked(answer, knows).await,
             Ok(answer) if deletes && !answer.status().is_success() => self.remember_refusal(answer).await,
             Ok(mut answer) if is_conditional && answer.status() == StatusCode::CONFLICT => {
+                if let Some((_, target)) = write {
+                    target.count_conflict();
+                }
                 // `helm` repeats a call only after a server error.
                 *answer.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
                 with_retry(answer)
@@ -240,8 +246,8 @@ pub fn is_about_kinds(path: &str) -> bool {
     )
 }
 
-/// Adds fields to the `metadata` of a patch. Returns `None` if there are none, and for a JSON patch,
-/// which is a list.
+/// Adds fields to the `metadata` of a patch. Returns `None` if there are none, and for a JSON
+/// patch, which is a list.
 fn with_preconditions(patch: &[u8], fields: Map<String, Value>) -> Option<Vec<u8>> {
     if fields.is_empty() {
         return None;
@@ -249,7 +255,17 @@ fn with_preconditions(patch: &[u8], fields: Map<String, Value>) -> Option<Vec<u8
     let mut patch: Value = crate::json::read(patch).ok()?;
     let metadata = patch.as_object_mut()?.entry("metadata").or_insert_with(|| json!({}));
     metadata.as_object_mut()?.extend(fields);
-    Some(crate::json::escape_for_yaml(&patch.to_string()).into_bytes())
+    Some(patch.to_string().into_bytes())
+}
+
+/// In a server-side apply, `helm` sends JSON, but the API server parses it as YAML. Without
+/// escapes, it could store other values than the approved ones (G3).
+fn escaped_if_yaml(body: Vec<u8>, headers: &HeaderMap) -> Vec<u8> {
+    let is_yaml = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().ends_with(b"yaml"));
+    match str::from_utf8(&body) {
+        Ok(json) if is_yaml => crate::json::escape_for_yaml(json).into_bytes(),
+        _ => body,
+    }
 }
 
 /// Makes a call that writes or deletes an object, and updates `content` from the response.

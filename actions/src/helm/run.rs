@@ -11,6 +11,7 @@ use super::source;
 use crate::cluster::{Cluster, without_objects};
 use crate::compute::mask_or_omit;
 use crate::json;
+use crate::json::for_yaml;
 use crate::memory::container_limit;
 use crate::objects::Secrets;
 use crate::shorten::truncate_chars;
@@ -187,7 +188,7 @@ async fn render_offline(
 async fn check_values(cluster: &Cluster, rendered: &Release) -> Result<(), String> {
     let Some(schema) = schema(rendered) else { return Ok(()) };
     let chart = only_values(rendered, &schema).map_err(|error| error.to_string())?;
-    render_offline(cluster, &chart, &[], &rendered.config.to_string()).await.map(drop)
+    render_offline(cluster, &chart, &[], &for_yaml(&rendered.config)).await.map(drop)
 }
 
 /// Runs a `helm` command that changes a release. `chart` is the approved chart from the plan, or
@@ -204,7 +205,7 @@ pub async fn change(
         return run(cluster, rules, &arguments(release, command, None), CHANGE_TIMEOUT).await.map(drop);
     }
     let packed = archive(chart, key).map_err(|error| error.to_string())?;
-    let files = [memory_file(&packed), memory_file(chart["values"].to_string().as_bytes())];
+    let files = [memory_file(&packed), memory_file(for_yaml(&chart["values"]).as_bytes())];
     let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
     let options = ["--values", &values_path].map(String::from);
     let arguments = [&arguments(release, command, Some(&path))[..], &options].concat();

@@ -30,9 +30,9 @@ const OTHER_PROTECTED_KINDS: [&str; 8] = [
 /// `helm` replaces these maps as a whole, so it also discards an added key.
 const ATOMIC_MAPS: [&str; 4] = ["nodeSelector", "podSelector", "selector", "valueFrom"];
 
-/// Number of attempts to patch an object that require its resource version. Later ones omit it, so
-/// that frequent changes of the status cannot block `helm`, which gives up after 11 attempts.
-const MAX_PATCHES_WITH_VERSION: usize = 3;
+/// After this many conflicts, patches of an object no longer require its resource version. Frequent
+/// changes of its status would otherwise block `helm`, which gives up after 11 attempts.
+const MAX_CONFLICTS: usize = 3;
 
 /// Returns true if somebody else's change of this object prevents a rollback.
 pub fn is_protected(object: &ObjectRef) -> bool {
@@ -83,8 +83,8 @@ pub struct ObjectSnapshot {
     /// The content when `helm` started.
     pub first: Option<Value>,
     pub last: LastContent,
-    /// How often `helm` has tried to patch the object.
-    patches: AtomicUsize,
+    /// How many patches have failed because the object had just changed.
+    conflicts: AtomicUsize,
 }
 
 /// An object as `helm` last found or wrote it. `None` if it is missing, or its content is unknown.
@@ -118,7 +118,7 @@ impl ReleaseSnapshots {
                 let (manifests, last) = (manifests.clone(), LastContent(Mutex::new(first.clone())));
                 by_path.insert(
                     path,
-                    ObjectSnapshot { object: object.clone(), manifests, first, last, patches: 0.into() },
+                    ObjectSnapshot { object: object.clone(), manifests, first, last, conflicts: 0.into() },
                 );
             }
         }
@@ -274,9 +274,15 @@ impl<'a> WriteTarget<'a> {
             return Ok(Map::new());
         };
         let Some(live) = cluster.find(&snapshot.object).await? else { return Ok(Map::new()) };
-        let is_busy = snapshot.patches.fetch_add(1, Relaxed) >= MAX_PATCHES_WITH_VERSION;
+        let is_busy = snapshot.conflicts.load(Relaxed) >= MAX_CONFLICTS;
         let names: &[&str] = if is_busy { &["uid"] } else { &["uid", "resourceVersion"] };
         Ok(names.iter().map(|name| (name.to_string(), live["metadata"][name].clone())).collect())
+    }
+
+    pub fn count_conflict(self) {
+        if let WriteTarget::Protected(snapshot) | WriteTarget::Hook(Some(snapshot)) = self {
+            snapshot.conflicts.fetch_add(1, Relaxed);
+        }
     }
 
     /// Returns where the proxy must record the result of the write, if anywhere.

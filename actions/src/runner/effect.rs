@@ -168,6 +168,9 @@ pub(super) struct StepOutcome {
     /// Signatures of the objects of a release as `helm` left them. See the module `helm_fixes`.
     #[serde(rename = "release", skip_serializing_if = "BTreeMap::is_empty")]
     pub release_signatures: BTreeMap<String, ObjectSignatures>,
+    /// The objects of a release that existed, but have no signature because a write got no answer.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unconfirmed_objects: Vec<String>,
     /// The number of replicas after the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i64>,

@@ -1,6 +1,7 @@
 //! Executes steps that change a Helm release.
 
 use super::effect::{StepOutcome, step_key};
+use super::helm_fixes::unconfirmed_objects;
 use super::helm_guard::CallGuard;
 use super::helm_history::{
     DEFINITIONS_NOTE, HelmFacts, NewestRevision, StepInHistory, find_in_history, is_approved_revision,
@@ -69,6 +70,7 @@ impl Attempt<'_> {
         let mut outcome = StepOutcome { at: Some(Timestamp::now()), ..StepOutcome::default() };
         if let Some(snapshots) = snapshots.filter(|_| step.phase == Phase::Act) {
             outcome.release_signatures = self.sign_release(&snapshots);
+            outcome.unconfirmed_objects = unconfirmed_objects(&snapshots);
         }
         self.store_result(step.phase, step.index, &result, outcome).await?;
         Ok(result)

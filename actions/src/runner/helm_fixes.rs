@@ -135,7 +135,11 @@ impl Attempt<'_> {
     /// would bring it back. An example is an Ingress. Workloads and their settings should return.
     fn is_switched_off(&self, object: &ObjectRef, ObjectManifests { new, old }: &ObjectManifests) -> bool {
         let is_needed = WORKLOADS.iter().chain(&["ConfigMap", "Secret"]).any(|kind| *kind == object.kind);
-        !is_needed && !new.is_null() && !old.is_null() && self.signatures_of(object).is_some()
+        let outcome = self.record(Phase::Act, 0).and_then(StepOutcome::of).unwrap_or_default();
+        let name = signature_name(object);
+        let existed =
+            outcome.release_signatures.contains_key(&name) || outcome.unconfirmed_objects.contains(&name);
+        !is_needed && !new.is_null() && !old.is_null() && existed
     }
 
     /// Returns a warning if the change has deleted a volume claim that still exists, or else "".
@@ -210,6 +214,13 @@ impl Attempt<'_> {
         }
         Ok(verdict)
     }
+}
+
+/// Returns the value of [`StepOutcome::unconfirmed_objects`].
+pub(super) fn unconfirmed_objects(snapshots: &ReleaseSnapshots) -> Vec<String> {
+    let unconfirmed =
+        snapshots.all().filter(|snapshot| snapshot.first.is_some() && snapshot.last.get().is_none());
+    unconfirmed.map(|snapshot| signature_name(&snapshot.object)).collect()
 }
 
 /// Returns the fields of a pod template that Helm has applied. A field leaves this set when

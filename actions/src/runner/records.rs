@@ -53,8 +53,11 @@ impl Attempt<'_> {
                 (StepState::Failed, StepOutcome { is_denied: true, ..StepOutcome::because(why) })
             }
             StepResult::Unknown(why) => {
-                let release_signatures = done.release_signatures;
-                (StepState::Unknown, StepOutcome { release_signatures, ..StepOutcome::because(why) })
+                let StepOutcome { release_signatures, unconfirmed_objects, .. } = done;
+                (
+                    StepState::Unknown,
+                    StepOutcome { release_signatures, unconfirmed_objects, ..StepOutcome::because(why) },
+                )
             }
             StepResult::Conflict(_) | StepResult::Cancelled(_) => return Ok(()),
         };

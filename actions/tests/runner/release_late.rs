@@ -56,22 +56,23 @@ async fn change_image(helm: &Helm, image: &str) {
 }
 
 #[tokio::test]
-async fn a_late_write_of_an_upgrade_does_not_bring_a_deleted_object_back() {
+async fn neither_a_late_write_nor_the_undo_brings_a_deleted_service_back() {
     let Some(helm) = patient("release_late_deleted").await else { return };
     let _runner = helm.env.runner("w1").await;
-    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    let service = "{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {ports: [{port: 80}]}}";
+    let chart = helm.upload("1.0.0", service).await;
     helm.succeeds(&format!("helm-install web {chart}")).await;
-    deliver_late(&helm, "/deployments/web");
-    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    let chart = helm.upload("1.0.1", &service.replace("80", "81")).await;
+    deliver_late(&helm, "/services/web");
+    let id = helm.env.ask(&format!("helm-upgrade web {chart}")).await;
     eventually("the failure", async || helm.history().await[0].status == "failed").await;
-    helm.env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "web");
-    helm.env.end(id).await;
-    let has_new_image = |body: &serde_json::Value| body.to_string().contains("shop/app:2");
-    assert!(!helm.env.effects().iter().any(|effect| has_new_image(&effect.body["spec"])));
+    helm.env.practice.delete("v1", "Service", Some(NAMESPACE), "web");
+    helm.env.ends(id, RequestState::Failed).await;
+    assert_eq!(helm.env.practice.get("v1", "Service", Some(NAMESPACE), "web"), None);
 }
 
 #[tokio::test]
-async fn an_upgrade_of_an_object_that_changes_all_the_time_finally_requires_no_version() {
+async fn an_update_requires_no_version_after_three_conflicts_but_still_after_throttling() {
     let Some(helm) = Helm::new("release_conflict").await else { return };
     let _runner = helm.env.runner("w1").await;
     let chart = helm.upload("1.0.0", WORKLOAD).await;
@@ -79,24 +80,26 @@ async fn an_upgrade_of_an_object_that_changes_all_the_time_finally_requires_no_v
     let faults = helm.env.practice.faults();
     faults.fail_only("/deployments/web");
     faults.spare_reads(true);
-    faults.fail_next(3, 409);
-    helm.succeeds(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
-    let patch = helm.env.effects().into_iter().rfind(|effect| effect.body["kind"] == "Deployment");
-    let metadata = &patch.expect("a patch").body["metadata"];
-    assert!(metadata["uid"].is_string() && metadata["resourceVersion"].is_null(), "{metadata}");
-    assert_eq!(helm.env.image("web"), "shop/app:2");
+    for (status, image, has_version) in [(409, "shop/app:2", false), (429, "shop/app:3", true)] {
+        faults.fail_next(3, status);
+        helm.succeeds(&format!("helm-upgrade web {chart} --set image={image}")).await;
+        let patch = helm.env.effects().into_iter().rfind(|effect| effect.body["kind"] == "Deployment");
+        let metadata = &patch.expect("a patch").body["metadata"];
+        assert_eq!(metadata["resourceVersion"].is_string(), has_version, "{metadata}");
+        assert_eq!(helm.env.image("web"), image);
+    }
 }
 
 #[tokio::test]
-async fn the_preconditions_of_an_update_leave_its_values_unchanged() {
+async fn a_release_keeps_a_character_that_yaml_reads_as_a_line_break() {
     let Some(helm) = Helm::new("release_line_break").await else { return };
     let _runner = helm.env.runner("w1").await;
-    let chart = helm.upload("1.0.0", LEVEL).await;
-    helm.succeeds(&format!("helm-install web {chart}")).await;
-    let chart = helm.upload("1.0.1", &LEVEL.replace("info", r#""one\u0085two""#)).await;
-    helm.succeeds(&format!("helm-upgrade web {chart}")).await;
-    let level = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it");
-    assert_eq!(level["data"]["LEVEL"], "one\u{85}two");
+    for (action, version) in [("helm-install", "1.0.0"), ("helm-upgrade", "1.0.1")] {
+        let chart = helm.upload(version, &LEVEL.replace("info", &format!(r#""a\u0085{version}""#))).await;
+        helm.succeeds(&format!("{action} web {chart}")).await;
+        let level = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it");
+        assert_eq!(level["data"]["LEVEL"], format!("a\u{85}{version}"));
+    }
 }
 
 #[tokio::test]
