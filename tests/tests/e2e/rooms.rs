@@ -266,7 +266,9 @@ async fn unknown_people_are_refused_privately() {
         assert!(told.to_lowercase().contains("ask"), "{told}");
     }
     let others = rooms.slack().seen_by(&slack::account("ann"), &slack::channel_id("ops"));
-    let shown = others.iter().filter(|message| message.user == slack::BOT).count();
+    let from_petrel = others.iter().filter(|message| message.user == slack::BOT);
+    // On a busy machine, Petrel first tells ann that her answer will follow.
+    let shown = from_petrel.filter(|message| !message.content.text.starts_with("Still looking")).count();
     assert_eq!(shown, 1, "ann sees the card of her request and nothing else: {others:#?}");
     assert_eq!(rooms.env.api("ann").request(&id).await.expect("the request")["state"], "awaiting");
 }
