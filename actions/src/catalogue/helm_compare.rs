@@ -3,7 +3,7 @@
 use super::helm_claims::claim_conditions;
 use super::helm_impact::{add_impact, copied_secrets_warning, diff_of_changes, diff_of_hooks};
 use super::helm_predict::{
-    ApplyMethod, HelmOperation, HookObject, Objects, added_objects, check_definition_owners, check_hooks,
+    ApplyMethod, HelmOperation, HookObject, Objects, added_objects, check_changed_owners, check_hooks,
     check_kinds, check_owners, find_live, hook_objects, is_shown, predict_changes,
 };
 use super::helm_undo::{UndoneCommand, diff_of_undo, predict_undo, warn_of_undo};
@@ -58,6 +58,8 @@ pub async fn compare(
     let is_old = |one: &&HookObject<'_>| old.hooks.contains(one.hook);
     let old_hook_objects: BTreeSet<ObjectRef> =
         hooks.iter().filter(is_old).map(|one| one.object.clone()).collect();
+    // `helm` may change only the objects of the hooks that approvers see.
+    hooks.retain(|one| is_shown(operation, one.hook, old, new));
     let all = old_objects.keys().chain(new_objects.keys()).chain(hooks.iter().map(|one| &one.object));
     let objects: Vec<ObjectRef> =
         [release].into_iter().chain(all.collect::<BTreeSet<_>>()).cloned().collect();
@@ -72,9 +74,7 @@ pub async fn compare(
     let copies = run_cpu_bound(bytes, || Secrets::of([&old.config, &transition.recent_values, &new.config]));
     let changes = predict_changes(context, operation, &old_objects, &new_objects, apply_method).await;
     let changes = changes.map_err(|error| without_copies(error, &copies))?;
-    if operation == HelmOperation::Install {
-        check_definition_owners(context, &changes)?;
-    }
+    check_changed_owners(operation, context.target, &changes)?;
     let mut diff =
         run_cpu_bound(bytes, || diff_of_changes(namespace, &changes, &old.config, &new.config, &copies));
     let is_same_chart = old.chart_name() == new.chart_name() && old.hooks == new.hooks;
@@ -86,7 +86,6 @@ pub async fn compare(
             release.name
         )));
     }
-    hooks.retain(|one| is_shown(operation, one.hook, old, new));
     hooks.iter().try_for_each(|hook| require_name(&hook.object))?;
     check_kinds(context, &old_objects, &new_objects, &hooks).await?;
     check_hooks(context, &changes, &old_hook_objects, &mut hooks).await?;

@@ -188,23 +188,35 @@ pub async fn check_owners(context: &PlanContext<'_>, added: &[ObjectRef]) -> Res
     Ok(())
 }
 
-/// Returns true if an object has the label and the annotations of a release.
-/// Fails if an installation would change a definition of another release, as its `crds/` can.
-pub fn check_definition_owners(context: &PlanContext<'_>, changes: &[ObjectChange]) -> Result<()> {
-    for ObjectChange { object, before, .. } in changes.iter().filter(|change| change.object.kind == CRD_KIND)
-    {
-        if let Some(owner) = before["metadata"]["annotations"][RELEASE_NAME_ANNOTATION].as_str()
-            && !belongs_to(before, context.target)
-        {
-            return Err(PlanError::Invalid(format!(
-                "{CRD_KIND} {} belongs to release {owner}; remove it from this chart",
-                object.name
-            )));
+/// Fails if a command would change or delete an object of another release. `helm` does not check
+/// that for the definitions in `crds/`, or for objects that the release had before.
+pub fn check_changed_owners(
+    operation: HelmOperation,
+    release: &ledger::Target,
+    changes: &[ObjectChange],
+) -> Result<()> {
+    let own_namespace = release.namespace.as_deref();
+    for ObjectChange { object, before, .. } in changes {
+        let annotation = |name: &str| before["metadata"]["annotations"][name].as_str();
+        let Some(owner) = annotation(RELEASE_NAME_ANNOTATION) else { continue };
+        let namespace = annotation(RELEASE_NAMESPACE_ANNOTATION).or(own_namespace);
+        if (owner, namespace) != (release.name.as_str(), own_namespace) {
+            let advice = match operation {
+                HelmOperation::Install => "remove it from this chart".into(),
+                _ => format!(
+                    "annotate it with {RESOURCE_POLICY_ANNOTATION}={KEEP}, then upgrade release {} to a chart without it",
+                    release.name
+                ),
+            };
+            let (object, namespace) = (label(object, own_namespace), namespace.unwrap_or_default());
+            let why = format!("{object} belongs to release {owner} in namespace {namespace}; {advice}");
+            return Err(PlanError::Invalid(why));
         }
     }
     Ok(())
 }
 
+/// Returns true if an object has the label and the annotations of a release.
 fn belongs_to(live: &Value, release: &ledger::Target) -> bool {
     let (labels, annotations) = (&live["metadata"]["labels"], &live["metadata"]["annotations"]);
     labels[MANAGED_BY_LABEL] == MANAGED_BY_HELM

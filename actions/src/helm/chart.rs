@@ -152,6 +152,15 @@ pub fn check_places(release: &Release) -> Result<(), String> {
     {
         return Err("the chart has a hook among its ordinary manifests; check the names of its files".into());
     }
+    // `helm` reads the events of a hook before Petrel normalizes the manifest. So text after `---`
+    // can supply other events than the normalized manifest has.
+    let agrees = |hook: &Hook| parsed(&hook.manifest).all(|document| events_of(&document) == hook.events);
+    if !release.hooks.iter().all(agrees) {
+        return Err(format!(
+            "the events of a hook differ from its annotation {HOOK_ANNOTATION}; \
+             check the chart's templates for text after ---"
+        ));
+    }
     // Allow only CustomResourceDefinitions in the folder `crds/`, because `helm` does not check who
     // owns the objects there.
     let is_definition = |document: Value| {
@@ -164,6 +173,13 @@ pub fn check_places(release: &Release) -> Result<(), String> {
         );
     }
     Ok(())
+}
+
+/// Returns the events in the annotation of a hook, as `helm` spells them in a release.
+fn events_of(document: &Value) -> Vec<String> {
+    let annotation = document["metadata"]["annotations"][HOOK_ANNOTATION].as_str().unwrap_or_default();
+    // `test-success` is the name that Helm 2 had for `test`.
+    annotation.split(',').map(|event| event.trim().to_lowercase().replace("test-success", "test")).collect()
 }
 
 /// Returns the documents that `helm uninstall` deletes: all without any resource policy.
@@ -367,6 +383,23 @@ mod tests {
         assert!(
             check(&json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"Annotationſ": {}}})).is_err()
         );
+    }
+
+    #[test]
+    fn a_hook_has_the_events_of_its_annotation() {
+        for (annotation, events, is_accepted) in [
+            (json!("Pre-Install, post-upgrade"), &["pre-install", "post-upgrade"][..], true),
+            (json!("test-success"), &["test"], true),
+            (json!("test,pre-upgrade"), &["test"], false),
+            (Value::Null, &["test"], false),
+        ] {
+            let manifest =
+                format!("---\n{}\n", json!({"metadata": {"annotations": {"helm.sh/hook": annotation}}}));
+            let events = events.iter().map(ToString::to_string).collect();
+            let hooks = vec![Hook { manifest, events, ..Hook::default() }];
+            let checked = check_places(&Release { hooks, ..Release::default() });
+            assert_eq!(checked.is_ok(), is_accepted, "{annotation}");
+        }
     }
 
     #[test]

@@ -114,6 +114,29 @@ async fn a_chart_cannot_hide_objects_in_a_list() {
 }
 
 #[tokio::test]
+async fn a_chart_cannot_disguise_an_object_as_a_test() {
+    let Some(helm) = Helm::new("charts_disguise").await else { return };
+    let test = "{apiVersion: v1, kind: Pod, metadata: {name: test, annotations: {helm.sh/hook: test}}}";
+    let chart = helm.upload("1.0.0", &format!("{WORKLOAD}--- --- {test}{LEVEL}")).await;
+    let refused = helm.env.refused(&format!("helm-install web {chart}")).await;
+    assert!(refused.contains("events of a hook differ"), "{refused}");
+}
+
+#[tokio::test]
+async fn helm_may_not_change_the_object_of_a_hook_that_the_card_leaves_out() {
+    let Some(helm) = Helm::new("charts_unseen_hook").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let test = hook("hook-succeeded").replace("pre-install", "test");
+    let chart = helm.upload("1.0.0", &format!("{WORKLOAD}---{test}")).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set replicas=2")).await;
+    helm.env.ends(id, RequestState::Succeeded).await;
+    let plan = helm.env.view(id).await.request.plan.clone();
+    assert!(!plan.diff.contains("level"), "{}", plan.diff);
+    assert!(plan.objects().iter().all(|object| object.name != "level"), "{:?}", plan.objects());
+}
+
+#[tokio::test]
 async fn a_chart_cannot_hide_an_object_by_the_spelling_of_its_kind() {
     let Some(helm) = Helm::new("charts_spelling").await else { return };
     create_level(&helm.env, json!({}));
@@ -435,6 +458,36 @@ async fn a_new_version_of_a_chart_is_an_upgrade_even_with_the_same_objects() {
     let _runner = helm.env.runner("w1").await;
     helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", LEVEL).await)).await;
     helm.succeeds(&format!("helm-upgrade web {}", helm.upload("1.1.0", LEVEL).await)).await;
+}
+
+#[tokio::test]
+async fn a_release_leaves_an_object_alone_that_another_release_has_taken_over() {
+    let Some(helm) = Helm::new("charts_taken_over").await else { return };
+    let (env, runner) = (&helm.env, helm.env.runner("w1").await);
+    let both = helm.upload("1.0.0", &format!("{WORKLOAD}---{LEVEL}")).await;
+    helm.succeeds(&format!("helm-install web {both}")).await;
+    runner.stop().await;
+    let approved = env.ask("helm-uninstall web").await;
+    let annotate = |name: &str, value: &str| {
+        let mut live = env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("the object");
+        live["metadata"]["annotations"][name] = value.into();
+        env.practice.apply(live);
+    };
+    annotate("meta.helm.sh/release-name", "other");
+    let _runner = env.runner("w2").await;
+    let note = env.ends(approved, RequestState::Failed).await;
+    assert!(note.contains("ConfigMap level belongs to release other"), "{note}");
+    let drop_it = format!("helm-upgrade web {}", helm.upload("1.1.0", WORKLOAD).await);
+    for line in [&drop_it, &format!("helm-upgrade web {both} --set replicas=2")] {
+        let refused = env.refused(line).await;
+        assert!(refused.contains("belongs to release other"), "{refused}");
+    }
+
+    // The advice in the refusal works.
+    annotate("helm.sh/resource-policy", "keep");
+    helm.succeeds(&drop_it).await;
+    helm.succeeds("helm-uninstall web").await;
+    assert_eq!(level(env), Some("info".into()));
 }
 
 #[tokio::test]

@@ -359,6 +359,10 @@ async fn people_are_asked_again_if_a_forged_history_makes_an_upgrade_delete_more
     helm.succeeds(&format!("helm-install web {chart}")).await;
     helm.succeeds(&format!("helm-install other {level}")).await;
     runner.stop().await;
+    // Petrel would refuse to delete an object of another release, so remove its marks.
+    let mut unowned = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("the object");
+    unowned["metadata"]["annotations"] = serde_json::json!({});
+    helm.env.practice.apply(unowned);
     let id = helm.env.ask(&format!("helm-upgrade web {chart} --set replicas=2")).await;
     helm.forge_history();
     let _runner = helm.env.runner("w2").await;
