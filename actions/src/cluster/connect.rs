@@ -115,7 +115,7 @@ impl Connection {
             return self.renew_with_timeout(version).await?.send(Request::from_parts(parts, body)).await;
         }
         let answer = client.send(Request::from_parts(parts, body)).await?;
-        match again.filter(|_| answer.status() == StatusCode::UNAUTHORIZED) {
+        match again.filter(|_| client.needs_renewal_after(answer.status())) {
             Some(again) => self.renew_with_timeout(version).await?.send(again).await,
             None => Ok(answer),
         }
@@ -160,9 +160,16 @@ struct SignedIn {
     secrets: Vec<SecretString>,
     /// kube reads this file again from time to time.
     token_file: Option<String>,
+    is_anonymous: bool,
 }
 
 impl SignedIn {
+    /// Returns true after 401. A client without credentials, for example from a half-written
+    /// kubeconfig, gets 403 instead.
+    fn needs_renewal_after(&self, status: StatusCode) -> bool {
+        status == StatusCode::UNAUTHORIZED || self.is_anonymous && status == StatusCode::FORBIDDEN
+    }
+
     /// Sends a request. Hides the credentials in an error response, because a gateway can repeat
     /// them (G12).
     async fn send(&self, request: Request<Body>) -> Result<Response<Body>, kube::Error> {
@@ -204,15 +211,21 @@ fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) 
     let valid_until = runtime.block_on(sign_in(&mut kube.auth_info, takes)).map_err(|why| {
         format!("cannot sign in: the credentials plugin of the kubeconfig {why}; run it by hand to see why")
     })?;
+    let auth = &kube.auth_info;
+    if auth.token.as_ref().is_some_and(|token| token.expose_secret().is_empty()) {
+        return Err("cannot sign in: the token is empty; check the cluster's token_file or kubeconfig".into());
+    }
+    let (secrets, token_file) = (secrets_of(auth), auth.token_file.clone());
+    let has_certificate = auth.client_certificate.is_some() || auth.client_certificate_data.is_some();
+    let is_anonymous = secrets.is_empty() && token_file.is_none() && !has_certificate;
     kube.read_timeout = silence;
     // Restart the read timeout with each call, so that idle connections stay open.
     kube.reset_reader_on_write = true;
-    let (secrets, token_file) = (secrets_of(&kube.auth_info), kube.auth_info.token_file.clone());
     let client = Client::try_from(kube).map_err(|error| match error {
         kube::Error::Auth(error) => sign_in_failed(&error),
         error => format!("cannot connect: {}", error_chain(&error)),
     })?;
-    Ok(SignedIn { client: client.with_valid_until(valid_until), secrets, token_file })
+    Ok(SignedIn { client: client.with_valid_until(valid_until), secrets, token_file, is_anonymous })
 }
 
 /// Runs the credentials plugin of a kubeconfig, and uses its output as the credentials.
@@ -398,6 +411,61 @@ VUmb5Dy6BcO1U88hjOE2poIwk0bwiskgLScGqJfCM8aK8wwl8wk=
         let [as_petrel, as_people] = both.await.unwrap();
         as_petrel.unwrap();
         assert!(as_people.unwrap_err().contains("as-groups"));
+    }
+
+    /// Starts a server that refuses anonymous calls like an API server. Returns its address.
+    async fn server_with_token(valid: &'static str) -> String {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        let answer = move |request: Request<_>| async move {
+            let header = request.headers().get("authorization").map(|header| header.to_str().unwrap());
+            let status = match header.and_then(|header| header.strip_prefix("Bearer ")) {
+                None => 403,
+                Some(token) if token == valid => 200,
+                Some(_) => 401,
+            };
+            Response::builder().status(status).body(String::new())
+        };
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let (stream, service) =
+                    (hyper_util::rt::TokioIo::new(stream), hyper::service::service_fn(answer));
+                tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(stream, service));
+            }
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn a_client_recovers_from_credentials_that_were_briefly_missing() {
+        install_tls();
+        let (dir, server) = (tempfile::tempdir().unwrap(), server_with_token("new").await);
+        let file = dir.path().join("kubeconfig");
+        let write = |token: Value| {
+            let kubeconfig = json!({
+                "current-context": "x",
+                "contexts": [{"name": "x", "context": {"cluster": "x", "user": "x"}}],
+                "clusters": [{"name": "x", "cluster": {"server": server}}],
+                "users": [{"name": "x", "user": {"token": token}}],
+            });
+            std::fs::write(&file, kubeconfig.to_string()).unwrap();
+        };
+        for (missing, expected) in [(json!(""), "the token is empty"), (Value::Null, "403")] {
+            write("old".into());
+            let config = serde_json::from_value(json!({"name": "x", "kubeconfig": file})).unwrap();
+            let runtime = Handle::current();
+            let client =
+                tokio::task::spawn_blocking(move || client(&config, &runtime)).await.unwrap().unwrap();
+            let call = async || match client.send(Request::get("/api").body(Body::empty()).unwrap()).await {
+                Ok(answer) => answer.status().to_string(),
+                Err(error) => error_chain(&error),
+            };
+            write(missing);
+            let refused = call().await;
+            assert!(refused.contains(expected), "{refused}");
+            write("new".into());
+            assert_eq!(call().await, "200 OK");
+        }
     }
 
     #[tokio::test]
