@@ -2,6 +2,7 @@
 //! These tools apply their manifests regularly, so a change of the live object may not last.
 
 mod fields;
+mod ignored;
 mod owner;
 mod pause;
 

@@ -1,6 +1,7 @@
 //! Finds the GitOps tool that manages an object, and predicts when it reverts a change.
 
 use super::fields::{differs, may_override, overrides};
+use super::ignored::{without_ignored_by_application, without_ignored_by_release};
 use crate::cluster::{Cluster, ClusterError, is_dns_subdomain, may_be_shortened};
 use crate::json::items;
 use jiff::SignedDuration;
@@ -196,10 +197,10 @@ impl Owner {
             return None;
         }
         let spec = &source.unwrap_or(&Value::Null)["spec"];
-        let ignores = |list: &Value| self.reverts(object, &without(change, list, object)).is_none();
         let (when, within_s) = match self.tool {
             Tool::ArgoCd => {
-                let (policy, is_ignored) = (&spec["syncPolicy"], ignores(&spec["ignoreDifferences"]));
+                let compared = without_ignored_by_application(spec, object, change);
+                let (policy, is_ignored) = (&spec["syncPolicy"], self.reverts(object, &compared).is_none());
                 let mut options = items(&policy["syncOptions"]);
                 if is_ignored && options.any(|option| option == "RespectIgnoreDifferences=true") {
                     return None;
@@ -214,10 +215,9 @@ impl Owner {
             }
             Tool::Kustomization => next_reconciliation(spec),
             Tool::HelmRelease => {
-                let detection = &spec["driftDetection"];
-                let detects = detection["mode"] == "enabled"
+                let detects = spec["driftDetection"]["mode"] == "enabled"
                     && !has_flux_option(object, "helm.toolkit.fluxcd.io/driftDetection", "disabled")
-                    && !ignores(&detection["ignore"]);
+                    && self.reverts(object, &without_ignored_by_release(spec, object, change)).is_some();
                 match source {
                     None => ("at the next upgrade, or earlier if drift detection is on".to_string(), None),
                     Some(_) if detects => next_reconciliation(spec),
@@ -370,38 +370,6 @@ fn next_reconciliation(spec: &Value) -> (String, Option<u32>) {
         Some(minutes) => format!("within {minutes} minutes"),
     };
     (when, within_s.map(|seconds| seconds.min(MAX_WAIT_S)))
-}
-
-/// Returns the change without the fields that the GitOps tool ignores in this object.
-/// `ignored` is the list of ignored fields in an Application or a HelmRelease.
-pub fn without(change: &Value, ignored: &Value, object: &Value) -> Value {
-    let mut left = change.clone();
-    for entry in items(ignored) {
-        let target = entry.get("target").unwrap_or(entry);
-        let fits = |field: &str, own: &Value| {
-            let wanted = target[field].as_str().unwrap_or("*");
-            wanted == "*" || wanted.is_empty() || *own == wanted
-        };
-        let metadata = &object["metadata"];
-        if !fits("kind", &object["kind"])
-            || !fits("name", &metadata["name"])
-            || !fits("namespace", &metadata["namespace"])
-        {
-            continue;
-        }
-        let lists = ["jsonPointers", "jqPathExpressions", "paths"];
-        let paths = lists.iter().filter_map(|list| entry[*list].as_array()).flatten();
-        for path in paths.filter_map(Value::as_str) {
-            // Convert jq paths such as `.spec.replicas` to JSON pointers.
-            let pointer = if path.starts_with('.') { path.replace('.', "/") } else { path.to_string() };
-            if let Some((parent, field)) = pointer.rsplit_once('/')
-                && let Some(Value::Object(fields)) = left.pointer_mut(parent)
-            {
-                fields.remove(field);
-            }
-        }
-    }
-    left
 }
 
 #[cfg(test)]

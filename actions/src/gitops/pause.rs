@@ -4,7 +4,8 @@
 //! The annotation stores the requests that need the pause, and the setting before the pause.
 //! When the last request ends, Petrel restores the setting.
 
-use super::owner::{IN_CLUSTER, Owner, Tool, leaves_settings_unknown, may_be_remote, without};
+use super::ignored::without_ignored_by_set;
+use super::owner::{IN_CLUSTER, Owner, Tool, leaves_settings_unknown, may_be_remote};
 use super::{above, change, operated};
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
@@ -168,7 +169,7 @@ pub async fn to_pause(
             Some(set) => default_if_absent(cluster.get(&set).await).map_err(failed)?,
             None => Value::Null,
         };
-        let left = without(&spec, &set["spec"]["ignoreApplicationDifferences"], &source);
+        let left = without_ignored_by_set(&set["spec"], &source, &spec);
         if left.pointer(setting(&found.kind).0).is_some()
             && let Some(warning) = why_pause_ends(cluster, &source, &spec).await.map_err(failed)?
         {

@@ -14,6 +14,27 @@ pub enum Requirement {
 }
 
 impl Requirement {
+    fn parse(text: &str) -> Option<Requirement> {
+        if let Some((head, values)) = text.trim().strip_suffix(')').and_then(|text| text.split_once('(')) {
+            let values = values.split(',').map(word).collect::<Option<_>>()?;
+            return match head.split_whitespace().collect::<Vec<_>>()[..] {
+                [key, "in"] => Some(Requirement::In(word(key)?, values)),
+                [key, "notin"] => Some(Requirement::NotIn(word(key)?, values)),
+                _ => None,
+            };
+        }
+        if let Some((key, value)) = text.split_once("!=") {
+            return Some(Requirement::NotIn(word(key)?, vec![word(value)?]));
+        }
+        if let Some((key, value)) = text.split_once("==").or_else(|| text.split_once('=')) {
+            return Some(Requirement::In(word(key)?, vec![word(value)?]));
+        }
+        match text.trim().strip_prefix('!') {
+            Some(key) => word(key).map(Requirement::Absent),
+            None => word(text).map(Requirement::Exists),
+        }
+    }
+
     fn matches(&self, labels: &Value) -> bool {
         let value = |key: &String| labels[key].as_str();
         match self {
@@ -27,6 +48,13 @@ impl Requirement {
             Requirement::Absent(key) => value(key).is_none(),
         }
     }
+}
+
+/// Returns a key or a value without the spaces around it, or `None` if it is empty or not valid.
+fn word(text: &str) -> Option<String> {
+    let word = text.trim();
+    let is_valid = word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
+    (is_valid && !word.is_empty()).then(|| word.into())
 }
 
 /// A label selector. Without requirements, it matches everything.
@@ -56,6 +84,20 @@ impl Selector {
             });
         }
         Some(Selector(requirements))
+    }
+
+    /// Parses a selector such as `app=checkout,tier in (a,b),!canary`.
+    /// Returns `None` if it is not valid, has an empty value, or compares numbers.
+    pub fn parse(text: &str) -> Option<Selector> {
+        if text.trim().is_empty() {
+            return Some(Selector::default());
+        }
+        let mut is_in_list = false;
+        let parts = text.split(|c| {
+            is_in_list = c == '(' || is_in_list && c != ')';
+            c == ',' && !is_in_list
+        });
+        parts.map(Requirement::parse).collect::<Option<_>>().map(Selector)
     }
 
     /// Returns true if the labels match. `labels` is an object of strings, or null.
@@ -96,6 +138,7 @@ mod tests {
             {"key": "zone", "operator": "NotIn", "values": ["z"]}, {"key": "team", "operator": "Exists"}]}))
         .unwrap();
         assert_eq!(selector.to_string(), "app=checkout,tier in (a,b),!canary,zone!=z,team");
+        assert_eq!(Selector::parse(&selector.to_string()).as_ref(), Some(&selector));
         assert!(selector.matches(&json!({"app": "checkout", "tier": "b", "team": "x"})));
         assert!(!selector.matches(&json!({"app": "checkout", "tier": "c", "team": "x"})));
         assert!(!selector.matches(&json!({"app": "checkout", "tier": "b", "team": "x", "canary": "1"})));
@@ -107,6 +150,7 @@ mod tests {
     fn an_empty_selector_matches_everything_and_a_missing_or_invalid_one_nothing() {
         assert!(Selector::of(&json!({})).unwrap().matches(&Value::Null));
         assert_eq!(Selector::of(&Value::Null), None);
+        assert_eq!(["a>1", "a,", "a near (b)", "a in (b", "!a=b"].map(Selector::parse), [const { None }; 5]);
         assert_eq!(Selector::of(&json!({"matchExpressions": [{"key": "a", "operator": "Near"}]})), None);
     }
 }

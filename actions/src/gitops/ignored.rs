@@ -1,0 +1,121 @@
+//! Removes the fields that a GitOps tool ignores from a change.
+//! Each tool has its own way to select the objects of a rule. A rule that Petrel cannot read
+//! selects nothing, so Petrel then expects the tool to revert the change.
+
+use crate::glob;
+use crate::json::items;
+use crate::objects::Selector;
+use ledger::api_group;
+use regex::Regex;
+use serde_json::Value;
+
+/// Applies `ignoreDifferences` in the `spec` of an Application. A missing group is the core group.
+pub fn without_ignored_by_application(spec: &Value, object: &Value, change: &Value) -> Value {
+    let selects = |rule: &&Value| {
+        glob::matches(text(&rule["group"]), api_group(text(&object["apiVersion"])))
+            && glob::matches(text(&rule["kind"]), text(&object["kind"]))
+            && ["name", "namespace"].iter().all(|field| is_unset_or_same(rule, object, field))
+    };
+    without(change, items(&spec["ignoreDifferences"]).filter(selects))
+}
+
+/// Applies `ignoreApplicationDifferences` in the `spec` of an ApplicationSet.
+pub fn without_ignored_by_set(spec: &Value, application: &Value, change: &Value) -> Value {
+    let rules = items(&spec["ignoreApplicationDifferences"]);
+    without(change, rules.filter(|rule| is_unset_or_same(rule, application, "name")))
+}
+
+/// Applies `driftDetection.ignore` in the `spec` of a HelmRelease.
+pub fn without_ignored_by_release(spec: &Value, object: &Value, change: &Value) -> Value {
+    let rules = items(&spec["driftDetection"]["ignore"]);
+    without(change, rules.filter(|rule| flux_selects(&rule["target"], object)))
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn is_unset_or_same(rule: &Value, object: &Value, field: &str) -> bool {
+    text(&rule[field]).is_empty() || rule[field] == object["metadata"][field]
+}
+
+/// Returns true if an object matches the regular expressions and the selectors of a `target`.
+fn flux_selects(target: &Value, object: &Value) -> bool {
+    let (metadata, api_version) = (&object["metadata"], text(&object["apiVersion"]));
+    let names = [
+        ("group", api_group(api_version)),
+        ("version", api_version.rsplit('/').next().unwrap_or_default()),
+        ("kind", text(&object["kind"])),
+        ("name", text(&metadata["name"])),
+        ("namespace", text(&metadata["namespace"])),
+    ];
+    let name_matches = |(field, own): (&str, &str)| match text(&target[field]) {
+        "" => true,
+        pattern => Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|regex| regex.is_match(own)),
+    };
+    let selector_matches = |(field, place): (&str, &str)| {
+        Selector::parse(text(&target[field])).is_some_and(|selector| selector.matches(&metadata[place]))
+    };
+    let selectors = [("labelSelector", "labels"), ("annotationSelector", "annotations")];
+    names.into_iter().all(name_matches) && selectors.into_iter().all(selector_matches)
+}
+
+fn without<'a>(change: &Value, rules: impl Iterator<Item = &'a Value>) -> Value {
+    let mut left = change.clone();
+    let lists = rules.flat_map(|rule| ["jsonPointers", "jqPathExpressions", "paths"].map(|list| &rule[list]));
+    for path in lists.flat_map(items).map(text) {
+        // Convert jq paths such as `.spec.replicas` to JSON pointers.
+        let pointer = if path.starts_with('.') { path.replace('.', "/") } else { path.to_string() };
+        if let Some((parent, field)) = pointer.rsplit_once('/')
+            && let Some(Value::Object(fields)) = left.pointer_mut(parent)
+        {
+            fields.remove(field);
+        }
+    }
+    left
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn is_ignored(apply: fn(&Value, &Value, &Value) -> Value, spec: &Value) -> bool {
+        let metadata = json!({"name": "checkout", "namespace": "shop", "labels": {"tier": "web"}});
+        let object = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata});
+        apply(spec, &object, &json!({"spec": {"replicas": 6}})) == json!({"spec": {}})
+    }
+
+    #[test]
+    fn argo_cd_needs_the_group_and_the_kind_of_an_object() {
+        for (mut rule, expected) in [
+            (json!({"group": "apps", "kind": "Deployment", "name": "checkout", "namespace": "shop"}), true),
+            (json!({"group": "*", "kind": "Deploy*"}), true),
+            (json!({"kind": "Deployment"}), false),
+            (json!({"group": "argoproj.io", "kind": "*"}), false),
+            (json!({"group": "apps", "kind": "Deployment", "name": "*"}), false),
+        ] {
+            rule["jsonPointers"] = json!(["/spec/replicas"]);
+            let spec = json!({"ignoreDifferences": [rule]});
+            assert_eq!(is_ignored(without_ignored_by_application, &spec), expected, "{spec}");
+        }
+    }
+
+    #[test]
+    fn flux_selects_objects_with_regular_expressions_and_labels() {
+        for (target, expected) in [
+            (Value::Null, true),
+            (json!({"kind": "Deployment|StatefulSet", "name": "check.*", "version": "v1"}), true),
+            (json!({"labelSelector": "tier in (web, db)"}), true),
+            (json!({"name": "check"}), false),
+            (json!({"name": "*"}), false),
+            (json!({"group": "argoproj.io"}), false),
+            (json!({"kind": "Deployment", "labelSelector": "autoscaled=true"}), false),
+            (json!({"annotationSelector": "tier=web"}), false),
+        ] {
+            let spec =
+                json!({"driftDetection": {"ignore": [{"target": target, "paths": ["/spec/replicas"]}]}});
+            assert_eq!(is_ignored(without_ignored_by_release, &spec), expected, "{spec}");
+        }
+    }
+}
