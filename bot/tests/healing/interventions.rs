@@ -8,7 +8,9 @@ use heal::react::assign_events::EventAssigner;
 use heal::react::people::Intervention::{self, HandBack, TakeOver};
 use jiff::SignedDuration;
 use ledger::{Actor, Refusal, incident::End};
+use ledger::{KnownObject, ObjectDetails, SeenObject, SeenObjects};
 use serde_json::json;
+use std::collections::BTreeMap;
 
 fn silence(minutes: i64) -> Intervention {
     Intervention::Silence { lasts: SignedDuration::from_mins(minutes), why: "known".into() }
@@ -161,6 +163,47 @@ async fn an_alert_expires_if_its_sender_stops_repeating_it() {
     ledger::testing::recover_at(&sim.app.ledger, sim.now).await;
     lost_end::end_expired(&sim.app.healer, sim.now).await.unwrap();
     assert_eq!(firing(&sim).await, 1, "Petrel may have missed the repetitions");
+}
+
+#[tokio::test]
+async fn a_finding_ends_if_its_agent_disappears_with_the_pod_or_the_node() {
+    for (kind, namespace, name) in [("Pod", Some("shop"), "checkout-0"), ("Node", None, "node-1")] {
+        let mut sim = Simulation::new(&format!("healing_lost_{}", kind.to_lowercase())).await;
+        let (store, healer) = (sim.app.ledger.clone(), sim.app.healer.clone());
+        let source = json!({"node": "node-1", "namespace": "shop", "pod": "checkout-0"});
+        let finding = json!({"id": "1", "rule": "panic", "severity": 3, "source": source, "per": {},
+            "labels": {}, "summary": "a panic", "lines": [], "started": sim.now});
+        let report = serde_json::from_value(json!({"findings": [finding], "patterns": []})).unwrap();
+        let context = IntakeContext { scope: AllowedClusters::Any(Some("dead")), received: sim.now };
+        let batch = heal::intake::patrol::receive(&store, report, context).await.unwrap();
+        store_events(&healer, "test", Deduplicate::ByContent, batch, sim.now).await.unwrap();
+        assert_eq!(firing(&sim).await, 1);
+
+        let object = KnownObject {
+            cluster: "dead".into(),
+            kind: kind.into(),
+            namespace: namespace.map(String::from),
+            name: name.into(),
+            uid: uuid::Uuid::new_v4(),
+            owner: None,
+            labels: BTreeMap::new(),
+            images: Vec::new(),
+            details: ObjectDetails::default(),
+            created_at: sim.now,
+            changed_at: sim.now,
+            gone_at: None,
+        };
+        let deleted = SeenObjects { seen: Vec::new(), gone: vec![object.uid] };
+        let seen = vec![SeenObject { object, digest: 1, configurations: Vec::new() }];
+        let (unknown, exists) = (SeenObjects::default(), SeenObjects { seen, gone: Vec::new() });
+        let lease = store.take_lease("watcher", "test", ledger::testing::PATIENCE).await.unwrap().unwrap();
+        for (batch, expected) in [(unknown, 1), (exists, 1), (deleted, 0)] {
+            sim.advance_minutes(10);
+            store.store_inventory(&lease, "dead", &batch, sim.now).await.unwrap();
+            lost_end::end_expired(&healer, sim.now).await.unwrap();
+            assert_eq!(firing(&sim).await, expected, "{batch:?}");
+        }
+    }
 }
 
 #[tokio::test]

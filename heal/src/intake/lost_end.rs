@@ -1,13 +1,14 @@
 //! Ends alerts whose end Petrel has never received. Otherwise their incident stays open for ever.
 //!
 //! Alertmanager reports no end while it silences an alert. Restoring a backup loses ends too.
+//! An agent of log patrol reports no ends if it disappears with its node.
 
 use super::kubernetes::watcher_event;
 use crate::healer::Healer;
 use jiff::{SignedDuration, Timestamp};
-use ledger::event::{Event, EventState, Origin, WATCHER_SOURCE};
+use ledger::event::{Event, EventState, Origin, Subject, WATCHER_SOURCE};
 use ledger::incident::Alert;
-use ledger::{IncidentId, NewEvent, Result, Ticker};
+use ledger::{IncidentId, InventoryFilter, NewEvent, Result, Ticker};
 use std::time::Duration;
 
 /// An alert of Alertmanager or Grafana expires if its sender does not repeat it within this time.
@@ -30,24 +31,56 @@ pub async fn work(healer: Healer) {
     }
 }
 
-/// Ends the alerts that Alertmanager or Grafana no longer repeat.
+/// Ends the alerts that Alertmanager or Grafana no longer repeat, and the findings in the logs of
+/// deleted pods and nodes.
 pub async fn end_expired(healer: &Healer, now: Timestamp) -> Result<()> {
     if healer.ledger.recovery().await?.within(GRACE_PERIOD, now).is_some() {
         return Ok(());
     }
     let is_old = |at: Timestamp| now.duration_since(at) > EXPIRES_AFTER;
     for (alert, event) in healer.ledger.firing_alerts(None).await? {
-        let is_expired = alert.origin == Origin::Alert && alert.reported_at.is_some_and(is_old);
-        let Some(id) = alert.incident.filter(|_| is_expired) else { continue };
+        let Some(id) = alert.incident else { continue };
+        let why = if alert.origin == Origin::Alert && alert.reported_at.is_some_and(is_old) {
+            format!("its sender has not repeated it for {EXPIRES_AFTER:#}")
+        } else if alert.origin == Origin::Log && is_pod_or_node_deleted(healer, &event).await? {
+            "the pod or node of its log was deleted".into()
+        } else {
+            continue;
+        };
         // A running rule would take the end of the alert for its own success (G8).
         if healer.ledger.incident(id).await?.is_some_and(|(_, handling)| handling.execution.is_some()) {
             continue;
         }
         if healer.ledger.receive_events("petrel", &[end_event(&alert, event)], now).await? > 0 {
-            tracing::warn!(incident.id = %id, "ended an alert that its sender has not repeated for {EXPIRES_AFTER:#}");
+            tracing::warn!(incident.id = %id, "ended an alert, because {why}");
         }
     }
     Ok(())
+}
+
+/// Returns true if the inventory knows the pod or the node of a finding only as deleted.
+/// An unknown name proves nothing, because agents also run on hosts outside of clusters.
+async fn is_pod_or_node_deleted(healer: &Healer, finding: &Event) -> Result<bool> {
+    let Subject { cluster: Some(cluster), namespace, pod, node, .. } = &finding.subject else {
+        return Ok(false);
+    };
+    for (kind, namespace, name) in [("Pod", namespace.clone(), pod), ("Node", None, node)] {
+        let Some(name) = name else { continue };
+        let existing = InventoryFilter {
+            clusters: vec![cluster.clone()],
+            kinds: vec![kind.into()],
+            namespace,
+            name: Some(name.clone()),
+            limit: 1,
+            ..InventoryFilter::default()
+        };
+        let deleted = InventoryFilter { gone_since: Some(finding.started), ..existing.clone() };
+        let ledger = &healer.ledger;
+        if !ledger.inventory(&deleted).await?.is_empty() && ledger.inventory(&existing).await?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns an end for each firing alert of an incident that another system has reported.
