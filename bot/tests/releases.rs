@@ -160,6 +160,8 @@ async fn a_change_does_not_continue_over_a_newer_change_on_the_next_cluster() {
     let cases = [
         ("web", false, 1, false, true),
         ("same-objects", false, 1, false, true),
+        ("same-objects-elsewhere", false, 1, false, true),
+        ("elsewhere", true, 1, false, false),
         ("cart", true, 1, false, true),
         ("cart", false, 1, false, false),
         ("web", false, 1, true, true),
@@ -174,8 +176,11 @@ async fn a_change_does_not_continue_over_a_newer_change_on_the_next_cluster() {
             if has_begun_elsewhere { (Some(after(later)), after(2)) } else { (None, after(later)) };
         let (mut ask, mut plan) = (Ask { break_glass, sent_at, ..testing::ask(name) }, testing::plan(name));
         (ask.target.cluster, plan.target.cluster) = ("prod-us".into(), "prod-us".into());
-        if name == "same-objects" {
+        if name.starts_with("same-objects") {
             plan.steps = testing::plan("web").steps;
+        }
+        if name.ends_with("elsewhere") {
+            (ask.target.namespace, plan.target.namespace) = (Some("ops".into()), Some("ops".into()));
         }
         let shown = testing::masked_plan(&plan);
         let request = Request::new(RequestId::new(), ask, shown, testing::allow(), "p".into(), at);
@@ -184,6 +189,23 @@ async fn a_change_does_not_continue_over_a_newer_change_on_the_next_cluster() {
         assert_eq!(why.contains("a newer change"), stops, "{why}");
         app.stop.cancel();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_later_requests_do_not_hide_a_newer_change_on_the_next_cluster() {
+    let store = ledger("releases_then_many").await;
+    let app = app(store.clone(), "[[room]]\nid = \"console:ops\"\n", POLICY);
+    upgrade_before_prod_us(&app, "ann").await;
+    for name in std::iter::once("web".to_string()).chain((0..120).map(|number| format!("cart-{number}"))) {
+        let (mut ask, mut plan, now) = (testing::ask(&name), testing::plan(&name), Timestamp::now());
+        (ask.target.cluster, plan.target.cluster) = ("prod-us".into(), "prod-us".into());
+        let shown = testing::masked_plan(&plan);
+        let request = Request::new(RequestId::new(), ask, shown, testing::allow(), "p".into(), now);
+        store.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
+    }
+    let why = why_it_stops(&app).await.text.unwrap();
+    assert!(why.contains("a newer change"), "{why}");
+    app.stop.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -167,6 +167,13 @@ async fn a_schedule_with_nothing_to_do_is_silent_and_a_denial_lasts() {
     nightly.env.scale_by_hand(replicas + 1);
     nightly.next().await;
     assert_eq!(nightly.states().await, [RequestState::Denied]);
+
+    for replicas in 10..30 {
+        nightly.env.post("ann", &format!("scale deploy/checkout {replicas} --dry-run")).await;
+    }
+    nightly.next().await;
+    let states = nightly.states().await;
+    assert_eq!(states.len(), 21, "requests of others do not hide the denial: {states:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

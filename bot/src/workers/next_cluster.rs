@@ -11,19 +11,20 @@ use actions::{
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Ask, Decision, EntryFilter, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
-    Target, Ticker, action_name,
+    Ask, Decision, EntryFilter, LedgerError, ObjectRef, Request, RequestFilter, RequestId, RequestOrigin,
+    RequestState, Target, Ticker, action_name,
 };
 use serde_json::json;
-use std::{collections::HashSet, time::Duration};
+use std::collections::{BTreeSet, HashSet};
+use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time after the end of a change in which Petrel still requests it on the next cluster.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 /// The kind of the audit log entry for a change that does not continue on the next cluster.
 const STOPPED: &str = "then.stopped";
-/// Maximum number of requests of the next cluster that Petrel searches for a newer change.
-const MAX_SEARCHED: u32 = 1_000;
+/// How many requests Petrel reads at a time when it searches for a newer change.
+const PAGE_SIZE: u32 = 100;
 
 pub async fn work(app: App) {
     app.ledger.alone("next_cluster", &app.worker, app.stop.cancelled(), |_| ask_regularly(&app)).await;
@@ -114,33 +115,42 @@ async fn is_overtaken(app: &App, previous: &Request, next: &Ask) -> Result<bool,
     if app.ledger.request_by_key(&next.key).await?.is_some() {
         return Ok(false);
     }
-    let filter = RequestFilter {
+    // Search the whole cluster, because requests with different targets can change one object.
+    let mut filter = RequestFilter {
         states: vec![Approved, Running, Verifying, Succeeded, Unknown, Cancelled, Failed],
         cluster: Some(next.target.cluster.clone()),
-        namespace: next.target.namespace.clone(),
-        limit: MAX_SEARCHED,
+        after: Some(previous.asked_at()),
+        limit: PAGE_SIZE,
         ..RequestFilter::default()
     };
-    // Assume that the same objects change on each cluster. A restart leaves nothing to overwrite.
+    // Assume that the same objects change on each cluster.
     let objects = previous.plan.objects();
-    for other in app.ledger.requests(&filter).await? {
-        let conflicts = other.ask.break_glass
-            || other.ask.target.key() == next.target.key()
-            || other.plan.action != action_name::RESTART
-                && other.plan.objects().iter().any(|theirs| {
-                    objects.iter().any(|ours| (&ours.kind, &ours.name) == (&theirs.kind, &theirs.name))
-                });
-        if !conflicts || other.asked_at() <= previous.asked_at() {
-            continue;
-        }
-        // The changes of a cancelled or failed request can remain, if it has begun a step.
-        if !matches!(other.state, Cancelled | Failed)
-            || app.ledger.view(other.id).await?.is_some_and(|view| !view.steps.is_empty())
-        {
-            return Ok(true);
+    loop {
+        let page = app.ledger.requests(&filter).await?;
+        let Some(oldest) = page.last() else { return Ok(false) };
+        filter.before = Some(oldest.created_at);
+        for other in page.iter().filter(|other| other.asked_at() > previous.asked_at()) {
+            if conflicts(other, &next.target, &objects) && may_have_effect(app, other).await? {
+                return Ok(true);
+            }
         }
     }
-    Ok(false)
+}
+
+/// Returns true if a request targets the `release`, changes one of its `objects` (except by a
+/// restart), or is a break-glass request in its namespace.
+fn conflicts(other: &Request, release: &Target, objects: &BTreeSet<ObjectRef>) -> bool {
+    let is_shared = |theirs: &ObjectRef| objects.iter().any(|ours| ours.is_same(theirs));
+    other.ask.break_glass && other.ask.target.namespace == release.namespace
+        || other.ask.target.key() == release.key()
+        // A restart leaves nothing to overwrite.
+        || other.plan.action != action_name::RESTART && other.plan.objects().iter().any(is_shared)
+}
+
+/// Returns false for a request that was cancelled, or has failed, before its first step.
+async fn may_have_effect(app: &App, request: &Request) -> Result<bool, LedgerError> {
+    Ok(!matches!(request.state, RequestState::Cancelled | RequestState::Failed)
+        || app.ledger.view(request.id).await?.is_some_and(|view| !view.steps.is_empty()))
 }
 
 /// Builds the same request for the next cluster, which is the first one in `then`. The remaining

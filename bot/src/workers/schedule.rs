@@ -9,7 +9,7 @@ use super::pull_request::MERGE;
 use crate::app::App;
 use crate::cards::{Card, Tone, code_span, draw, visible::without_backticks};
 use crate::commands::answer::{IncomingCommand, answer_command};
-use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
+use crate::commands::grammar::{AskLine, ParseContext, ParsedCommand, parse};
 use crate::commands::line::{ask_without_room, guard};
 use crate::commands::reply::Reply;
 use crate::config::ScheduledCommand;
@@ -22,7 +22,7 @@ use ledger::{
     Actor, DecisionOutcome, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
     Ticker,
 };
-use std::{collections::HashMap, time::Duration};
+use std::{cmp::Reverse, collections::HashMap, time::Duration};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How late a missed scheduled command may still run. Petrel runs only the newest missed command.
@@ -111,8 +111,8 @@ enum ScheduleAction<'a> {
     Renew(&'a Request),
 }
 
-/// Decides whether a scheduled command makes a new request. `earlier` contains the requests for the
-/// same action and target, newest first.
+/// Decides whether a scheduled command makes a new request. `earlier` comes from
+/// [`earlier_requests`].
 fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAction<'a> {
     if let Some(open) = earlier.iter().find(|request| !request.state.is_final()) {
         return match open.state {
@@ -171,13 +171,7 @@ async fn run_line(
             return report_not_run(app, scheduled, why, now).await;
         }
     };
-    let filter = RequestFilter {
-        action: Some(line.action.to_string()),
-        targets: vec![line.target.key()],
-        limit: MAX_EARLIER_REQUESTS,
-        ..RequestFilter::default()
-    };
-    let earlier = app.ledger.requests(&filter).await?;
+    let earlier = earlier_requests(app, &scheduled.actor, &line).await?;
     // If the request already exists, show its card again. The replica that made the request may
     // have died before showing it.
     if let Some(request) = earlier.iter().find(|request| request.ask.key == key) {
@@ -237,6 +231,25 @@ async fn run_line(
             report_not_run(app, scheduled, &refusal.to_string(), now).await
         }
     }
+}
+
+/// Returns the schedule's last requests and the last open ones for an action and target, newest
+/// first. Reads them separately, so that many requests of other people cannot hide a denial.
+async fn earlier_requests(app: &App, actor: &Actor, line: &AskLine) -> Result<Vec<Request>, LedgerError> {
+    let same = RequestFilter {
+        action: Some(line.action.to_string()),
+        targets: vec![line.target.key()],
+        limit: MAX_EARLIER_REQUESTS,
+        ..RequestFilter::default()
+    };
+    let open = RequestFilter { states: RequestState::OPEN.to_vec(), ..same.clone() };
+    let mut earlier = app.ledger.requests(&open).await?;
+    if let Some(who) = app.gate.who(actor).await? {
+        earlier.retain(|request| request.ask.person != who.person);
+        earlier.extend(app.ledger.requests(&RequestFilter { person: Some(who.person), ..same }).await?);
+    }
+    earlier.sort_by_key(|request| Reverse(request.created_at));
+    Ok(earlier)
 }
 
 /// Whether people have recently denied an `approve` step of the schedule's last request.
