@@ -19,7 +19,13 @@ fn is_complete(trace: &[Span]) -> bool {
         |span: &Span| span.attributes.get("messaging.operation.name").is_some_and(|name| name == "edit");
     STORY.split(", ").all(|name| trace.iter().any(|span| span.name == name))
         && trace.iter().any(edits_card)
+        && last_run(trace).is_some()
         && trace.iter().all(connected)
+}
+
+/// Returns the span in which the run ended. A run gets a new span each time a worker claims it.
+fn last_run(trace: &[Span]) -> Option<&Span> {
+    trace.iter().find(|span| span.name == "run" && span.attributes.contains_key("petrel.request.state"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,8 +58,9 @@ async fn a_chat_command_gives_one_trace_although_another_replica_runs_it() {
     let named = |name: &str| trace.iter().find(|span| span.name == name).expect("a span");
     let first: Vec<_> = trace.iter().filter(|span| span.parent.is_empty()).collect();
     assert!(matches!(first[..], [first] if first.name == "scale"), "{first:#?}");
-    assert_ne!(named("run").replica, named("answer").replica);
-    assert_eq!(named("run").attributes["petrel.request.state"], "succeeded");
+    let run = last_run(&trace).expect("a complete trace");
+    assert_ne!(run.replica, named("answer").replica);
+    assert_eq!(run.attributes["petrel.request.state"], "succeeded");
 
     let deployment = "/apis/apps/v1/namespaces/{namespace}/deployments/{name}";
     let patch = named(&format!("PATCH {deployment}"));
