@@ -6,8 +6,13 @@ use crate::glob;
 use crate::json::items;
 use crate::objects::Selector;
 use ledger::api_group;
-use regex::Regex;
+use regex::bytes::RegexBuilder;
 use serde_json::Value;
+
+// Tenants write HelmReleases, so these limits keep the compilation of their patterns short (G11).
+const MAX_FLUX_RULES: usize = 50;
+const MAX_PATTERN_BYTES: usize = 256;
+const MAX_COMPILED_BYTES: usize = 32 * 1024;
 
 /// Applies `ignoreDifferences` in the `spec` of an Application. A missing group is the core group.
 pub fn without_ignored_by_application(spec: &Value, object: &Value, change: &Value) -> Value {
@@ -27,7 +32,7 @@ pub fn without_ignored_by_set(spec: &Value, application: &Value, change: &Value)
 
 /// Applies `driftDetection.ignore` in the `spec` of a HelmRelease.
 pub fn without_ignored_by_release(spec: &Value, object: &Value, change: &Value) -> Value {
-    let rules = items(&spec["driftDetection"]["ignore"]);
+    let rules = items(&spec["driftDetection"]["ignore"]).take(MAX_FLUX_RULES);
     without(change, rules.filter(|rule| flux_selects(&rule["target"], object)))
 }
 
@@ -49,15 +54,23 @@ fn flux_selects(target: &Value, object: &Value) -> bool {
         ("name", text(&metadata["name"])),
         ("namespace", text(&metadata["namespace"])),
     ];
-    let name_matches = |(field, own): (&str, &str)| match text(&target[field]) {
-        "" => true,
-        pattern => Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|regex| regex.is_match(own)),
-    };
+    let name_matches = |(field, own): (&str, &str)| is_empty_or_matches(text(&target[field]), own);
     let selector_matches = |(field, place): (&str, &str)| {
         Selector::parse(text(&target[field])).is_some_and(|selector| selector.matches(&metadata[place]))
     };
     let selectors = [("labelSelector", "labels"), ("annotationSelector", "annotations")];
     names.into_iter().all(name_matches) && selectors.into_iter().all(selector_matches)
+}
+
+fn is_empty_or_matches(pattern: &str, name: &str) -> bool {
+    // A flag such as `(?u)` could switch on Unicode classes, which are slow to parse.
+    let has_flags = || pattern.split("(?").skip(1).any(|group| !group.starts_with(':'));
+    if pattern.is_empty() || pattern.len() > MAX_PATTERN_BYTES || has_flags() {
+        return pattern.is_empty();
+    }
+    let mut builder = RegexBuilder::new(&format!("^(?:{pattern})$"));
+    let regex = builder.unicode(false).size_limit(MAX_COMPILED_BYTES).build();
+    regex.is_ok_and(|regex| regex.is_match(name.as_bytes()))
 }
 
 fn without<'a>(change: &Value, rules: impl Iterator<Item = &'a Value>) -> Value {
@@ -117,5 +130,17 @@ mod tests {
                 json!({"driftDetection": {"ignore": [{"target": target, "paths": ["/spec/replicas"]}]}});
             assert_eq!(is_ignored(without_ignored_by_release, &spec), expected, "{spec}");
         }
+    }
+
+    #[test]
+    fn flux_rules_that_are_slow_to_compile_select_nothing() {
+        assert!(is_empty_or_matches(r"(?:cart|check)[^/]\w{1,63}", "checkout"));
+        let long = "x".repeat(MAX_PATTERN_BYTES);
+        for slow in [r"\pL", r"(?u)\pL", r"(?u:\pL)", r"(\w{99}){99}", &long] {
+            assert!(!is_empty_or_matches(&format!("checkout|{slow}"), "checkout"), "{slow}");
+        }
+        let mut rules = vec![json!({"paths": []}); MAX_FLUX_RULES];
+        rules.push(json!({"paths": ["/spec/replicas"]}));
+        assert!(!is_ignored(without_ignored_by_release, &json!({"driftDetection": {"ignore": rules}})));
     }
 }
