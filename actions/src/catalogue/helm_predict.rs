@@ -195,12 +195,8 @@ pub fn check_changed_owners(
     release: &ledger::Target,
     changes: &[ObjectChange],
 ) -> Result<()> {
-    let own_namespace = release.namespace.as_deref();
     for ObjectChange { object, before, .. } in changes {
-        let annotation = |name: &str| before["metadata"]["annotations"][name].as_str();
-        let Some(owner) = annotation(RELEASE_NAME_ANNOTATION) else { continue };
-        let namespace = annotation(RELEASE_NAMESPACE_ANNOTATION).or(own_namespace);
-        if (owner, namespace) != (release.name.as_str(), own_namespace) {
+        if let Some((owner, namespace)) = other_owner(before, release) {
             let advice = match operation {
                 HelmOperation::Install => "remove it from this chart".into(),
                 _ => format!(
@@ -208,12 +204,20 @@ pub fn check_changed_owners(
                     release.name
                 ),
             };
-            let (object, namespace) = (label(object, own_namespace), namespace.unwrap_or_default());
+            let object = label(object, release.namespace.as_deref());
             let why = format!("{object} belongs to release {owner} in namespace {namespace}; {advice}");
             return Err(PlanError::Invalid(why));
         }
     }
     Ok(())
+}
+
+/// Returns the name and the namespace of the release that owns an object, unless it is `release`.
+fn other_owner<'a>(live: &'a Value, release: &'a ledger::Target) -> Option<(&'a str, &'a str)> {
+    let annotation = |name: &str| live["metadata"]["annotations"][name].as_str();
+    let own = (release.name.as_str(), release.namespace.as_deref().unwrap_or_default());
+    let namespace = annotation(RELEASE_NAMESPACE_ANNOTATION).unwrap_or(own.1);
+    Some((annotation(RELEASE_NAME_ANNOTATION)?, namespace)).filter(|owner| *owner != own)
 }
 
 /// Returns true if an object has the label and the annotations of a release.
@@ -241,7 +245,9 @@ pub async fn check_hooks(
             // of a chart turns an ordinary object into a hook.
             let is_removed = |change: &ObjectChange| change.object == *object && change.deletes();
             let Some(live) = live.filter(|_| !changes.iter().any(is_removed)) else { continue };
-            if live["metadata"]["annotations"][HOOK_ANNOTATION].is_null() {
+            // An object can keep the annotation of a hook when another release takes it over.
+            let is_taken_over = other_owner(&live, context.target).is_some();
+            if is_taken_over || live["metadata"]["annotations"][HOOK_ANNOTATION].is_null() {
                 return Err(PlanError::Invalid(format!(
                     "{} exists already, and a hook of the chart would overwrite or delete it; \
                      rename the hook",

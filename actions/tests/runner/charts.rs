@@ -289,6 +289,15 @@ async fn a_hook_neither_changes_nor_deletes_objects_of_others() {
 }
 
 #[tokio::test]
+async fn a_hook_leaves_its_object_alone_after_another_release_has_taken_it_over() {
+    let Some(helm) = Helm::new("charts_hook_taken_over").await else { return };
+    let line = format!("helm-install web {}", helm.upload("1.0.0", &hook("before-hook-creation")).await);
+    create_level(&helm.env, json!({"helm.sh/hook": "pre-install", "meta.helm.sh/release-name": "other"}));
+    let refused = helm.env.refused(&line).await;
+    assert!(refused.contains("ConfigMap level exists already"), "{refused}");
+}
+
+#[tokio::test]
 async fn a_hook_needs_a_fixed_name() {
     let Some(helm) = Helm::new("charts_generated_name").await else { return };
     let template = hook("hook-succeeded").replace("name: level", "generateName: level-");
