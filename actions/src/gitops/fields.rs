@@ -55,7 +55,8 @@ pub fn differs(change: &Value, set: &Value) -> bool {
     }
 }
 
-fn is_same_item(one: &Value, other: &Value) -> bool {
+/// Returns true if two items of a list have the same key, such as the name of a container.
+pub fn is_same_item(one: &Value, other: &Value) -> bool {
     let same = |key: &&str| Some(one.get(key)? == other.get(key)?);
     let shared: Vec<bool> = KEYS.iter().filter_map(same).collect();
     !shared.is_empty() && !shared.contains(&false)

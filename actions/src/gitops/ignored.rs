@@ -2,6 +2,7 @@
 //! Each tool has its own way to select the objects of a rule. A rule that Petrel cannot read
 //! selects nothing, so Petrel then expects the tool to revert the change.
 
+use super::fields::is_same_item;
 use crate::glob;
 use crate::json::items;
 use crate::objects::Selector;
@@ -21,19 +22,19 @@ pub fn without_ignored_by_application(spec: &Value, object: &Value, change: &Val
             && glob::matches(text(&rule["kind"]), text(&object["kind"]))
             && ["name", "namespace"].iter().all(|field| is_unset_or_same(rule, object, field))
     };
-    without(change, items(&spec["ignoreDifferences"]).filter(selects))
+    without(change, object, items(&spec["ignoreDifferences"]).filter(selects))
 }
 
 /// Applies `ignoreApplicationDifferences` in the `spec` of an ApplicationSet.
 pub fn without_ignored_by_set(spec: &Value, application: &Value, change: &Value) -> Value {
     let rules = items(&spec["ignoreApplicationDifferences"]);
-    without(change, rules.filter(|rule| is_unset_or_same(rule, application, "name")))
+    without(change, application, rules.filter(|rule| is_unset_or_same(rule, application, "name")))
 }
 
 /// Applies `driftDetection.ignore` in the `spec` of a HelmRelease.
 pub fn without_ignored_by_release(spec: &Value, object: &Value, change: &Value) -> Value {
     let rules = items(&spec["driftDetection"]["ignore"]).take(MAX_FLUX_RULES);
-    without(change, rules.filter(|rule| flux_selects(&rule["target"], object)))
+    without(change, object, rules.filter(|rule| flux_selects(&rule["target"], object)))
 }
 
 fn text(value: &Value) -> &str {
@@ -73,19 +74,35 @@ fn is_empty_or_matches(pattern: &str, name: &str) -> bool {
     regex.is_ok_and(|regex| regex.is_match(name.as_bytes()))
 }
 
-fn without<'a>(change: &Value, rules: impl Iterator<Item = &'a Value>) -> Value {
+fn without<'a>(change: &Value, object: &Value, rules: impl Iterator<Item = &'a Value>) -> Value {
     let mut left = change.clone();
     let lists = rules.flat_map(|rule| ["jsonPointers", "jqPathExpressions", "paths"].map(|list| &rule[list]));
     for path in lists.flat_map(items).map(text) {
         // Convert jq paths such as `.spec.replicas` to JSON pointers.
         let pointer = if path.starts_with('.') { path.replace('.', "/") } else { path.to_string() };
-        if let Some((parent, field)) = pointer.rsplit_once('/')
-            && let Some(Value::Object(fields)) = left.pointer_mut(parent)
-        {
-            fields.remove(field);
-        }
+        pointer.strip_prefix('/').and_then(|pointer| remove(&mut left, object, pointer));
     }
     left
+}
+
+/// Removes the part of a change that sets the field at `pointer` in `object`, and returns it.
+fn remove(change: &mut Value, object: &Value, pointer: &str) -> Option<Value> {
+    let (first, rest) = pointer.split_once('/').map_or((pointer, None), |(first, rest)| (first, Some(rest)));
+    match change {
+        Value::Object(fields) => {
+            let name = first.replace("~1", "/").replace("~0", "~");
+            let Some(rest) = rest else { return fields.remove(&name) };
+            remove(fields.get_mut(&name)?, &object[&name], rest)
+        }
+        // A patch lists only the items that it changes, so it has them at other positions.
+        Value::Array(changed) => {
+            let item = object.get(first.parse::<usize>().ok()?)?;
+            let position = changed.iter().position(|one| is_same_item(one, item))?;
+            let Some(rest) = rest else { return Some(changed.remove(position)) };
+            remove(&mut changed[position], item, rest)
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -97,6 +114,18 @@ mod tests {
         let metadata = json!({"name": "checkout", "namespace": "shop", "labels": {"tier": "web"}});
         let object = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata});
         apply(spec, &object, &json!({"spec": {"replicas": 6}})) == json!({"spec": {}})
+    }
+
+    #[test]
+    fn a_position_in_a_list_is_the_position_in_the_object() {
+        let object =
+            json!({"containers": [{"name": "app", "image": "a:1"}, {"name": "proxy", "image": "p:1"}]});
+        let change = json!({"containers": [{"name": "proxy", "image": "p:2"}], "labels": {"a/b": "c"}});
+        let left = |path: &str| without(&change, &object, [&json!({"paths": [path]})].into_iter());
+        assert_eq!(left("/containers/0/image"), change);
+        assert_eq!(left("/containers/1/image")["containers"], json!([{"name": "proxy"}]));
+        assert_eq!(left("/containers/1")["containers"], json!([]));
+        assert_eq!(left("/labels/a~1b")["labels"], json!({}));
     }
 
     #[test]
