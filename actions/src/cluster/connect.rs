@@ -211,13 +211,15 @@ fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) 
     let valid_until = runtime.block_on(sign_in(&mut kube.auth_info, takes)).map_err(|why| {
         format!("cannot sign in: the credentials plugin of the kubeconfig {why}; run it by hand to see why")
     })?;
+    // kubectl ignores an empty token if there are other credentials.
+    let has_empty_token = kube.auth_info.token.take_if(|token| token.expose_secret().is_empty()).is_some();
     let auth = &kube.auth_info;
-    if auth.token.as_ref().is_some_and(|token| token.expose_secret().is_empty()) {
-        return Err("cannot sign in: the token is empty; check the cluster's token_file or kubeconfig".into());
-    }
     let (secrets, token_file) = (secrets_of(auth), auth.token_file.clone());
     let has_certificate = auth.client_certificate.is_some() || auth.client_certificate_data.is_some();
     let is_anonymous = secrets.is_empty() && token_file.is_none() && !has_certificate;
+    if is_anonymous && has_empty_token {
+        return Err("cannot sign in: the token is empty; check the cluster's token_file or kubeconfig".into());
+    }
     kube.read_timeout = silence;
     // Restart the read timeout with each call, so that idle connections stay open.
     kube.reset_reader_on_write = true;
@@ -234,7 +236,8 @@ fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) 
 /// If a plugin hangs, each call would start another one.
 async fn sign_in(auth: &mut AuthInfo, takes: Duration) -> Result<Option<Timestamp>, String> {
     // A token in the kubeconfig has precedence, as in kubectl.
-    let Some(plugin) = auth.exec.take().filter(|_| auth.token.is_none()) else { return Ok(None) };
+    let has_token = auth.token.as_ref().is_some_and(|token| !token.expose_secret().is_empty());
+    let Some(plugin) = auth.exec.take().filter(|_| !has_token) else { return Ok(None) };
     let variables = plugin.env.iter().flatten();
     let variables = variables.filter_map(|pair| Some((pair.get("name")?, pair.get("value")?)));
     let spec = json!({"interactive": false, "cluster": plugin.cluster});
@@ -436,26 +439,51 @@ VUmb5Dy6BcO1U88hjOE2poIwk0bwiskgLScGqJfCM8aK8wwl8wk=
         address
     }
 
+    fn write_kubeconfig(file: &std::path::Path, server: &str, user: &Value) {
+        let kubeconfig = json!({
+            "current-context": "x",
+            "contexts": [{"name": "x", "context": {"cluster": "x", "user": "x"}}],
+            "clusters": [{"name": "x", "cluster": {"server": server}}],
+            "users": [{"name": "x", "user": user}],
+        });
+        std::fs::write(file, kubeconfig.to_string()).unwrap();
+    }
+
+    async fn client_of(kubeconfig: &std::path::Path) -> Client {
+        let config = serde_json::from_value(json!({"name": "x", "kubeconfig": kubeconfig})).unwrap();
+        let runtime = Handle::current();
+        tokio::task::spawn_blocking(move || client(&config, &runtime)).await.unwrap().unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_empty_token_does_not_hide_other_credentials() {
+        install_tls();
+        let (dir, server) = (tempfile::tempdir().unwrap(), server_with_token("valid").await);
+        let (file, token_file) = (dir.path().join("kubeconfig"), dir.path().join("token"));
+        std::fs::write(&token_file, "valid").unwrap();
+        let printed = json!({"status": {"token": "valid"}}).to_string();
+        let plugin =
+            json!({"apiVersion": "client.authentication.k8s.io/v1", "command": "echo", "args": [printed]});
+        for user in [json!({"token": "", "tokenFile": token_file}), json!({"token": "", "exec": plugin})] {
+            write_kubeconfig(&file, &server, &user);
+            let request = Request::get("/api").body(Body::empty()).unwrap();
+            assert_eq!(
+                client_of(&file).await.send(request).await.unwrap().status(),
+                StatusCode::OK,
+                "{user}"
+            );
+        }
+    }
+
     #[tokio::test]
     async fn a_client_recovers_from_credentials_that_were_briefly_missing() {
         install_tls();
         let (dir, server) = (tempfile::tempdir().unwrap(), server_with_token("new").await);
         let file = dir.path().join("kubeconfig");
-        let write = |token: Value| {
-            let kubeconfig = json!({
-                "current-context": "x",
-                "contexts": [{"name": "x", "context": {"cluster": "x", "user": "x"}}],
-                "clusters": [{"name": "x", "cluster": {"server": server}}],
-                "users": [{"name": "x", "user": {"token": token}}],
-            });
-            std::fs::write(&file, kubeconfig.to_string()).unwrap();
-        };
+        let write = |token: Value| write_kubeconfig(&file, &server, &json!({"token": token}));
         for (missing, expected) in [(json!(""), "the token is empty"), (Value::Null, "403")] {
             write("old".into());
-            let config = serde_json::from_value(json!({"name": "x", "kubeconfig": file})).unwrap();
-            let runtime = Handle::current();
-            let client =
-                tokio::task::spawn_blocking(move || client(&config, &runtime)).await.unwrap().unwrap();
+            let client = client_of(&file).await;
             let call = async || match client.send(Request::get("/api").body(Body::empty()).unwrap()).await {
                 Ok(answer) => answer.status().to_string(),
                 Err(error) => error_chain(&error),
