@@ -171,12 +171,17 @@ async fn a_finding_ends_if_its_agent_disappears_with_the_pod_or_the_node() {
         let mut sim = Simulation::new(&format!("healing_lost_{}", kind.to_lowercase())).await;
         let (store, healer) = (sim.app.ledger.clone(), sim.app.healer.clone());
         let source = json!({"node": "node-1", "namespace": "shop", "pod": "checkout-0"});
-        let finding = json!({"id": "1", "rule": "panic", "severity": 3, "source": source, "per": {},
-            "labels": {}, "summary": "a panic", "lines": [], "started": sim.now});
-        let report = serde_json::from_value(json!({"findings": [finding], "patterns": []})).unwrap();
-        let context = IntakeContext { scope: AllowedClusters::Any(Some("dead")), received: sim.now };
-        let batch = heal::intake::patrol::receive(&store, report, context).await.unwrap();
-        store_events(&healer, "test", Deduplicate::ByContent, batch, sim.now).await.unwrap();
+        let finding = json!({"severity": 3, "source": source, "per": {},
+            "labels": {}, "summary": "a panic", "lines": []});
+        let report = async |id: &str, rule: &str, now| {
+            let mut finding = finding.clone();
+            (finding["id"], finding["rule"], finding["started"]) = (json!(id), json!(rule), json!(now));
+            let report = serde_json::from_value(json!({"findings": [finding], "patterns": []})).unwrap();
+            let context = IntakeContext { scope: AllowedClusters::Any(Some("dead")), received: now };
+            let batch = heal::intake::patrol::receive(&store, report, context).await.unwrap();
+            store_events(&healer, "test", Deduplicate::ByContent, batch, now).await.unwrap();
+        };
+        report("1", "panic", sim.now).await;
         assert_eq!(firing(&sim).await, 1);
 
         let object = KnownObject {
@@ -203,6 +208,13 @@ async fn a_finding_ends_if_its_agent_disappears_with_the_pod_or_the_node() {
             lost_end::end_expired(&healer, sim.now).await.unwrap();
             assert_eq!(firing(&sim).await, expected, "{batch:?}");
         }
+
+        // The machine still writes logs after the deletion.
+        sim.advance_minutes(1);
+        report("2", "not-found", sim.now).await;
+        assert_eq!(firing(&sim).await, 1);
+        lost_end::end_expired(&healer, sim.now).await.unwrap();
+        assert_eq!(firing(&sim).await, 0);
     }
 }
 

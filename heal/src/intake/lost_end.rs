@@ -11,6 +11,8 @@ use ledger::incident::Alert;
 use ledger::{IncidentId, InventoryFilter, NewEvent, Result, Ticker};
 use std::time::Duration;
 
+/// A machine can still write logs for this long after its node or a pod was deleted.
+const LOGS_AFTER_DELETION: SignedDuration = SignedDuration::from_hours(1);
 /// An alert of Alertmanager or Grafana expires if its sender does not repeat it within this time.
 /// The time allows a `repeat_interval` of one day.
 const EXPIRES_AFTER: SignedDuration = SignedDuration::from_hours(26);
@@ -74,7 +76,8 @@ async fn is_pod_or_node_deleted(healer: &Healer, finding: &Event) -> Result<bool
             limit: 1,
             ..InventoryFilter::default()
         };
-        let deleted = InventoryFilter { gone_since: Some(finding.started), ..existing.clone() };
+        let deleted =
+            InventoryFilter { gone_since: Some(finding.started - LOGS_AFTER_DELETION), ..existing.clone() };
         let ledger = &healer.ledger;
         if !ledger.inventory(&deleted).await?.is_empty() && ledger.inventory(&existing).await?.is_empty() {
             return Ok(true);
