@@ -229,8 +229,8 @@ fn belongs_to(live: &Value, release: &ledger::Target) -> bool {
 }
 
 /// Checks whether the objects that Helm hooks will create already exist. Fails if an existing
-/// object does not come from a hook, because Helm would overwrite or delete it without asking.
-/// Marks hooks whose object belongs to another release (`is_foreign`).
+/// object does not come from a hook, or if another release owns it, because Helm would overwrite or
+/// delete it without asking. Marks objects that the hooks of other releases left (`is_foreign`).
 /// `old` contains the objects of the release's current hooks.
 pub async fn check_hooks(
     context: &PlanContext<'_>,

@@ -235,7 +235,7 @@ fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) 
 /// kube can run plugins too, but has no time limit.
 /// If a plugin hangs, each call would start another one.
 async fn sign_in(auth: &mut AuthInfo, takes: Duration) -> Result<Option<Timestamp>, String> {
-    // A token in the kubeconfig has precedence, as in kubectl.
+    // A token that is not empty has precedence over the plugin, as in kubectl.
     let has_token = auth.token.as_ref().is_some_and(|token| !token.expose_secret().is_empty());
     let Some(plugin) = auth.exec.take().filter(|_| !has_token) else { return Ok(None) };
     let variables = plugin.env.iter().flatten();

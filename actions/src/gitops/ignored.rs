@@ -63,6 +63,7 @@ fn flux_selects(target: &Value, object: &Value) -> bool {
     names.into_iter().all(name_matches) && selectors.into_iter().all(selector_matches)
 }
 
+/// Returns false for a pattern that is invalid, has flags, or exceeds the limits.
 fn is_empty_or_matches(pattern: &str, name: &str) -> bool {
     // A flag such as `(?u)` could switch on Unicode classes, which are slow to parse.
     let has_flags = || pattern.split("(?").skip(1).any(|group| !group.starts_with(':'));
@@ -85,7 +86,7 @@ fn without<'a>(change: &Value, object: &Value, rules: impl Iterator<Item = &'a V
     left
 }
 
-/// Removes the part of a change that sets the field at `pointer` in `object`, and returns it.
+/// Removes the field at `pointer` from `change`, and returns it. List indexes refer to `object`.
 fn remove(change: &mut Value, object: &Value, pointer: &str) -> Option<Value> {
     let (first, rest) = pointer.split_once('/').map_or((pointer, None), |(first, rest)| (first, Some(rest)));
     match change {
@@ -94,7 +95,7 @@ fn remove(change: &mut Value, object: &Value, pointer: &str) -> Option<Value> {
             let Some(rest) = rest else { return fields.remove(&name) };
             remove(fields.get_mut(&name)?, &object[&name], rest)
         }
-        // A patch lists only the items that it changes, so it has them at other positions.
+        // A patch lists only the items that it changes, so find the item by its key.
         Value::Array(changed) => {
             let item = object.get(first.parse::<usize>().ok()?)?;
             let position = changed.iter().position(|one| is_same_item(one, item))?;
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_position_in_a_list_is_the_position_in_the_object() {
+    fn a_list_index_refers_to_the_live_object_and_not_to_the_patch() {
         let object =
             json!({"containers": [{"name": "app", "image": "a:1"}, {"name": "proxy", "image": "p:1"}]});
         let change = json!({"containers": [{"name": "proxy", "image": "p:2"}], "labels": {"a/b": "c"}});

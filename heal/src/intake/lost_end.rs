@@ -11,7 +11,7 @@ use ledger::incident::Alert;
 use ledger::{IncidentId, InventoryFilter, NewEvent, Result, Ticker};
 use std::time::Duration;
 
-/// A machine can still write logs for this long after its node or a pod was deleted.
+/// A finding that begins within this time after a deletion belongs to the deleted pod or node.
 const LOGS_AFTER_DELETION: SignedDuration = SignedDuration::from_hours(1);
 /// An alert of Alertmanager or Grafana expires if its sender does not repeat it within this time.
 /// The time allows a `repeat_interval` of one day.
