@@ -1,6 +1,7 @@
 //! Finds out which fields of an object a tool has set, from `metadata.managedFields`:
 //! <https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management>.
 
+use crate::compute::run_cpu_bound;
 use crate::objects::{RESTARTED_AT, quantity};
 use serde_json::{Map, Value};
 
@@ -17,6 +18,12 @@ const SET_LIVE: [(&str, &str); 5] = [
     ("/spec/syncPolicy/automated", "enabled"),
     ("/spec/template/metadata/annotations", RESTARTED_AT),
 ];
+
+/// Runs a comparison of a patch with an object without blocking other tasks. Its time grows with
+/// the square of the length of their lists.
+pub fn run_comparison<T>(change: &Value, object: &Value, compare: impl FnOnce() -> T) -> T {
+    run_cpu_bound(change.to_string().len() + object.to_string().len(), compare)
+}
 
 /// Returns true if a patch changes a field that one of these managers has set.
 /// Returns `None` if none of them has written to the object.
@@ -74,20 +81,25 @@ fn owned(value: &Value, fields: &Map<String, Value>) -> Value {
             parts.iter().filter_map(part).collect()
         }
         Value::Array(items) if !fields.is_empty() => {
-            items.iter().filter_map(|item| owned_item(item, fields)).collect()
+            let keyed: Vec<_> = fields.iter().filter_map(keyed_fields).collect();
+            items.iter().filter_map(|item| owned_item(item, &keyed)).collect()
         }
         _ => value.clone(),
     }
 }
 
-fn owned_item(item: &Value, fields: &Map<String, Value>) -> Option<Value> {
-    let (key, fields) = fields.iter().find_map(|(key, fields)| {
-        let key: Map<String, Value> = serde_json::from_str(key.strip_prefix("k:")?).ok()?;
-        let is_it = key.iter().all(|(name, value)| item.get(name) == Some(value));
-        is_it.then_some((key, fields.as_object()?))
-    })?;
+/// The key of a list item, and the owned fields of that item.
+type KeyedFields<'a> = (Map<String, Value>, &'a Map<String, Value>);
+
+fn keyed_fields<'a>((key, fields): (&String, &'a Value)) -> Option<KeyedFields<'a>> {
+    Some((serde_json::from_str(key.strip_prefix("k:")?).ok()?, fields.as_object()?))
+}
+
+fn owned_item(item: &Value, keyed: &[KeyedFields<'_>]) -> Option<Value> {
+    let has_field = |(name, value): (&String, &Value)| item.get(name) == Some(value);
+    let (key, fields) = keyed.iter().find(|(key, _)| key.iter().all(has_field))?;
     let mut part = owned(item, fields);
-    part.as_object_mut()?.extend(key);
+    part.as_object_mut()?.extend(key.clone());
     Some(part)
 }
 

@@ -10,7 +10,8 @@ use ledger::api_group;
 use regex::bytes::RegexBuilder;
 use serde_json::Value;
 
-// Tenants write HelmReleases, so these limits keep the compilation of their patterns short (G11).
+// Tenants write these rules, so limit the work that they can cause (G11).
+const MAX_PATHS: usize = 100;
 const MAX_FLUX_RULES: usize = 50;
 const MAX_PATTERN_BYTES: usize = 256;
 const MAX_COMPILED_BYTES: usize = 32 * 1024;
@@ -78,7 +79,7 @@ fn is_empty_or_matches(pattern: &str, name: &str) -> bool {
 fn without<'a>(change: &Value, object: &Value, rules: impl Iterator<Item = &'a Value>) -> Value {
     let mut left = change.clone();
     let lists = rules.flat_map(|rule| ["jsonPointers", "jqPathExpressions", "paths"].map(|list| &rule[list]));
-    for path in lists.flat_map(items).map(text) {
+    for path in lists.flat_map(items).take(MAX_PATHS).map(text) {
         // Convert jq paths such as `.spec.replicas` to JSON pointers.
         let pointer = if path.starts_with('.') { path.replace('.', "/") } else { path.to_string() };
         pointer.strip_prefix('/').and_then(|pointer| remove(&mut left, object, pointer));
@@ -127,6 +128,13 @@ mod tests {
         assert_eq!(left("/containers/1/image")["containers"], json!([{"name": "proxy"}]));
         assert_eq!(left("/containers/1")["containers"], json!([]));
         assert_eq!(left("/labels/a~1b")["labels"], json!({}));
+    }
+
+    #[test]
+    fn only_the_first_paths_count() {
+        let paths = [vec!["/other"; MAX_PATHS], vec!["/spec/replicas"]].concat();
+        let spec = json!({"ignoreDifferences": [{"group": "*", "kind": "*", "jsonPointers": paths}]});
+        assert!(!is_ignored(without_ignored_by_application, &spec));
     }
 
     #[test]

@@ -9,7 +9,7 @@ mod pause;
 use crate::cluster::{Cluster, ClusterError, RbacResource, Right, Verb, may};
 use crate::json::items;
 use crate::objects::controller;
-use fields::overrides;
+use fields::{overrides, run_comparison};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use ledger::{ObjectRef, PatchKind, Plan, Step, has_placeholder};
@@ -181,7 +181,7 @@ pub fn reverted_by(step: &Step, seen: &Value) -> Option<&'static str> {
         return None;
     }
     let has_reverted = |tool: &Tool| overrides(body, seen, tool.managers()) == Some(true);
-    Tool::ALL.into_iter().find(has_reverted).map(Tool::name)
+    run_comparison(body, seen, || Tool::ALL.into_iter().find(has_reverted)).map(Tool::name)
 }
 
 /// Returns the object and the changed fields of a step.

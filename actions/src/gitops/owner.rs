@@ -1,6 +1,6 @@
 //! Finds the GitOps tool that manages an object, and predicts when it reverts a change.
 
-use super::fields::{differs, may_override, overrides};
+use super::fields::{differs, may_override, overrides, run_comparison};
 use super::ignored::{without_ignored_by_application, without_ignored_by_release};
 use crate::cluster::{Cluster, ClusterError, is_dns_subdomain, may_be_shortened};
 use crate::json::items;
@@ -241,11 +241,13 @@ impl Owner {
     pub fn reverts(&self, object: &Value, change: &Value) -> Option<&'static str> {
         let applied = object["metadata"]["annotations"][APPLIED].as_str();
         let applied = applied.filter(|_| self.tool == Tool::ArgoCd);
-        match applied.and_then(|text| serde_json::from_str::<Value>(text).ok()) {
-            Some(applied) => differs(change, &applied).then_some("will"),
-            None if overrides(change, object, self.tool.managers()).unwrap_or(true) => Some("will"),
-            None => may_override(change, object).then_some("may"),
-        }
+        run_comparison(change, object, || {
+            match applied.and_then(|text| serde_json::from_str::<Value>(text).ok()) {
+                Some(applied) => differs(change, &applied).then_some("will"),
+                None if overrides(change, object, self.tool.managers()).unwrap_or(true) => Some("will"),
+                None => may_override(change, object).then_some("may"),
+            }
+        })
     }
 }
 

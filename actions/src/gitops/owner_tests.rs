@@ -216,6 +216,20 @@ fn replicas_that_the_tool_ignores_stay() {
 }
 
 #[test]
+fn the_comparison_of_a_large_object_waits_in_a_queue() {
+    let mut large = argo_cd();
+    large["metadata"]["annotations"]["note"] = "a".repeat(1 << 16).into();
+    // Start the comparison while another computation occupies the queue.
+    let comparison = crate::compute::run_cpu_bound(usize::MAX, || {
+        let comparison = std::thread::spawn(move || said(&large, None, scale()));
+        std::thread::sleep(std::time::Duration::from_millis(300));
+        assert!(!comparison.is_finished());
+        comparison
+    });
+    assert!(comparison.join().unwrap().is_some());
+}
+
+#[test]
 fn a_label_alone_does_not_prove_argo_cd() {
     let written_by = |manager| checkout(manager, json!({"labels": {"app.kubernetes.io/instance": "shop"}}));
     assert_eq!(said(&written_by("kubectl"), None, scale()), None);
