@@ -240,8 +240,8 @@ tests:
   - name: no replica is connected to Slack, and one replica is connected to Discord
     interval: 1m
     input_series:
-      - {series: 'petrel_chat_connected{platform="slack",pod="a"}', values: 0x10}
-      - {series: 'petrel_chat_connected{platform="slack",pod="b"}', values: 0x10}
+      - {series: 'petrel_chat_connected{platform="slack",pod="a"}', values: 0 0 0 stale 0x6}
+      - {series: 'petrel_chat_connected{platform="slack",pod="b"}', values: 0 0 0 stale 0x6}
       - {series: 'petrel_chat_connected{platform="discord",pod="a"}', values: 0x10}
       - {series: 'petrel_chat_connected{platform="discord",pod="b"}', values: 1x10}
     alert_rule_test:

@@ -107,8 +107,9 @@ groups:
           description: "{{ $value }} changes wait for their target or for a worker. Type `requests`, and look for a stuck change of the same target. If there is none, raise the chart value `replicas` or [runner] concurrency."
 
       # One connection is enough. Only one replica connects to Discord.
+      # The last values count while no replica reports one, so that a restart does not reset the alert.
       - alert: PetrelChatDisconnected
-        expr: max by (platform) (petrel_chat_connected) == 0
+        expr: (max by (platform) (petrel_chat_connected) or max by (platform) (last_over_time(petrel_chat_connected[3m]))) == 0
         for: 5m
         labels: {severity: critical}
         annotations:
