@@ -5,6 +5,8 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
@@ -26,6 +28,8 @@ static SHARED_LOCK: Mutex<()> = Mutex::new(());
 
 tokio::task_local! {
     static QUEUE: Arc<Queue>;
+    /// True after [`expect_long_computations`].
+    static MAY_BLOCK: Cell<bool>;
 }
 
 thread_local! {
@@ -77,7 +81,23 @@ pub async fn in_queue_of<T>(owner: &str, work: impl Future<Output = T>) -> T {
     let queue = Queue::of(owner);
     // `acquire` cannot fail, because the semaphore is never closed.
     let _permit = queue.permits.acquire().await;
-    QUEUE.scope(queue.clone(), work).await
+    let mut work = pin!(work);
+    let work = poll_fn(|context| match MAY_BLOCK.with(Cell::get) {
+        true => without_blocking_others(|| work.as_mut().poll(context)),
+        false => work.as_mut().poll(context),
+    });
+    QUEUE.scope(queue.clone(), MAY_BLOCK.scope(Cell::new(false), work)).await
+}
+
+/// Keeps all further code of the current [`in_queue_of`] from blocking other async tasks. Call this
+/// after reading a large object, because many comparisons take quadratic time on its lists.
+///
+/// That code does not wait for the queue's lock, because it can hold a database connection.
+pub async fn expect_long_computations() {
+    if MAY_BLOCK.try_with(|may_block| may_block.set(true)).is_ok() {
+        // The setting takes effect with the next poll.
+        tokio::task::yield_now().await;
+    }
 }
 
 /// Calls `work` without blocking other async tasks. `bytes` is the size of its input.
@@ -86,13 +106,16 @@ pub fn run_cpu_bound<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
         return work();
     }
     let queue = QUEUE.try_with(Arc::clone);
-    let alone = || {
+    without_blocking_others(|| {
         let _turn = Turn::take(queue.as_ref().map_or(&SHARED_LOCK, |queue| &queue.lock));
         work()
-    };
+    })
+}
+
+fn without_blocking_others<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(alone),
-        _ => alone(),
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+        _ => work(),
     }
 }
 

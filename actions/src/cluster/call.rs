@@ -1,11 +1,11 @@
 //! Sends a single call to an API server, with circuit breaker, concurrency limit and timeout.
 
 use super::error::{ClusterError, Result};
-use super::json_filter::JsonFilter;
+use super::json_filter::{JsonFilter, memory_of};
 use super::kind::KindLocation;
 use super::registry::Cluster;
 use super::{answer, connect, gateway, path, warning};
-use crate::trace;
+use crate::{compute, trace};
 use http::response::Parts;
 use http_body_util::BodyExt;
 use kube::client::Body;
@@ -19,6 +19,8 @@ pub(super) const JSON: &str = "application/json, */*";
 
 /// Maximum memory for one parsed object, in bytes. A plan holds several copies of it.
 const MAX_OBJECT_MEMORY: usize = 40 << 20;
+/// Memory of a parsed object above which work on it can take long, in bytes.
+const LARGE_OBJECT_MEMORY: usize = 256 << 10;
 
 pub(super) struct ApiCall<'a> {
     pub method: http::Method,
@@ -86,8 +88,8 @@ impl Cluster {
     /// If the response to a write is not valid JSON, the error says that its outcome is unknown.
     pub(super) async fn json(&self, call: ApiCall<'_>) -> Result<Value> {
         let (writes, returns_object, what) = (call.writes, call.returns_object, call.what);
-        let is_one_object =
-            returns_object && call.method == http::Method::GET && !call.path.contains("limit=");
+        let is_list = call.path.contains("limit=");
+        let is_one_object = returns_object && call.method == http::Method::GET && !is_list;
         let text = self.call(call).await?;
         if is_one_object && is_too_large(&text) {
             let limit = MAX_OBJECT_MEMORY >> 20;
@@ -95,7 +97,7 @@ impl Cluster {
                 format!("{what} is too large for Petrel (above {limit} MiB when parsed); use kubectl");
             return Err(ClusterError::Unreadable { message });
         }
-        serde_json::from_slice(&text).map_err(|error| {
+        let answer: Value = serde_json::from_slice(&text).map_err(|error| {
             if !writes && returns_object && text.starts_with(b"{") && !error.is_eof() {
                 let message = format!(
                     "Petrel cannot read the JSON of {what} ({error}). Look for invalid or deeply nested values \
@@ -107,7 +109,13 @@ impl Cluster {
                 "the answer is not JSON ({error}). Check whether a gateway answers instead of the API server"
             );
             if writes { self.unreachable(why) } else { self.general_error(why) }
-        })
+        })?;
+        let listed = answer["items"].as_array().filter(|_| is_list);
+        let objects = listed.map_or(std::slice::from_ref(&answer), Vec::as_slice);
+        if objects.iter().any(|object| memory_of(object) > LARGE_OBJECT_MEMORY) {
+            compute::expect_long_computations().await;
+        }
+        Ok(answer)
     }
 
     /// Sends a call and returns the body of a 2xx response.

@@ -1,9 +1,9 @@
 //! Long computations delay only the work of the same identity or run.
 
-use super::environment::{Environment, deployment};
+use super::environment::{Environment, NAMESPACE, deployment};
 use actions::compute::{in_queue_of, run_cpu_bound};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{RequestId, RequestState, testing::PATIENCE};
+use ledger::{ObjectRef, RequestId, RequestState, testing::PATIENCE};
 use serde_json::json;
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
@@ -46,6 +46,20 @@ async fn a_run_does_not_wait_for_other_computations() {
     let _runner = env.runner("w1").await;
     env.ends(id, RequestState::Succeeded).await;
     assert!(others.iter().all(|other| other.send(()).is_ok()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn work_on_a_large_object_does_not_block_other_tasks() {
+    let env = with_large_deployment("runner_large_object").await;
+    let cluster = env.cluster();
+    let work = in_queue_of("eve", async move {
+        cluster.get(&ObjectRef::new("apps/v1", "Deployment", Some(NAMESPACE), "checkout")).await.unwrap();
+        // Block this thread until another task has run, as a long comparison would.
+        let (ran, has_run) = channel();
+        tokio::spawn(async move { ran.send(()) });
+        has_run.recv_timeout(PATIENCE)
+    });
+    tokio::spawn(work).await.unwrap().expect("the other task runs");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
