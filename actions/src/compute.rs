@@ -112,6 +112,11 @@ pub fn run_cpu_bound<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     })
 }
 
+/// Like [`run_cpu_bound`], but waits in no queue. For work that must not wait for other people.
+pub fn run_unqueued<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    if bytes < LONG { work() } else { without_blocking_others(work) }
+}
+
 fn without_blocking_others<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),

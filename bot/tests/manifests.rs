@@ -3,12 +3,15 @@
 
 use crate::browser::Browser;
 use crate::environment::{Environment, POLICY, ROOM, Shop, block_queue, served};
+use actions::compute::in_queue_of;
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::get;
 use bot::{commands::files, config::Config, serve};
+use futures::FutureExt;
 use ledger::{RoomId, Target, VersionFilter, testing};
 use serde_json::json;
+use std::future::pending;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -61,6 +64,18 @@ async fn the_editor_knows_the_fields_of_the_cluster() {
     assert_eq!(help("", before, "").await.status, StatusCode::OK);
     let answered_at = Instant::now();
     assert!(release.join().unwrap().unwrap() <= answered_at);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_person_can_run_only_a_limited_number_of_queries_for_pages_at_once() {
+    let config = format!("{ROOM}[[console.person]]\nperson = \"ann\"\ntoken_env = \"ann\"\n");
+    let env = Environment::with("manifests_pages", &config).await;
+    let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
+    let mut others: Vec<_> =
+        (0..100).map(|_| Box::pin(in_queue_of("pages of ann", pending::<()>()))).collect();
+    assert!(others.iter_mut().all(|task| task.now_or_never().is_none()));
+    let page = ann.get("/clusters/prod-eu/shop/deployment/checkout").await.text;
+    assert!(page.contains("did not answer within"), "{page}");
 }
 
 /// Waits until the newest stored version of `checkout` has this image.

@@ -1,6 +1,7 @@
 //! Hides secrets in objects (G12), by the same rules as `crate::secret` does in text.
 
 use super::image::is_image;
+use crate::compute::run_unqueued;
 use crate::secret::{
     CommandParser, FoundSecret, HIDDEN, MAX_NAME_BYTES, Replacer, ends_in_secret, find, is_no_secret,
     is_program, is_secret_below, is_secret_field, is_secret_name, is_secret_option, merged, mixes_references,
@@ -58,7 +59,7 @@ pub(super) type SecretReplacer<'a> = &'a mut dyn FnMut(&str) -> String;
 /// Replaces each secret by the result of `replace`.
 /// Changes only strings, and numbers with a secret name, such as a PIN.
 pub fn mask_with(value: &mut Value, replace: SecretReplacer<'_>) {
-    walk(value, &mut |secret| replace(secret.text));
+    run_unqueued(value.to_string().len(), || walk(value, &mut |secret| replace(secret.text)));
 }
 
 /// Visits a value and everything in it, and replaces each secret.

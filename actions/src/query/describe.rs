@@ -300,6 +300,11 @@ fn capitalised(label: &str) -> String {
 /// Returns YAML with the containers of an object, or with the spec of some other kinds.
 /// Hides secrets, and never shows the data of a Secret or ConfigMap.
 fn spec_section(kind: &str, object: &Value) -> Option<String> {
+    if matches!(kind, "Secret" | "ConfigMap") {
+        let data = ["data", "binaryData"].map(|field| object[field].as_object());
+        let keys: Vec<&String> = data.into_iter().flatten().flat_map(Map::keys).collect();
+        return Some(yaml(&json!({"keys": keys})));
+    }
     let safe = masked(object);
     let pod_spec = ["/spec/template/spec", "/spec/jobTemplate/spec/template/spec", "/spec"]
         .iter()
@@ -316,11 +321,6 @@ fn spec_section(kind: &str, object: &Value) -> Option<String> {
         return Some(yaml(&Value::Object(shown)));
     }
     match kind {
-        "Secret" | "ConfigMap" => {
-            let data = ["data", "binaryData"].map(|field| object[field].as_object());
-            let keys: Vec<&String> = data.into_iter().flatten().flat_map(Map::keys).collect();
-            Some(yaml(&json!({"keys": keys})))
-        }
         "Service"
         | "HorizontalPodAutoscaler"
         | "PodDisruptionBudget"

@@ -248,3 +248,16 @@ proptest! {
         prop_assert_eq!(&masked(&shown), &shown);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn masking_a_large_object_does_not_block_other_tasks() {
+    let masking = tokio::spawn(async {
+        mask_with(&mut json!({"password": "hunter2", "note": "a".repeat(1 << 16)}), &mut |_| {
+            // Block this thread until another task has run.
+            let (ran, has_run) = std::sync::mpsc::channel();
+            tokio::spawn(async move { ran.send(String::new()) });
+            has_run.recv_timeout(ledger::testing::PATIENCE).expect("the other task runs")
+        });
+    });
+    masking.await.unwrap();
+}
