@@ -9,6 +9,7 @@ use hyper::body::{Body, Bytes, Frame};
 use kube::client::Body as KubeBody;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 use tower::BoxError;
 
 /// Maximum size of a response in bytes. For a watch, which has no end, it applies to each line.
@@ -18,6 +19,8 @@ const MAX_PAGE_BYTES: usize = 16 << 20;
 const MAX_PAGE_MEMORY: usize = 48 << 20;
 /// After a page below this share of the limits, a page of twice the size should still fit.
 const GROW_BELOW: f64 = 0.45;
+/// A watch that ends sooner, without an event, has failed. kube would repeat it without a pause.
+const SHORTEST_WATCH: Duration = Duration::from_millis(500);
 
 /// Sends a request, and limits its response. If a page of a list is too large, asks for fewer
 /// objects. Callers then follow the continue token as usual.
@@ -67,10 +70,12 @@ fn page_size(query: &str) -> Option<u32> {
     size.parse().ok().filter(|_| is_plain)
 }
 
-/// The body of a response. Reading fails if it is too long.
+/// The body of a response. Reading fails if it is too long, or if a watch ends at once.
 pub struct BoundedBody<B> {
     body: B,
     is_watch: bool,
+    /// When a watch began. `None` after its first event.
+    silent_since: Option<Instant>,
     /// Size of the response so far, or of the current line of a watch.
     length: usize,
     longest: usize,
@@ -80,7 +85,8 @@ pub struct BoundedBody<B> {
 
 impl<B> BoundedBody<B> {
     pub fn new(body: B, is_watch: bool) -> BoundedBody<B> {
-        BoundedBody { body, is_watch, length: 0, longest: MAX_RESPONSE_BYTES, filter: None }
+        let silent_since = is_watch.then(Instant::now);
+        BoundedBody { body, is_watch, silent_since, length: 0, longest: MAX_RESPONSE_BYTES, filter: None }
     }
 
     /// Returns how much of the limits for a page the response has used so far. 1.0 is the limit.
@@ -117,9 +123,15 @@ where
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let mut frame = match Pin::new(&mut self.body).poll_frame(context) {
             Poll::Ready(Some(Ok(frame))) => frame,
+            Poll::Ready(None) if self.silent_since.take().is_some_and(|at| at.elapsed() < SHORTEST_WATCH) => {
+                return Poll::Ready(Some(Err("the watch ended at once, without an event".into())));
+            }
             other => return other.map_err(Into::into),
         };
         if let Some(data) = frame.data_mut() {
+            if data.contains(&b'}') {
+                self.silent_since = None;
+            }
             let line_end = data.iter().rposition(|byte| *byte == b'\n').filter(|_| self.is_watch);
             self.length = match line_end {
                 Some(at) => data.len() - at - 1,
@@ -147,7 +159,9 @@ mod tests {
         let frames =
             parts.iter().map(|part| Ok::<_, BoxError>(Frame::data(Bytes::from_static(part.as_bytes()))));
         let body = StreamBody::new(stream::iter(frames));
-        let all = BoundedBody { body, is_watch, length: 0, longest: 4, filter: None }.collect().await?;
+        let all = BoundedBody { longest: 4, silent_since: None, ..BoundedBody::new(body, is_watch) }
+            .collect()
+            .await?;
         Ok(all.to_bytes().len())
     }
 

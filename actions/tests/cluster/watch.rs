@@ -32,24 +32,29 @@ async fn each_watch_ends_after_a_minute() {
 }
 
 #[tokio::test]
-async fn the_inventory_is_not_current_while_a_watch_fails() {
+async fn a_watch_that_fails_or_ends_at_once_is_retried_slowly_and_outdates_the_inventory() {
     install_tls();
-    let list = json!({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": "1"}, "items": []});
     let status = json!({"kind": "Status", "reason": "InternalError", "message": "no", "code": 500});
-    let server = StandIn::start(move |request| match request.contains("watch=true") {
-        true => (500, status.to_string()),
-        false => (200, list.to_string()),
-    })
-    .await;
-    let config = serde_json::from_value(json!({"name": "prod", "server": server.url})).unwrap();
-    let cluster = Clusters::new(vec![config]).get("prod").unwrap();
-    let mut watcher = Watcher::start(&cluster, Vec::new(), Vec::new(), test_keys()).await.unwrap();
-    // The watcher lists pods last. Wait until it has retried their watch.
-    let is_of_pods = |request: &String| request.contains("/pods") && request.contains("watch=true");
-    while server.asked().into_iter().filter(is_of_pods).count() < 2 {
-        watcher.next().await;
+    for answer in [(500, status.to_string()), (200, String::new()), (502, "\n".into())] {
+        let list =
+            json!({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": "1"}, "items": []});
+        let server = StandIn::start(move |request| match request.contains("watch=true") {
+            true => answer.clone(),
+            false => (200, list.to_string()),
+        })
+        .await;
+        let config = serde_json::from_value(json!({"name": "prod", "server": server.url})).unwrap();
+        let cluster = Clusters::new(vec![config]).get("prod").unwrap();
+        let mut watcher = Watcher::start(&cluster, Vec::new(), Vec::new(), test_keys()).await.unwrap();
+        // The watcher lists pods last. Wait until it has retried their watch.
+        let is_of_pods = |request: &String| request.contains("/pods") && request.contains("watch=true");
+        let attempts = || server.asked().into_iter().filter(is_of_pods).count();
+        while attempts() < 2 {
+            watcher.next().await;
+        }
+        assert!(attempts() < 5, "{} attempts", attempts());
+        assert_eq!(watcher.missing(), None);
     }
-    assert_eq!(watcher.missing(), None);
 }
 
 #[tokio::test]
