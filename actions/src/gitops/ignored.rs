@@ -174,7 +174,7 @@ mod tests {
     fn flux_rules_that_are_slow_to_compile_select_nothing() {
         assert!(is_empty_or_matches(r"(?:cart|check)[^/]\w{1,63}", "checkout"));
         let long = "x".repeat(MAX_PATTERN_BYTES);
-        for slow in [r"\pL", r"(?u)\pL", r"(?u:\pL)", r"(\w{99}){99}", &long] {
+        for slow in [r"\pL", r"(?u)a", r"(?iu:a)", r"(\w{99}){99}", &long] {
             assert!(!is_empty_or_matches(&format!("checkout|{slow}"), "checkout"), "{slow}");
         }
         let mut rules = vec![json!({"paths": []}); MAX_FLUX_RULES];
