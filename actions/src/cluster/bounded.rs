@@ -19,8 +19,8 @@ const MAX_PAGE_BYTES: usize = 16 << 20;
 const MAX_PAGE_MEMORY: usize = 48 << 20;
 /// After a page below this share of the limits, a page of twice the size should still fit.
 const GROW_BELOW: f64 = 0.45;
-/// A watch that ends sooner, without an event, has failed. kube would repeat it without a pause.
-const SHORTEST_WATCH: Duration = Duration::from_millis(500);
+/// A watch that ends sooner has failed. kube would repeat it without a pause and without an error.
+const SHORTEST_WATCH: Duration = Duration::from_secs(5);
 
 /// Sends a request, and limits its response. If a page of a list is too large, asks for fewer
 /// objects. Callers then follow the continue token as usual.
@@ -70,12 +70,12 @@ fn page_size(query: &str) -> Option<u32> {
     size.parse().ok().filter(|_| is_plain)
 }
 
-/// The body of a response. Reading fails if it is too long, or if a watch ends at once.
+/// The body of a response. Reading fails if it is too long, or if a watch ends too soon.
 pub struct BoundedBody<B> {
     body: B,
     is_watch: bool,
-    /// When a watch began. `None` after its first event.
-    silent_since: Option<Instant>,
+    /// When a watch began. `None` after its end.
+    watch_began: Option<Instant>,
     /// Size of the response so far, or of the current line of a watch.
     length: usize,
     longest: usize,
@@ -85,8 +85,8 @@ pub struct BoundedBody<B> {
 
 impl<B> BoundedBody<B> {
     pub fn new(body: B, is_watch: bool) -> BoundedBody<B> {
-        let silent_since = is_watch.then(Instant::now);
-        BoundedBody { body, is_watch, silent_since, length: 0, longest: MAX_RESPONSE_BYTES, filter: None }
+        let watch_began = is_watch.then(Instant::now);
+        BoundedBody { body, is_watch, watch_began, length: 0, longest: MAX_RESPONSE_BYTES, filter: None }
     }
 
     /// Returns how much of the limits for a page the response has used so far. 1.0 is the limit.
@@ -98,7 +98,7 @@ impl<B> BoundedBody<B> {
     /// Limits the body of a response, and filters it if it is JSON.
     /// `query` is that of the request.
     fn wrap(response: Response<B>, query: &str) -> Response<BoundedBody<B>> {
-        let is_watch = query.contains("watch=true");
+        let is_watch = query.contains("watch=true") && response.status().is_success();
         let is_list = is_watch || page_size(query).is_some();
         let is_json = response
             .headers()
@@ -123,15 +123,15 @@ where
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let mut frame = match Pin::new(&mut self.body).poll_frame(context) {
             Poll::Ready(Some(Ok(frame))) => frame,
-            Poll::Ready(None) if self.silent_since.take().is_some_and(|at| at.elapsed() < SHORTEST_WATCH) => {
-                return Poll::Ready(Some(Err("the watch ended at once, without an event".into())));
+            // Replace an error too, because kube ignores a connection that closes too early.
+            Poll::Ready(_) if self.watch_began.take().is_some_and(|at| at.elapsed() < SHORTEST_WATCH) => {
+                let why =
+                    format!("the watch ended within {} s; check the gateways", SHORTEST_WATCH.as_secs());
+                return Poll::Ready(Some(Err(why.into())));
             }
             other => return other.map_err(Into::into),
         };
         if let Some(data) = frame.data_mut() {
-            if data.contains(&b'}') {
-                self.silent_since = None;
-            }
             let line_end = data.iter().rposition(|byte| *byte == b'\n').filter(|_| self.is_watch);
             self.length = match line_end {
                 Some(at) => data.len() - at - 1,
@@ -159,7 +159,7 @@ mod tests {
         let frames =
             parts.iter().map(|part| Ok::<_, BoxError>(Frame::data(Bytes::from_static(part.as_bytes()))));
         let body = StreamBody::new(stream::iter(frames));
-        let all = BoundedBody { longest: 4, silent_since: None, ..BoundedBody::new(body, is_watch) }
+        let all = BoundedBody { longest: 4, watch_began: None, ..BoundedBody::new(body, is_watch) }
             .collect()
             .await?;
         Ok(all.to_bytes().len())
@@ -171,6 +171,25 @@ mod tests {
         assert!(read(true, &["abc", "de"]).await.is_err());
         assert_eq!(read(false, &["abc", "\n"]).await.unwrap(), 4);
         assert!(read(false, &["abc\n", "abc\n"]).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_watch_that_ends_too_soon_fails_even_after_an_event_or_with_a_closed_connection() {
+        for (age, is_closed, expected) in [
+            (Duration::ZERO, false, Some("the watch ended within")),
+            (Duration::ZERO, true, Some("the watch ended within")),
+            (SHORTEST_WATCH, true, Some("unexpected EOF")),
+            (SHORTEST_WATCH, false, None),
+        ] {
+            let event = Ok::<_, BoxError>(Frame::data(Bytes::from_static(b"{}\n")));
+            let frames = [event].into_iter().chain(is_closed.then(|| Err("unexpected EOF".into())));
+            let mut body = BoundedBody::new(StreamBody::new(stream::iter(frames)), true);
+            body.watch_began = Instant::now().checked_sub(age);
+            match (body.collect().await.err(), expected) {
+                (Some(error), Some(expected)) => assert!(error.to_string().contains(expected), "{error}"),
+                (error, expected) => assert!(error.is_none() && expected.is_none(), "{error:?}"),
+            }
+        }
     }
 
     #[tokio::test]
