@@ -28,7 +28,7 @@ static SHARED_LOCK: Mutex<()> = Mutex::new(());
 
 tokio::task_local! {
     static QUEUE: Arc<Queue>;
-    /// True after [`expect_long_computations`].
+    /// True after [`expect_long_computations`], or after a long computation.
     static MAY_BLOCK: Cell<bool>;
 }
 
@@ -105,6 +105,8 @@ pub fn run_cpu_bound<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     if bytes < LONG || HAS_TURN.get() {
         return work();
     }
+    // Later code works on the result, for example on the objects of a large file.
+    let _ = MAY_BLOCK.try_with(|may_block| may_block.set(true));
     let queue = QUEUE.try_with(Arc::clone);
     without_blocking_others(|| {
         let _turn = Turn::take(queue.as_ref().map_or(&SHARED_LOCK, |queue| &queue.lock));
@@ -155,6 +157,19 @@ mod tests {
         assert_eq!(in_queue_of("bob", async {}).now_or_never(), Some(()));
         tasks.pop();
         assert_eq!(in_queue_of("eve", in_queue_of("eve", async {})).now_or_never(), Some(()));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn work_after_a_long_computation_does_not_block_other_tasks() {
+        let work = in_queue_of("ann", async {
+            run_cpu_bound(LONG, || ());
+            tokio::task::yield_now().await;
+            // Block this thread until another task has run.
+            let (ran, has_run) = channel();
+            tokio::spawn(async move { ran.send(()) });
+            has_run.recv_timeout(PATIENCE)
+        });
+        tokio::spawn(work).await.unwrap().expect("the other task runs");
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
