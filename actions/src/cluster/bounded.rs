@@ -204,7 +204,8 @@ mod tests {
             let text =
                 format!("{{\"{field}\":{{\"managedFields\":{}{}}}}}", "[".repeat(200), "]".repeat(200));
             let response = Response::builder().header(CONTENT_TYPE, kind).body(text).unwrap();
-            let body = BoundedBody::wrap(response, query).into_body().collect().await.unwrap().to_bytes();
+            let first = BoundedBody::wrap(response, query).into_body().frame().await;
+            let body = first.unwrap().unwrap().into_data().unwrap();
             assert_eq!(serde_json::from_slice::<serde_json::Value>(&body).is_ok(), is_cut);
         }
     }
