@@ -33,6 +33,8 @@ impl ReplicaConfig {
         let ReplicaConfig { database_url, extra_sections, chat_sections, .. } = self;
         let kubeconfig = self.kubeconfig.display();
         let lease = if self.has_short_leases { r#"lease = "2s""# } else { "" };
+        // A real control plane answers slowly while other tests use the CPU.
+        let timeout = std::env::var_os("PETREL_TEST_KUBECONFIG").map_or("", |_| "timeout_s = 30");
         // New connections are slow, so only replicas under high load get many.
         let connections = if self.has_short_leases { 5 } else { 8 };
         format!(
@@ -52,6 +54,7 @@ file = "policy.toml"
 name = "test"
 kubeconfig = "{kubeconfig}"
 labels = {{ production = "true" }}
+{timeout}
 
 # This cluster does not exist. It must not slow down the others.
 [[cluster]]

@@ -165,6 +165,8 @@ impl Environment {
             r#"[[cluster]]
 name = "measured"
 kubeconfig = "{kubeconfig}"
+# A forecast can take long while other tests use the CPU.
+timeout_s = 30
 [cluster.prometheus]
 url = "{prometheus_url}"
 "#
