@@ -1,6 +1,6 @@
 //! Creates minimal patches: RFC 7386 merge patches, and strategic merge patches for pod templates.
 
-use crate::objects::{are_unique, keep_secret_names, merge_key};
+use crate::objects::{ItemIndex, are_unique, keep_secret_names, merge_key};
 use serde_json::{Map, Value, json};
 
 /// The maps in a pod template whose keys users choose.
@@ -102,43 +102,33 @@ pub fn is_empty_collection(field: &str, value: &Value) -> bool {
 }
 
 fn list_patch(list: &str, merge_key: &str, old: &[Value], new: &[Value], patch: &mut Map<String, Value>) {
-    let keys = |items: &[Value]| -> Option<Vec<Value>> {
-        let mut keys: Vec<Value> = Vec::new();
-        for item in items {
-            let key = item.get(merge_key)?;
-            if keys.contains(key) {
-                return None;
-            }
-            keys.push(key.clone());
-        }
-        Some(keys)
-    };
-    let (Some(old_keys), Some(new_keys)) = (keys(old), keys(new)) else {
+    if !are_unique(old, merge_key) || !are_unique(new, merge_key) {
         // Lists with duplicate keys cannot be merged, for example one port number for TCP and UDP.
         let items = std::iter::once(json!({"$patch": "replace"})).chain(new.iter().cloned()).collect();
         patch.insert(list.to_string(), Value::Array(items));
         return;
-    };
+    }
+    let [in_old, in_new] = [old, new].map(|list| ItemIndex::new(list, merge_key));
     let mut items = Vec::new();
-    for (key, item) in new_keys.iter().zip(new) {
-        match old_keys.iter().position(|known| known == key) {
-            Some(index) if old[index] == *item => {}
-            Some(index) => {
-                let mut change = strategic_patch(&old[index], item);
-                change[merge_key] = key.clone();
+    for item in new {
+        match in_old.find(item) {
+            Value::Null => items.push(item.clone()),
+            before if before == item => {}
+            before => {
+                let mut change = strategic_patch(before, item);
+                change[merge_key] = item[merge_key].clone();
                 items.push(change);
             }
-            None => items.push(item.clone()),
         }
     }
-    for key in old_keys.iter().filter(|key| !new_keys.contains(key)) {
-        items.push(json!({merge_key: key, "$patch": "delete"}));
+    for item in old.iter().filter(|item| !in_new.has(item)) {
+        items.push(json!({merge_key: item[merge_key], "$patch": "delete"}));
     }
     // Without `$setElementOrder`, the API server puts new items first. The order matters, for
     // example because a variable can only refer to earlier variables.
-    let kept: Vec<Value> = old_keys.iter().filter(|key| new_keys.contains(key)).cloned().collect();
-    if !kept.is_empty() && kept != new_keys {
-        let order = new_keys.iter().map(|key| json!({merge_key: key})).collect();
+    let kept: Vec<usize> = old.iter().filter_map(|item| in_new.position(item)).collect();
+    if !kept.is_empty() && !kept.into_iter().eq(0..new.len()) {
+        let order = new.iter().map(|item| json!({merge_key: item[merge_key]})).collect();
         patch.insert(format!("$setElementOrder/{list}"), Value::Array(order));
     }
     patch.insert(list.to_string(), Value::Array(items));
@@ -161,12 +151,10 @@ pub fn three_way(list: &str, old: &Value, new: &Value, live: &Value) -> Value {
             let is_key = |key: &&str| [new, live].into_iter().all(|items| are_unique(items, key));
             let keys = merge_key(list).into_iter().chain((list == "ports").then_some("port"));
             let Some(key) = keys.into_iter().find(is_key) else { return new.clone().into() };
-            let find = |items: &[Value], item: &Value| {
-                items.iter().find(|other| other[key] == item[key]).cloned().unwrap_or_default()
-            };
             let old = old.as_array().map_or(&[][..], Vec::as_slice);
-            let position = |item: &Value| live.iter().position(|other| other[key] == item[key]);
-            let is_foreign = |item: &&Value| find(new, item).is_null() && find(old, item).is_null();
+            let [in_old, in_new, in_live] = [old, new, live].map(|list| ItemIndex::new(list, key));
+            let position = |item: &Value| in_live.position(item);
+            let is_foreign = |item: &&Value| !in_new.has(item) && !in_old.has(item);
             let mut foreign = live.iter().filter(is_foreign).peekable();
             // Order the list like the new manifest. Items that exist only in the live object keep
             // their position relative to the other items.
@@ -175,7 +163,7 @@ pub fn three_way(list: &str, old: &Value, new: &Value, live: &Value) -> Value {
                 while let Some(earlier) = foreign.next_if(|other| position(other) < position(item)) {
                     all.push(earlier.clone());
                 }
-                all.push(three_way("", &find(old, item), item, &find(live, item)));
+                all.push(three_way("", in_old.find(item), item, in_live.find(item)));
             }
             all.into_iter().chain(foreign.cloned()).collect()
         }
@@ -226,6 +214,20 @@ mod tests {
             let made = apply_merge(&from, &merge_patch(&from, &to));
             prop_assert_eq!(made, to);
         }
+    }
+
+    /// With a search for each item, this test would run for many minutes.
+    #[test]
+    fn long_lists_are_compared_in_linear_time() {
+        let env = |first: usize| -> Value {
+            let all: Value = (first..first + 100_000).map(|number| json!({"name": number})).collect();
+            json!({"env": all})
+        };
+        let (old, new, began) = (env(0), env(1), std::time::Instant::now());
+        let patch = strategic_patch(&old, &new);
+        assert_eq!(patch["env"], json!([{"name": 100_000}, {"name": 0, "$patch": "delete"}]));
+        assert!(three_way("", &old, &new, &old) == new);
+        assert!(began.elapsed() < ledger::testing::PATIENCE);
     }
 
     #[test]

@@ -14,7 +14,9 @@ use super::prelude::*;
 use crate::cluster::{ClusterError, with_warnings};
 use crate::helm::Release;
 use crate::json::items;
-use crate::objects::{Secrets, are_unique, configured, diff_with_copies, merge_key, without_replicas};
+use crate::objects::{
+    ItemIndex, Secrets, are_unique, configured, diff_with_copies, merge_key, without_replicas,
+};
 use futures::future::try_join_all;
 
 const AFTER_FAILURE: &str = "after a failure";
@@ -153,10 +155,9 @@ fn without_taken_over(field: &str, value: &Value, versions: [&Value; 4]) -> Opti
     if let Value::Array(list) = value
         && let Some(key) = keys.find(|key| are_unique(list, key))
     {
-        let kept = list.iter().filter_map(|item| {
-            let same = versions.map(|version| items(version).find(|other| other[key] == item[key]));
-            without_taken_over("", item, same.map(|found| found.unwrap_or(&Value::Null)))
-        });
+        let indexes = versions.map(|version| ItemIndex::new(items(version), key));
+        let same = |item: &Value| indexes.each_ref().map(|index| index.find(item));
+        let kept = list.iter().filter_map(|item| without_taken_over("", item, same(item)));
         return Some(Value::Array(kept.collect()));
     }
     (!stored.is_null()).then(|| value.clone())

@@ -6,7 +6,9 @@
 use super::prelude::*;
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
-use crate::objects::{self, PodRevision, RESTARTED_AT, STEP_ANNOTATION, canonical, is_undo_key, merge_key};
+use crate::objects::{
+    self, ItemIndex, PodRevision, RESTARTED_AT, STEP_ANNOTATION, canonical, is_undo_key, merge_key,
+};
 use crate::owner;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -315,22 +317,22 @@ fn revert(now: &Value, tried: &Value, before: &Value) -> Value {
 
 /// Like [`revert`], for a list whose items are identified by the field `key`.
 fn revert_list(key: &str, now: &Value, tried: &Value, before: &Value) -> Value {
-    let find = |list: &Value, item: &Value| {
-        items(list).find(|other| other[key] == item[key]).cloned().unwrap_or_default()
-    };
-    let kept = items(now).map(|item| revert(item, &find(tried, item), &find(before, item)));
-    let mut list: Vec<Value> = kept.filter(|item| !item.is_null()).collect();
+    let [in_now, in_tried, in_before] = [now, tried, before].map(|list| ItemIndex::new(items(list), key));
+    let kept = items(now).map(|item| revert(item, in_tried.find(item), in_before.find(item)));
+    let kept: Vec<Value> = kept.filter(|item| !item.is_null()).collect();
+    let in_kept = ItemIndex::new(&kept, key);
     // Put each removed item back after its former predecessor, as the undo does.
-    let mut insert_at = 0;
+    let mut list: Vec<(usize, &Value)> = kept.iter().enumerate().map(|(at, item)| (at + 1, item)).collect();
+    let mut predecessor = 0;
     for item in items(before) {
-        if let Some(index) = list.iter().position(|other| other[key] == item[key]) {
-            insert_at = index + 1;
-        } else if find(now, item).is_null() && find(tried, item).is_null() {
-            list.insert(insert_at, item.clone());
-            insert_at += 1;
+        if let Some(position) = in_kept.position(item) {
+            predecessor = position + 1;
+        } else if !in_now.has(item) && !in_tried.has(item) {
+            list.push((predecessor, item));
         }
     }
-    list.into()
+    list.sort_by_key(|(place, _)| *place);
+    list.into_iter().map(|(_, item)| item.clone()).collect()
 }
 
 /// Returns a pod template without the annotation that a restart sets.

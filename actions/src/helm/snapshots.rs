@@ -5,7 +5,7 @@ use super::names::{UNINSTALLED, UNINSTALLING};
 use super::release::{Revision, newest};
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
-use crate::objects::{WORKLOADS, are_unique, merge_key};
+use crate::objects::{ItemIndex, WORKLOADS, are_unique, merge_key};
 use http::Method;
 use ledger::ObjectRef;
 use serde_json::{Map, Value, json};
@@ -334,8 +334,8 @@ fn select(name: &str, manifest: &Value, live: &Value) -> Value {
         (Value::Null, None) if live.is_object() && !ATOMIC_MAPS.contains(&name) => Value::Null,
         (Value::Object(_), _) if !ATOMIC_MAPS.contains(&name) => all_fields(manifest, live),
         (Value::Array(all), Some(key)) if are_unique(all, key) => {
-            let find = |item: &Value| items(live).find(|other| other[key] == item[key]);
-            all.iter().map(|item| all_fields(item, find(item).unwrap_or(&Value::Null))).collect()
+            let live = ItemIndex::new(items(live), key);
+            all.iter().map(|item| all_fields(item, live.find(item))).collect()
         }
         _ => live.clone(),
     }

@@ -22,7 +22,7 @@ mod yaml;
 
 pub use image::is_image;
 pub(crate) use image::redact_image;
-pub(crate) use lists::{are_unique, merge_key};
+pub(crate) use lists::{ItemIndex, are_unique, merge_key};
 pub(crate) use mask::keep_secret_names;
 pub use mask::{masked, secret_by_structure};
 pub use target::{KindAndName, WORKLOADS, accept, parse_target};

@@ -5,7 +5,7 @@
 
 use super::json_patch::{FieldLocation, ItemNames};
 use crate::json::{IF_EMPTY, escape, items};
-use crate::objects::{RESTARTED_AT, WORKLOADS, are_unique, merge_key, quantity};
+use crate::objects::{ItemIndex, RESTARTED_AT, WORKLOADS, are_unique, merge_key, quantity};
 use jiff::Timestamp;
 use ledger::{Keys, PatchKind, Plan, Step};
 use serde_json::{Value, json};
@@ -266,13 +266,11 @@ fn fields(kind: PatchKind, path: &str, wanted: &Value, found: &Value) -> Vec<Wri
             })
             .collect(),
         Value::Array(all) => match item_key(kind, path, all) {
-            Some(key) => all
-                .iter()
-                .flat_map(|item| {
-                    let found = items(found).find(|other| other[key] == item[key]).unwrap_or(&Value::Null);
-                    fields(kind, &child(path, &item[key].to_string()), item, found)
-                })
-                .collect(),
+            Some(key) => {
+                let found = ItemIndex::new(items(found), key);
+                let path_of = |item: &Value| child(path, &item[key].to_string());
+                all.iter().flat_map(|item| fields(kind, &path_of(item), item, found.find(item))).collect()
+            }
             None => {
                 let all: Vec<&Value> = all.iter().filter(|item| item["$patch"] != "replace").collect();
                 let has_same_length = all.len() == items(found).count();
