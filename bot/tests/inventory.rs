@@ -45,6 +45,7 @@ async fn people_find_objects_and_those_who_are_responsible() {
     testing::eventually("a version that names the request", request).await;
 
     // Without a connection to the cluster, the inventory still answers and shows its age.
+    env.is_known().await;
     env.faults().refuse(true);
     assert_eq!(names(&env.answer("ann", "find deploy/checkout", &[]).await), ["checkout"]);
     let later = Timestamp::now() + SignedDuration::from_mins(5);
