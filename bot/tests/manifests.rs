@@ -67,7 +67,7 @@ async fn the_editor_knows_the_fields_of_the_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_person_can_run_only_a_limited_number_of_queries_for_pages_at_once() {
+async fn a_person_can_load_only_a_limited_number_of_pages_at_once() {
     let config = format!("{ROOM}[[console.person]]\nperson = \"ann\"\ntoken_env = \"ann\"\n");
     let env = Environment::with("manifests_pages", &config).await;
     let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
@@ -76,6 +76,15 @@ async fn a_person_can_run_only_a_limited_number_of_queries_for_pages_at_once() {
     assert!(others.iter_mut().all(|task| task.now_or_never().is_none()));
     let page = ann.get("/clusters/prod-eu/shop/deployment/checkout").await.text;
     assert!(page.contains("did not answer within"), "{page}");
+
+    let card = env.ask(&format!("apply shop\n```yaml\n{FILE}\n```")).await;
+    let request = format!("/requests/{}", card.subject.unwrap());
+    let passkey = format!("{request}/passkey");
+    let mut pages = [Box::pin(ann.get(&request)), Box::pin(ann.get(&passkey))];
+    let first = futures::future::select_all(&mut pages);
+    assert!(tokio::time::timeout(Duration::from_secs(2), first).await.is_err());
+    drop(others);
+    assert!(futures::future::join_all(pages).await.iter().all(|page| page.status == StatusCode::OK));
 }
 
 /// Waits until the newest stored version of `checkout` has this image.

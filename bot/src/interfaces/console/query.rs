@@ -1,10 +1,10 @@
 //! Queries for pages. Unlike commands, they add no entries to the audit log, because an open page
 //! repeats them.
 
+use super::viewer::in_page_queue;
 use crate::app::App;
 use crate::commands::grammar::{self, ParseContext, ParsedCommand};
 use crate::commands::line::access_of;
-use actions::compute::in_queue_of;
 use actions::policy::Principal;
 use actions::query::Answer;
 use jiff::Timestamp;
@@ -27,8 +27,7 @@ pub async fn ask(app: &App, who: &Principal, words: &[&str], now: Timestamp) -> 
     };
     let cluster = app.client_for(who, &access_of(&line), now).map_err(|refusal| refusal.to_string())?;
     let answer = line.query.ask(&app.ledger, &cluster, line.namespace.as_deref(), &line.matches);
-    let queue = format!("pages of {}", who.person);
-    match tokio::time::timeout(PATIENCE, in_queue_of(&queue, Box::pin(answer))).await {
+    match tokio::time::timeout(PATIENCE, in_page_queue(who, Box::pin(answer))).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
         Err(_) => Err(format!("The cluster did not answer within {} s.", PATIENCE.as_secs())),
     }

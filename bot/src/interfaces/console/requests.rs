@@ -5,7 +5,7 @@ use super::draw::layout::{CurrentPage, page};
 use super::draw::request as drawn;
 use super::problem::ErrorPage;
 use super::rooms::card_with_room;
-use super::viewer::Viewer;
+use super::viewer::{Viewer, in_page_queue};
 use super::{address, zone};
 use crate::app::App;
 use crate::cards::{
@@ -218,6 +218,15 @@ pub(super) async fn draw(
 
 /// Draws the part of the page that live updates replace.
 pub(super) async fn live(
+    app: &App,
+    viewer: &Viewer,
+    id: RequestId,
+    told: Option<&(SubjectId, Card)>,
+) -> Result<Option<Markup>, LedgerError> {
+    in_page_queue(&viewer.who(), Box::pin(read_and_draw(app, viewer, id, told))).await
+}
+
+async fn read_and_draw(
     app: &App,
     viewer: &Viewer,
     id: RequestId,

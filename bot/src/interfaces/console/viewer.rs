@@ -2,7 +2,7 @@
 
 use super::menu::Menu;
 use crate::{app::App, cards::draw::identity};
-use actions::policy::Principal;
+use actions::{compute::in_queue_of, policy::Principal};
 use jiff::Timestamp;
 use ledger::{Actor, LedgerError, Person};
 
@@ -52,6 +52,11 @@ impl Viewer {
         let who = app.gate.who(&self.actor).await?;
         Ok(who.map(|who| Viewer { name: who.person.0, groups: who.groups, ..self.clone() }))
     }
+}
+
+/// Runs `work` in the person's queue for pages, so that large objects delay only that person.
+pub async fn in_page_queue<T>(who: &Principal, work: impl Future<Output = T>) -> T {
+    in_queue_of(&format!("pages of {}", who.person), work).await
 }
 
 impl SessionUser {

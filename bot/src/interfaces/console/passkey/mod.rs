@@ -11,7 +11,7 @@ use super::form::VerifiedForm;
 use super::problem::ErrorPage;
 use super::requests::readable_card;
 use super::room::check_rate;
-use super::viewer::Viewer;
+use super::viewer::{Viewer, in_page_queue};
 use crate::{app::App, cards::visible, commands::people::add_passkey};
 use actions::gate::{Ballot, RunAnswer};
 use axum::extract::{Path, State};
@@ -190,6 +190,10 @@ pub(super) async fn question(
     viewer: Viewer,
     Path(id): Path<String>,
 ) -> Result<Markup, ErrorPage> {
+    in_page_queue(&viewer.who(), Box::pin(draw_question(app, viewer, id))).await
+}
+
+async fn draw_question(app: App, viewer: Viewer, id: String) -> Result<Markup, ErrorPage> {
     let view = readable(&app, &viewer, &id).await?;
     let (request, asked) = (&view.request, protected(&view).map(|(asked, _)| asked));
     let known = app.ledger.passkeys(&viewer.who().person).await?;
