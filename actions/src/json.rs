@@ -15,8 +15,14 @@ pub fn escape(name: &str) -> String {
     name.replace('~', "~0").replace('/', "~1")
 }
 
-/// Maximum number of values in a JSON text. Limiting the text's size is not enough, because 7 bytes
-/// of JSON can need 600 bytes of memory.
+/// Approximate bytes of memory for a parsed non-empty map, an array, and each further entry.
+pub(crate) const MAP_MEMORY: usize = 600;
+pub(crate) const ARRAY_MEMORY: usize = 130;
+pub(crate) const ENTRY_MEMORY: usize = 60;
+/// Maximum memory for a parsed JSON text without its strings, in bytes. Limiting the text's size is
+/// not enough, because 7 bytes of JSON can need 600 bytes of memory.
+const MAX_MEMORY: usize = 48 << 20;
+/// Maximum number of values in a JSON text.
 const MAX_VALUES: usize = 500_000;
 /// Maximum factor by which indentation may enlarge a text. Deep nesting could otherwise turn
 /// 1 MB into 200 MB.
@@ -27,10 +33,17 @@ const MAX_INDENTED_BYTES: usize = 8 << 20;
 
 /// Parses JSON like `serde_json::from_slice`, but fails if parsing would need too much memory.
 pub fn read<T: DeserializeOwned>(text: &[u8]) -> serde_json::Result<T> {
-    match values(text) > MAX_VALUES {
-        true => Err(serde_json::Error::custom(format!("the JSON text has more than {MAX_VALUES} values"))),
-        false => serde_json::from_slice(text),
-    }
+    read_within(text, MAX_MEMORY)
+}
+
+/// Like [`read`], with another limit for the memory that the text would need as a [`Value`].
+pub fn read_within<T: DeserializeOwned>(text: &[u8], max_memory: usize) -> serde_json::Result<T> {
+    let problem = match measure(text) {
+        (values, _) if values > MAX_VALUES => format!("has more than {MAX_VALUES} values"),
+        (_, memory) if memory > max_memory => format!("needs more than {} MiB of memory", max_memory >> 20),
+        _ => return serde_json::from_slice(text),
+    };
+    Err(serde_json::Error::custom(format!("the JSON text {problem}")))
 }
 
 /// Returns indented JSON, or `None` if it has more than `limit` bytes.
@@ -134,19 +147,28 @@ pub fn has_condition(object: &Value, name: &str) -> bool {
     items(&object["status"]["conditions"]).any(|one| one["type"] == name && one["status"] == "True")
 }
 
-/// Estimates the number of JSON values: counts commas and opening brackets outside of strings.
-fn values(text: &[u8]) -> usize {
-    let (mut count, mut in_string, mut bytes) = (0, false, text.iter());
+/// Estimates the number of values in a JSON text, and their memory in bytes without the strings.
+/// Counts commas and opening brackets outside of strings.
+fn measure(text: &[u8]) -> (usize, usize) {
+    let (mut values, mut memory, mut in_string, mut bytes) = (0, 0, false, text.iter());
     while let Some(byte) = bytes.next() {
         match byte {
             // Skip the escaped character after a backslash.
             b'\\' => drop(bytes.next()),
             b'"' => in_string = !in_string,
-            b',' | b'[' | b'{' if !in_string => count += 1,
+            b',' | b'[' | b'{' if !in_string => {
+                values += 1;
+                memory += match (byte, bytes.as_slice().first()) {
+                    (b',', _) => ENTRY_MEMORY,
+                    (_, Some(b']' | b'}')) => 0,
+                    (b'[', _) => ARRAY_MEMORY,
+                    _ => MAP_MEMORY,
+                };
+            }
             _ => {}
         }
     }
-    count
+    (values, memory)
 }
 
 #[cfg(test)]
@@ -165,7 +187,8 @@ mod tests {
 
     #[test]
     fn texts_inside_strings_do_not_count_as_values() {
-        assert_eq!(values(br#"{"a":"[,\",{","b":[1,2]}"#), 4);
+        let memory = MAP_MEMORY + ARRAY_MEMORY + 2 * ENTRY_MEMORY;
+        assert_eq!(measure(br#"{"a":"[,\",{","b":[1,{}]}"#), (5, memory));
     }
 
     #[test]
@@ -174,6 +197,8 @@ mod tests {
         assert!(read::<Value>(text(1_000).as_bytes()).is_ok());
         let refused = read::<Value>(text(MAX_VALUES).as_bytes()).unwrap_err();
         assert_eq!(refused.to_string(), "the JSON text has more than 500000 values");
+        let refused = read::<Value>(text(100_000).as_bytes()).unwrap_err();
+        assert_eq!(refused.to_string(), "the JSON text needs more than 48 MiB of memory");
     }
 
     /// See `vendor/README.md`.

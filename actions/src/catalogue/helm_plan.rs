@@ -6,6 +6,7 @@ use super::definition::RELEASE;
 use super::helm_compare::{Comparison, Transition, compare};
 use super::helm_predict::{ApplyMethod, HelmOperation};
 use super::prelude::*;
+use crate::cluster::memory_of;
 use crate::compute::run_cpu_bound;
 use crate::helm::names::{DEPLOYED, SUPERSEDED, UNINSTALLING};
 use crate::helm::{self, FetchError, HistoryEntry, Release, RenderedChart};
@@ -16,8 +17,8 @@ use std::collections::BTreeMap;
 
 /// [`recent_values`] reads at most this many revisions. Helm keeps as many by default.
 const MAX_RECENT_REVISIONS: usize = 10;
-/// [`recent_values`] reads no further revision once it has this many bytes.
-const MAX_RECENT_VALUES: usize = 4 << 20;
+/// [`recent_values`] reads no further revision once the values need this many bytes of memory.
+const MAX_RECENT_VALUES: usize = 16 << 20;
 const LEFT_BEHIND: &str = "the last revision is not deployed, so Helm may leave objects of recent revisions \
                            behind; look for them afterwards";
 
@@ -100,7 +101,7 @@ async fn recent_values(context: &PlanContext<'_>, history: &[HistoryEntry]) -> R
     let others = history[..failed].iter().chain(history.iter().skip(failed + 1));
     for entry in history.get(failed).into_iter().chain(others).take(MAX_RECENT_REVISIONS) {
         let values = entry.revision.summary(context.cluster, |content| content.config).await?;
-        bytes += values.to_string().len();
+        bytes += memory_of(&values);
         all.push(values);
         if bytes > MAX_RECENT_VALUES {
             break;

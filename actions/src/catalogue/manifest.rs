@@ -1,8 +1,9 @@
 //! Parses manifest files.
 
+use crate::cluster::memory_of;
 use crate::compute::run_cpu_bound;
 use crate::objects::{configured, text};
-use crate::yaml::{MAX_ALIASED, MAX_FILE_BYTES, expanded_size, parse_problem, without_lists};
+use crate::yaml::{MAX_ALIASED, MAX_ANCHORED, MAX_FILE_BYTES, expanded_size, parse_problem, without_lists};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::Value;
 
@@ -11,6 +12,8 @@ const MAX_OBJECTS: usize = 100;
 /// Maximum size of an object's API version, kind, namespace or name. The audit log quotes them, and
 /// no dry run checks an object in a namespace that the file creates.
 const MAX_NAME_BYTES: usize = 1_000;
+/// Maximum memory for the parsed objects of a file, in bytes. Planning makes several copies.
+const MAX_MEMORY: usize = 24 << 20;
 
 /// Parses the objects of a YAML or JSON file, and removes the fields that only the server sets.
 /// Sorts objects so that each one comes after those that it needs.
@@ -27,10 +30,16 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
         // Like Kubernetes, read 0644 as an octal number.
         legacy_octal_numbers: true,
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_ALIASED },
-        budget: serde_saphyr::budget! { max_total_scalar_bytes: MAX_FILE_BYTES },
+        budget: serde_saphyr::budget! {
+            max_total_scalar_bytes: MAX_FILE_BYTES,
+            max_recorded_anchor_events: MAX_ANCHORED,
+        },
     };
     let documents: Vec<Value> = serde_saphyr::from_multiple_with_options(file, options)
         .map_err(|error| format!("the file {}", parse_problem(&error)))?;
+    if documents.iter().map(memory_of).sum::<usize>() > MAX_MEMORY {
+        return Err("the file has too many fields; split it into several requests".into());
+    }
     let mut objects = without_lists(documents);
     if objects.is_empty() || objects.len() > MAX_OBJECTS {
         return Err(format!("the file has {} objects; it can have 1 to {MAX_OBJECTS}", objects.len()));
@@ -141,6 +150,7 @@ mod tests {
         let twice = [object("Pod", "a"), object("Pod", "a")].join("---\n");
         let many: String = (0..=MAX_OBJECTS).map(|at| object("Pod", &format!("p{at}")) + "---\n").collect();
         let aliases = format!("a: &a [{}]\nb: [{}]", "hunter2,".repeat(1_000), "*a,".repeat(20));
+        let anchors = (0..20).fold("0,".repeat(10_000), |inner, level| format!("&a{level} [{inner}]"));
         for (file, why) in [
             ("data:\n  password: 'hunter2\n", "the file is not valid YAML"),
             ("kind: Secret\ndata: {a: hunter2}", "object 1 needs apiVersion, kind and metadata.name"),
@@ -149,6 +159,8 @@ mod tests {
             (&object(&"K".repeat(900_000), "a"), "object 1 has an apiVersion, kind, namespace or name of"),
             (&object("Pod", &"a".repeat(1_001)), "object 1 has an apiVersion, kind, namespace or name of"),
             (&aliases, "the file has too many values, aliases or levels"),
+            (&anchors, "the file has too many values, aliases or levels"),
+            (&format!("[{}]", "a: 0,".repeat(40_000)), "the file has too many fields; split it"),
             (&twice, "the file contains Pod a twice; remove one"),
             (&many, "the file has 101 objects; it can have 1 to 100"),
             (&"#".repeat(MAX_FILE_BYTES + 1), "the file is larger than 1 MB; split it into several requests"),

@@ -4,6 +4,7 @@
 //! The filter replaces invalid UTF-8, and empties values that are too deep or too many. In a single
 //! object, it empties only parts of `managedFields`, because diffs and undos need the rest.
 
+use crate::json::{ARRAY_MEMORY, ENTRY_MEMORY, MAP_MEMORY};
 use serde_json::Value;
 
 /// Levels to keep in a list. The parser allows 128.
@@ -19,10 +20,6 @@ const MAX_MANAGED_MEMORY: usize = 32 << 20;
 const MAX_OBJECT_MEMORY_IN_LIST: usize = 16 << 20;
 /// The depth of the items of a list. In a watch, this is the depth of `metadata` and `spec`.
 const ITEM_DEPTH: usize = 3;
-/// Approximate bytes of memory for a parsed non-empty map, an array, and each further entry.
-const MAP_MEMORY: usize = 600;
-const ARRAY_MEMORY: usize = 130;
-const ENTRY_MEMORY: usize = 60;
 /// Longer than each key that the filter looks for.
 const MAX_KEY_BYTES: usize = 16;
 

@@ -1,10 +1,10 @@
 //! Reads Helm releases from the cluster. Helm stores each revision in a Secret.
 
-use crate::cluster::{Cluster, ClusterError, Result, without_objects};
+use crate::cluster::{Cluster, ClusterError, Result, memory_of, without_objects};
 use crate::compute::{mask_or_omit, run_cpu_bound};
 use crate::json;
 use crate::objects::{Secrets, masked, text, yaml};
-use crate::yaml::{MAX_ALIASED, expanded_size, parse_problem, without_lists};
+use crate::yaml::{MAX_ALIASED, MAX_ANCHORED, expanded_size, parse_problem, without_lists};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use flate2::read::GzDecoder;
@@ -20,6 +20,13 @@ use std::io::Read;
 
 /// Maximum size of an uncompressed release in bytes.
 const MAX_RELEASE_BYTES: u64 = 32 << 20;
+/// Maximum memory for a parsed release without its strings, in bytes.
+const MAX_RELEASE_MEMORY: usize = 16 << 20;
+/// Maximum memory for the values of a release, with their strings. Planning makes several copies.
+const MAX_VALUES_MEMORY: usize = 8 << 20;
+const MAX_HOOKS: usize = 1_000;
+/// Maximum total size of the texts in a manifest, including the copies that aliases make.
+const MAX_TEXT_BYTES: usize = 16 << 20;
 /// Maximum number of objects in the manifest of a release.
 const MAX_DOCUMENTS: usize = 10_000;
 /// Maximum number of revisions in a list. Helm keeps ten of each release.
@@ -190,7 +197,7 @@ impl Revision {
 
     fn unreadable(&self) -> ClusterError {
         ClusterError::Invalid {
-            message: format!("revision {} of release {} is not readable", self.number, self.release),
+            message: format!("revision {} of release {} is damaged or too large", self.number, self.release),
         }
     }
 
@@ -215,7 +222,7 @@ fn decode(secret: &Value) -> Option<Release> {
 }
 
 fn parse_release(text: &[u8]) -> Option<Release> {
-    let release = json::read(text).ok()?;
+    let release = Release::parse(text).ok()?;
     // Refuse field names with capital letters.
     // Helm ignores the case, so it would also read a second manifest from `Manifest`.
     let names = serde_json::from_slice::<FieldNames>(text).ok()?;
@@ -249,6 +256,20 @@ struct HookNames {
 }
 
 impl Release {
+    /// Parses the JSON of a release. Fails if the release would need too much memory or time.
+    pub(super) fn parse(text: &[u8]) -> std::result::Result<Release, String> {
+        let release: Release =
+            json::read_within(text, MAX_RELEASE_MEMORY).map_err(|error| error.to_string())?;
+        let values = [&release.config, &release.chart.values, &release.chart.metadata];
+        if values.into_iter().map(memory_of).sum::<usize>() > MAX_VALUES_MEMORY {
+            return Err(format!("its values need more than {} MiB of memory", MAX_VALUES_MEMORY >> 20));
+        }
+        if release.hooks.len() > MAX_HOOKS {
+            return Err(format!("it has more than {MAX_HOOKS} hooks"));
+        }
+        Ok(release)
+    }
+
     /// Returns the name and version of the chart: `checkout-1.4.0`.
     pub fn chart_name(&self) -> String {
         let field = |name: &str| self.chart.metadata[name].as_str().unwrap_or("?");
@@ -286,18 +307,32 @@ impl Release {
 
     /// Returns the values that people have set, and the notes of the chart, without secrets.
     pub fn values_and_notes(&self) -> String {
-        let sources = self.sources_of_secrets();
-        mask_or_omit(self.info.notes.len() + sources.to_string().len(), || {
-            let values = if self.config.is_null() { "none\n".into() } else { yaml(&masked(&self.config)) };
-            format!("VALUES\n{values}\nNOTES\n{}", Secrets::of([&sources]).hide(&self.info.notes))
-        })
+        let values = match &self.config {
+            Value::Null => "none\n".into(),
+            config => mask_or_omit(config.to_string().len(), || yaml(&masked(config))),
+        };
+        format!("VALUES\n{}\n\nNOTES\n{}", values.trim_end(), self.notes())
+    }
+
+    fn notes(&self) -> String {
+        let notes = &self.info.notes;
+        if notes.is_empty() {
+            return String::new();
+        }
+        let Ok(sources) = self.sources_of_secrets() else {
+            return "(not shown: Petrel cannot read the release's Secrets, so it could miss a password)"
+                .into();
+        };
+        mask_or_omit(notes.len() + sources.to_string().len(), || Secrets::of([&sources]).hide(notes))
     }
 
     /// Returns the values, the chart's defaults, and the data of the release's Secrets. Charts
     /// store generated passwords there.
-    fn sources_of_secrets(&self) -> Value {
-        let manifests = self.hooks.iter().map(|hook| &hook.manifest).chain([&self.manifest]);
-        let objects = manifests.flat_map(|manifest| parse_objects(manifest).unwrap_or_default());
+    fn sources_of_secrets(&self) -> Result<Value> {
+        // Parse all manifests as one text, so that the parser's limits apply to their sum.
+        let hooks = self.hooks.iter().map(|hook| hook.manifest.as_str());
+        let manifests: Vec<&str> = hooks.chain([self.manifest.as_str()]).collect();
+        let objects = parse_objects(&manifests.join("\n---\n"))?.into_iter();
         let mut passwords = Vec::new();
         for (_, secret) in objects.filter(|(object, _)| object.kind == "Secret") {
             let texts = |field: &str| {
@@ -306,7 +341,7 @@ impl Release {
             let decode = |text| String::from_utf8(BASE64_STANDARD.decode(text).ok()?).ok();
             passwords.extend(texts("data").filter_map(decode).chain(texts("stringData").map(String::from)));
         }
-        json!([self.config, self.chart.values, { "passwords": passwords }])
+        Ok(json!([self.config, self.chart.values, { "passwords": passwords }]))
     }
 
     /// Returns true if `helm rollback` created this revision, even if it failed.
@@ -345,7 +380,12 @@ pub fn parse_objects(manifest: &str) -> Result<Vec<(ObjectRef, Value)>> {
     let options = serde_saphyr::options! {
         // Accept duplicate keys like Helm, because charts often set a label twice.
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
-        budget: serde_saphyr::budget! { max_documents: MAX_DOCUMENTS },
+        budget: serde_saphyr::budget! {
+            max_documents: MAX_DOCUMENTS,
+            max_total_scalar_bytes: MAX_TEXT_BYTES,
+            max_recorded_anchor_events: MAX_ANCHORED,
+            max_recorded_anchor_bytes: MAX_TEXT_BYTES,
+        },
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_ALIASED },
     };
     let read = || serde_saphyr::from_multiple_with_options(manifest, options);
@@ -415,7 +455,34 @@ mod tests {
     fn huge_texts_of_a_release_are_left_out() {
         let mut release = Release::default();
         (release.info.description, release.info.notes) = ("a ".repeat(2 << 20), "b ".repeat(2 << 20));
-        assert!([release.description(), release.values_and_notes()] == ["(too large to show)"; 2]);
+        assert!([release.description(), release.notes()] == ["(too large to show)"; 2]);
+    }
+
+    #[test]
+    fn a_revision_that_would_need_too_much_memory_is_refused() {
+        let maps = |count: usize| Value::from(vec![json!({"a": 0}); count]);
+        for (release, is_accepted) in [
+            (json!({"config": maps(10_000), "hooks": vec![json!({}); MAX_HOOKS]}), true),
+            (json!({"chart": {"files": maps(30_000)}}), false),
+            (json!({"config": maps(15_000)}), false),
+            (json!({"chart": {"values": "a".repeat(9 << 20)}}), false),
+            (json!({"hooks": vec![json!({}); MAX_HOOKS + 1]}), false),
+        ] {
+            assert_eq!(decode(&secret(&release.to_string())).is_some(), is_accepted);
+        }
+    }
+
+    #[test]
+    fn notes_are_left_out_if_the_manifests_together_exceed_a_limit_of_the_parser() {
+        let long_texts = format!("{{a: &a {}, b: [{}]}}", "a".repeat(300_000), "*a,".repeat(30));
+        for manifest in [long_texts, "- 0\n".repeat(150_000)] {
+            let mut release = Release { manifest: manifest.clone(), ..Release::default() };
+            (release.info.notes, release.config) = ("Log in with hunter2".into(), json!({"replicas": 2}));
+            assert_eq!(release.values_and_notes(), "VALUES\nreplicas: 2\n\nNOTES\nLog in with hunter2");
+            release.hooks.push(Hook { manifest, ..Hook::default() });
+            let shown = release.values_and_notes();
+            assert!(shown.starts_with("VALUES\nreplicas: 2\n\nNOTES\n(not shown: "), "{shown}");
+        }
     }
 
     #[test]

@@ -117,8 +117,8 @@ pub async fn render(
     let printed =
         run(cluster, ProxyRules { may: &may, knows, snapshots: None }, &arguments, RENDER_TIMEOUT).await?;
     drop((file, values));
-    let mut rendered: Release =
-        json::read(&printed).map_err(|error| format!("helm did not print a release: {error}"))?;
+    let rendered = Release::parse(&printed);
+    let mut rendered = rendered.map_err(|why| format!("cannot read the rendered release: {why}"))?;
     check_values(cluster, &rendered).await?;
     rendered.definitions = String::from_utf8_lossy(&definitions).into_owned();
     let release = normalized(cluster, rendered).await?;

@@ -89,7 +89,9 @@ impl OtlpMessage {
 }
 
 fn from_json<T: prost::Message + DeserializeOwned>(body: &[u8]) -> Result<Bytes, ReadError> {
-    let message: T = actions::json::read(body).map_err(|source| ReadError::Json { what: WHAT, source })?;
+    // Limit only the number of values, because these structs need much less memory than maps.
+    let message = actions::json::read_within::<T>(body, usize::MAX);
+    let message = message.map_err(|source| ReadError::Json { what: WHAT, source })?;
     Ok(message.encode_to_vec().into())
 }
 
