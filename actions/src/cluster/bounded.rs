@@ -34,8 +34,9 @@ where
 {
     let (path, query) =
         (request.uri().path().to_string(), request.uri().query().unwrap_or_default().to_string());
+    let sent_at = Instant::now();
     let Some(wanted) = page_size(&query).filter(|size| *size > 1 && request.method() == Method::GET) else {
-        return Ok(BoundedBody::wrap(send(request).await?, &query));
+        return Ok(BoundedBody::wrap(send(request).await?, &query, sent_at));
     };
     let (mut parts, _) = request.into_parts();
     let mut size = sizes.get(&path).min(wanted);
@@ -45,7 +46,7 @@ where
         let uri = format!("{path}?{query}").parse::<http::Uri>();
         parts.uri = uri.map_err(|error| kube::Error::HttpError(error.into()))?;
         let answer = send(Request::from_parts(parts.clone(), KubeBody::empty())).await?;
-        let (head, mut body) = BoundedBody::wrap(answer, &query).into_parts();
+        let (head, mut body) = BoundedBody::wrap(answer, &query, sent_at).into_parts();
         let mut page = Vec::new();
         while let Some(frame) = body.frame().await {
             page.extend_from_slice(&frame.map_err(kube::Error::Service)?.into_data().unwrap_or_default());
@@ -57,7 +58,7 @@ where
             if head.status.is_success() && body.share_of_page_limit() < GROW_BELOW {
                 sizes.grow(&path, size);
             }
-            return Ok(Response::from_parts(head, BoundedBody::new(page.into(), false)));
+            return Ok(Response::from_parts(head, BoundedBody::new(page.into())));
         }
         size = sizes.shrink(&path, size);
     }
@@ -74,7 +75,8 @@ fn page_size(query: &str) -> Option<u32> {
 pub struct BoundedBody<B> {
     body: B,
     is_watch: bool,
-    /// When a watch began. `None` after its end.
+    /// When Petrel sent the request of a watch. `None` after its end. The arrival of the headers
+    /// says nothing, because some gateways hold them back until the first event.
     watch_began: Option<Instant>,
     /// Size of the response so far, or of the current line of a watch.
     length: usize,
@@ -84,9 +86,15 @@ pub struct BoundedBody<B> {
 }
 
 impl<B> BoundedBody<B> {
-    pub fn new(body: B, is_watch: bool) -> BoundedBody<B> {
-        let watch_began = is_watch.then(Instant::now);
-        BoundedBody { body, is_watch, watch_began, length: 0, longest: MAX_RESPONSE_BYTES, filter: None }
+    pub fn new(body: B) -> BoundedBody<B> {
+        BoundedBody {
+            body,
+            is_watch: false,
+            watch_began: None,
+            length: 0,
+            longest: MAX_RESPONSE_BYTES,
+            filter: None,
+        }
     }
 
     /// Returns how much of the limits for a page the response has used so far. 1.0 is the limit.
@@ -97,7 +105,7 @@ impl<B> BoundedBody<B> {
 
     /// Limits the body of a response, and filters it if it is JSON.
     /// `query` is that of the request.
-    fn wrap(response: Response<B>, query: &str) -> Response<BoundedBody<B>> {
+    fn wrap(response: Response<B>, query: &str, sent_at: Instant) -> Response<BoundedBody<B>> {
         let is_watch = query.contains("watch=true") && response.status().is_success();
         let is_list = is_watch || page_size(query).is_some();
         let is_json = response
@@ -105,7 +113,8 @@ impl<B> BoundedBody<B> {
             .get(CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
         let filter = is_json.then(if is_list { JsonFilter::for_lists } else { JsonFilter::default });
-        response.map(|body| BoundedBody { filter, ..BoundedBody::new(body, is_watch) })
+        let watch_began = is_watch.then_some(sent_at);
+        response.map(|body| BoundedBody { is_watch, watch_began, filter, ..BoundedBody::new(body) })
     }
 }
 
@@ -159,9 +168,7 @@ mod tests {
         let frames =
             parts.iter().map(|part| Ok::<_, BoxError>(Frame::data(Bytes::from_static(part.as_bytes()))));
         let body = StreamBody::new(stream::iter(frames));
-        let all = BoundedBody { longest: 4, watch_began: None, ..BoundedBody::new(body, is_watch) }
-            .collect()
-            .await?;
+        let all = BoundedBody { longest: 4, is_watch, ..BoundedBody::new(body) }.collect().await?;
         Ok(all.to_bytes().len())
     }
 
@@ -183,13 +190,24 @@ mod tests {
         ] {
             let event = Ok::<_, BoxError>(Frame::data(Bytes::from_static(b"{}\n")));
             let frames = [event].into_iter().chain(is_closed.then(|| Err("unexpected EOF".into())));
-            let mut body = BoundedBody::new(StreamBody::new(stream::iter(frames)), true);
-            body.watch_began = Instant::now().checked_sub(age);
+            let response = Response::new(StreamBody::new(stream::iter(frames)));
+            let body = BoundedBody::wrap(response, "watch=true", Instant::now() - age).into_body();
             match (body.collect().await.err(), expected) {
                 (Some(error), Some(expected)) => assert!(error.to_string().contains(expected), "{error}"),
                 (error, expected) => assert!(error.is_none() && expected.is_none(), "{error:?}"),
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_quiet_watch_succeeds_although_its_headers_arrive_only_at_its_end() {
+        let send = |_| async {
+            tokio::time::sleep(SHORTEST_WATCH).await;
+            Ok(Response::new(KubeBody::empty()))
+        };
+        let request = Request::get("/api/v1/pods?watch=true").body(KubeBody::empty()).unwrap();
+        let watch = send_bounded(request, &PageSizes::default(), send).await.unwrap();
+        watch.into_body().collect().await.unwrap();
     }
 
     #[tokio::test]
@@ -204,7 +222,7 @@ mod tests {
             let text =
                 format!("{{\"{field}\":{{\"managedFields\":{}{}}}}}", "[".repeat(200), "]".repeat(200));
             let response = Response::builder().header(CONTENT_TYPE, kind).body(text).unwrap();
-            let first = BoundedBody::wrap(response, query).into_body().frame().await;
+            let first = BoundedBody::wrap(response, query, Instant::now()).into_body().frame().await;
             let body = first.unwrap().unwrap().into_data().unwrap();
             assert_eq!(serde_json::from_slice::<serde_json::Value>(&body).is_ok(), is_cut);
         }

@@ -178,7 +178,7 @@ impl SignedIn {
             return Ok(answer);
         }
         let (mut parts, body) = answer.into_parts();
-        let body = BoundedBody::new(body, false).collect().await.map_err(kube::Error::Service)?.to_bytes();
+        let body = BoundedBody::new(body).collect().await.map_err(kube::Error::Service)?.to_bytes();
         let newest = match &self.token_file {
             Some(file) => tokio::fs::read_to_string(file).await.unwrap_or_default(),
             None => String::new(),
