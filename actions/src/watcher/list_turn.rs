@@ -11,6 +11,9 @@ use tokio::time::timeout;
 static ALL_LISTS: Semaphore = Semaphore::const_new(4);
 /// The longest turn. A slow or large list then queues again, so that it cannot block others.
 pub(super) const LONGEST_TURN: Duration = Duration::from_secs(30);
+/// If a list hangs for its whole turn, the next list of its queue waits for up to this many turns.
+/// A few clusters with hanging lists would otherwise use all turns of the process.
+const PAUSE_IN_TURNS: u32 = 3;
 
 /// The permission to read a list for a limited time. It ends early when this value is dropped.
 struct ListTurn {
@@ -21,13 +24,17 @@ struct ListTurn {
 impl ListTurn {
     /// Waits for a permit of `queue`, and then for one of the process.
     async fn take(queue: Arc<Semaphore>, lasts: Duration) -> ListTurn {
-        let ((end, ended), (grant, granted)) = (oneshot::channel(), oneshot::channel());
+        let ((end, mut ended), (grant, granted)) = (oneshot::channel(), oneshot::channel());
         // A separate task holds the permits, because a watcher that waits for the database does not
         // poll its streams.
         tokio::spawn(async move {
-            let _permits = (queue.acquire().await, ALL_LISTS.acquire().await);
+            let _own_permit = queue.acquire().await;
+            let shared_permit = ALL_LISTS.acquire().await;
             let _ = grant.send(Instant::now());
-            let _ = timeout(lasts, ended).await;
+            if timeout(lasts, &mut ended).await.is_err() {
+                drop(shared_permit);
+                let _ = timeout(lasts * PAUSE_IN_TURNS, ended).await;
+            }
         });
         ListTurn { began: granted.await.unwrap_or_else(|_| Instant::now()), _end: end }
     }
@@ -90,6 +97,14 @@ mod tests {
             lists[0].next().await;
             timeout(LONGEST_TURN / 2, lists[4].next()).await.expect("its turn");
         }
+    }
+
+    #[tokio::test]
+    async fn a_cluster_whose_lists_hang_leaves_most_turns_to_others() {
+        let (queue, lasts) = (Arc::new(Semaphore::new(1)), Duration::from_millis(200));
+        let hanging = ListTurn::take(queue.clone(), lasts).await;
+        let next = ListTurn::take(queue, lasts).await;
+        assert!(next.began - hanging.began >= lasts * 4);
     }
 
     #[tokio::test]
