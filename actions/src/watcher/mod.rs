@@ -39,7 +39,7 @@ use list_turn::{LONGEST_TURN, list_in_turns};
 use object::{LONGEST_NAME, WatchedObject, unwrapped};
 use problem::{ObjectKey, ObjectKind};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
@@ -128,6 +128,8 @@ pub struct WatchUpdate {
 struct WatchFailure {
     first: Instant,
     last: Instant,
+    /// True if the last error says that the cluster lacks the kind, or Petrel may not watch it.
+    is_refusal: bool,
 }
 
 impl WatchFailure {
@@ -156,8 +158,6 @@ pub struct Watcher {
     failing: BTreeMap<&'static str, WatchFailure>,
     /// When the current list of each resource began to wait for its turn.
     listing: BTreeMap<&'static str, Instant>,
-    /// Resources that the cluster does not serve, or that Petrel may not watch.
-    refused: BTreeSet<&'static str>,
 }
 
 impl Watcher {
@@ -209,7 +209,6 @@ impl Watcher {
             feed: Feed::default(),
             failing: BTreeMap::new(),
             listing: BTreeMap::new(),
-            refused: BTreeSet::new(),
         })
     }
 
@@ -239,17 +238,23 @@ impl Watcher {
         }
     }
 
-    /// Returns the kinds that the inventory lacks, because the cluster does not serve them or
-    /// Petrel may not watch them. Returns `None` while any other kind is still loading or its watch
-    /// fails.
+    /// Returns the resources that the inventory lacks, such as `pods`, because the cluster does not
+    /// serve them or Petrel may not watch them. Returns `None` while any other kind is still
+    /// loading or its watch fails.
     pub fn missing(&self) -> Option<Vec<String>> {
+        let now = Instant::now();
+        // A refusal also lasts while the next list waits for its turn.
+        let refused = self.failing.iter().filter(|(resource, failure)| {
+            failure.is_refusal && (failure.lasts(now) || self.listing.contains_key(*resource))
+        });
+        let refused: Vec<String> = refused.map(|(resource, _)| resource.to_string()).collect();
         let is_known = |kind: &BuiltInKind| {
-            let fails = self.failing.get(kind.plural).is_some_and(|failure| failure.lasts(Instant::now()));
+            let fails = self.failing.get(kind.plural).is_some_and(|failure| failure.lasts(now));
             let is_late = self.listing.get(kind.plural).is_some_and(|began| began.elapsed() > LONG_LIST);
             (self.inventory.complete.contains(kind.kind) && !fails && !is_late)
-                || self.refused.contains(kind.plural)
+                || refused.iter().any(|resource| resource == kind.plural)
         };
-        kinds().all(is_known).then(|| self.refused.iter().map(|plural| plural.to_string()).collect())
+        kinds().all(is_known).then_some(refused)
     }
 
     fn handle(&mut self, (watched, message): WatchMessage, now: Timestamp) -> Vec<ProblemChange> {
@@ -274,9 +279,6 @@ impl Watcher {
                 return Vec::new();
             }
             Err(error) => {
-                if is_refused(&error) {
-                    self.refused.insert(what);
-                }
                 if watched == WatchedKind::Events {
                     self.tracker.extend_warnings(now);
                 }
@@ -284,7 +286,7 @@ impl Watcher {
                 let earlier = self.failing.get(what).copied();
                 let series = earlier.filter(|failure| last.duration_since(failure.last) < MAX_PAUSE);
                 let first = series.map_or(last, |failure| failure.first);
-                self.failing.insert(what, WatchFailure { first, last });
+                self.failing.insert(what, WatchFailure { first, last, is_refusal: is_refused(&error) });
                 // The stream retries automatically, with backoff. Log only the first failure.
                 if series.is_none() {
                     let error = crate::cluster::error_chain(&error);
@@ -298,11 +300,8 @@ impl Watcher {
                 return Vec::new();
             }
         };
-        if proves_success(&event) {
-            self.refused.remove(what);
-            if self.failing.remove(what).is_some() {
-                tracing::info!(cluster = self.cluster, what, "a watch that had failed works again");
-            }
+        if proves_success(&event) && self.failing.remove(what).is_some() {
+            tracing::info!(cluster = self.cluster, what, "a watch that had failed works again");
         }
         match watched {
             WatchedKind::Objects(kind) => self.handle_object(kind, event, now),
