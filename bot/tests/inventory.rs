@@ -119,10 +119,13 @@ async fn forty_clusters_are_one_fleet_although_some_hang_or_lose_their_credentia
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_card_names_the_kinds_that_petrel_cannot_watch() {
     let (env, now) = (Environment::new("inventory_gap").await, Timestamp::now());
-    env.app.ledger.mark_inventory_current("limited", &["ConfigMap".into()], now).await.unwrap();
+    env.app.ledger.mark_inventory_current("limited", &["configmaps".into()], now).await.unwrap();
     let card = Card::titled(bot::cards::Tone::Good, "Nothing differs from what people approved");
     let card = env.app.with_staleness_note(card, &["limited".into()], now).await.unwrap();
-    assert_eq!(card.text.as_deref(), Some("Not shown: ConfigMap, which Petrel cannot watch in one cluster."));
+    assert_eq!(
+        card.text.as_deref(),
+        Some("Not shown: configmaps, which Petrel cannot watch in one cluster.")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

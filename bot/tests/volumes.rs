@@ -112,6 +112,21 @@ async fn a_disk_that_nothing_uses_is_found_saved_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_volume_counts_as_unused_while_petrel_may_not_watch_pods() {
+    let env = environment("volumes_without_pods").await;
+    env.apply(released_volume());
+    env.answer("ann", "volumes --orphaned", &["pv-1"]).await;
+    env.faults().fail_only("/pods");
+    env.faults().fail_share(1.0, 403);
+    env.faults().drop_watches();
+    let found = env.answer("ann", "volumes --orphaned", &["Not shown: pods"]).await;
+    assert!(found.table.is_none_or(|table| table.rows.is_empty()) && found.fields.is_empty());
+    // No pod changes, so the resumed watch sends no event.
+    env.faults().clear();
+    env.answer("ann", "volumes --orphaned", &["pv-1"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_that_is_stopped_during_the_deletion_does_not_advise_deleting_the_snapshot() {
     let env = environment("volumes_stopped").await;
     env.apply(practice::definition(&format!("{SNAPSHOTS}/v1"), "VolumeSnapshot"));

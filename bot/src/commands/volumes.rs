@@ -18,6 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const MAX_ROWS: usize = 50;
 /// Maximum number of objects to read from the inventory.
 pub(super) const MAX_OBJECTS: u32 = 100_000;
+/// The resources whose objects can use a claim.
+const CLAIM_USERS: [&str; 5] = ["pods", "deployments", "statefulsets", "daemonsets", "cronjobs"];
 
 /// The disk of a PersistentVolumeClaim, or a released disk whose claim was deleted.
 #[derive(Clone, Debug, PartialEq)]
@@ -74,8 +76,8 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
 }
 
 /// Returns the clusters whose volumes the caller may see, notes about missing data, and the guard
-/// for the clusters' names. Omits clusters with an incomplete list of pods, where used volumes
-/// would look idle.
+/// for the clusters' names. Omits clusters whose pods or workloads Petrel cannot watch, because used
+/// volumes would look idle.
 pub(super) async fn clusters(
     app: &App,
     caller: &Caller,
@@ -86,8 +88,9 @@ pub(super) async fn clusters(
     let notes = app.inventory_notes(&clusters, caller.now).await?;
     let guard = Guard::all(clusters.iter().map(|name| guard::cluster(name).into()));
     let watched = app.ledger.watched_clusters().await?;
+    let can_use_claims = |resource: &String| CLAIM_USERS.contains(&resource.as_str());
     clusters.retain(|name| {
-        let mut complete = watched.iter().filter(|one| !one.missing.iter().any(|kind| kind == "Pod"));
+        let mut complete = watched.iter().filter(|one| !one.missing.iter().any(can_use_claims));
         complete.any(|one| one.cluster == *name)
     });
     Ok((clusters, notes, guard))

@@ -69,7 +69,7 @@ pub struct WatchedCluster {
     pub cluster: String,
     /// When the inventory was last known to be complete and current.
     pub at: Timestamp,
-    /// Kinds that the cluster does not have, or that Petrel is not allowed to watch.
+    /// Resources, such as `pods`, that the cluster does not have or Petrel may not watch.
     pub missing: Vec<String>,
 }
 
