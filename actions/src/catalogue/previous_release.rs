@@ -321,7 +321,9 @@ fn revert_list(key: &str, now: &Value, tried: &Value, before: &Value) -> Value {
     let kept = items(now).map(|item| revert(item, in_tried.find(item), in_before.find(item)));
     let kept: Vec<Value> = kept.filter(|item| !item.is_null()).collect();
     let in_kept = ItemIndex::new(&kept, key);
-    // Put each removed item back after its former predecessor, as the undo does.
+    // Put each removed item back after its former predecessor, as the undo does. Kept items
+    // have the places 1, 2, 3 and so on. A removed item gets the place of its predecessor, or 0,
+    // and the stable sort puts it behind that item.
     let mut list: Vec<(usize, &Value)> = kept.iter().enumerate().map(|(at, item)| (at + 1, item)).collect();
     let mut predecessor = 0;
     for item in items(before) {

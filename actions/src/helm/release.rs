@@ -151,7 +151,7 @@ pub async fn history(cluster: &Cluster, release: &ObjectRef) -> Result<Vec<Histo
         let content = revision.read(cluster).await?;
         // Helm uses the number in the content, not the one in the name of the Secret.
         if content.version != revision.number {
-            return Err(revision.unreadable());
+            return Err(revision.unreadable("it contains another number"));
         }
         Ok(HistoryEntry { revision, digest: content.digest() })
     };
@@ -179,7 +179,7 @@ impl Revision {
     }
 
     pub async fn read(&self, cluster: &Cluster) -> Result<Release> {
-        decode(&self.secret(cluster).await?).ok_or_else(|| self.unreadable())
+        decode(&self.secret(cluster).await?).map_err(|why| self.unreadable(&why))
     }
 
     /// Reads the content and returns the result of `summarize`. Decompresses the release inside
@@ -187,7 +187,7 @@ impl Revision {
     pub async fn summary<T>(&self, cluster: &Cluster, summarize: impl FnOnce(Release) -> T) -> Result<T> {
         let secret = self.secret(cluster).await?;
         run_cpu_bound(MAX_RELEASE_BYTES as usize, || decode(&secret).map(summarize))
-            .ok_or_else(|| self.unreadable())
+            .map_err(|why| self.unreadable(&why))
     }
 
     async fn secret(&self, cluster: &Cluster) -> Result<Value> {
@@ -195,10 +195,11 @@ impl Revision {
         cluster.get(&ObjectRef::new("v1", "Secret", Some(&self.namespace), name)).await
     }
 
-    fn unreadable(&self) -> ClusterError {
-        ClusterError::Invalid {
-            message: format!("revision {} of release {} is damaged or too large", self.number, self.release),
-        }
+    fn unreadable(&self, why: &str) -> ClusterError {
+        let Revision { number, release, .. } = self;
+        let advice = "delete its Secret if nobody needs that revision, or use plain Helm";
+        let message = format!("cannot read revision {number} of release {release}: {why}; {advice}");
+        ClusterError::Invalid { message }
     }
 
     /// Returns true if two revisions belong to the same release.
@@ -212,23 +213,34 @@ impl Revision {
     }
 }
 
-/// Decodes a release from a Secret. Both Helm and Kubernetes encode the data in base64.
-fn decode(secret: &Value) -> Option<Release> {
+/// Decodes a release from a Secret. The error says what is wrong, and quotes nothing.
+fn decode(secret: &Value) -> std::result::Result<Release, String> {
+    let text = unpack(secret).ok_or("it is damaged")?;
+    run_cpu_bound(text.len(), || {
+        let release = Release::parse(&text)?;
+        match has_plain_names(&text) {
+            Some(true) => Ok(release),
+            _ => Err("it has unusual field names".into()),
+        }
+    })
+}
+
+/// Returns the JSON of a release. Both Helm and Kubernetes encode the data in base64.
+fn unpack(secret: &Value) -> Option<Vec<u8>> {
     let inner = BASE64_STANDARD.decode(secret["data"]["release"].as_str()?).ok()?;
     let packed = BASE64_STANDARD.decode(inner).ok()?;
     let mut text = Vec::new();
     GzDecoder::new(packed.as_slice()).take(MAX_RELEASE_BYTES).read_to_end(&mut text).ok()?;
-    run_cpu_bound(text.len(), || parse_release(&text))
+    Some(text)
 }
 
-fn parse_release(text: &[u8]) -> Option<Release> {
-    let release = Release::parse(text).ok()?;
-    // Refuse field names with capital letters.
-    // Helm ignores the case, so it would also read a second manifest from `Manifest`.
+/// Returns false if a field name has capital letters.
+/// Helm ignores the case, so it would also read a second manifest from `Manifest`.
+fn has_plain_names(text: &[u8]) -> Option<bool> {
     let names = serde_json::from_slice::<FieldNames>(text).ok()?;
     let hooks = serde_json::from_slice::<HookNames>(text).ok()?.hooks;
     let is_plain = |name: &String| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
-    hooks.iter().chain([&names]).flat_map(FieldNames::keys).all(is_plain).then_some(release)
+    Some(hooks.iter().chain([&names]).flat_map(FieldNames::keys).all(is_plain))
 }
 
 /// Returns true if the callback `knows` accepts every Helm revision in a response of the API
@@ -239,7 +251,7 @@ pub(super) fn are_known(response: &[u8], knows: &dyn Fn(&Release) -> bool) -> bo
         // `helm rollback` chooses a revision by the name of its Secret, not by the number in it.
         let name = text(secret, "/metadata/name");
         decode(secret)
-            .is_some_and(|release| name.ends_with(&format!(".v{}", release.version)) && knows(&release))
+            .is_ok_and(|release| name.ends_with(&format!(".v{}", release.version)) && knows(&release))
     };
     match response.get("items") {
         Some(secrets) => json::items(secrets).all(is_known),
@@ -258,8 +270,9 @@ struct HookNames {
 impl Release {
     /// Parses the JSON of a release. Fails if the release would need too much memory or time.
     pub(super) fn parse(text: &[u8]) -> std::result::Result<Release, String> {
-        let release: Release =
-            json::read_within(text, MAX_RELEASE_MEMORY).map_err(|error| error.to_string())?;
+        // The parser's error can quote a secret.
+        let release = json::read_within::<Release>(text, MAX_RELEASE_MEMORY);
+        let release = release.map_err(|_| "it is damaged or too large")?;
         let values = [&release.config, &release.chart.values, &release.chart.metadata];
         if values.into_iter().map(memory_of).sum::<usize>() > MAX_VALUES_MEMORY {
             return Err(format!("its values need more than {} MiB of memory", MAX_VALUES_MEMORY >> 20));
@@ -320,7 +333,7 @@ impl Release {
             return String::new();
         }
         let Ok(sources) = self.sources_of_secrets() else {
-            return "(not shown: Petrel cannot read the release's Secrets, so it could miss a password)"
+            return "(not shown: Petrel cannot parse the manifests, so it cannot hide their passwords)"
                 .into();
         };
         mask_or_omit(notes.len() + sources.to_string().len(), || Secrets::of([&sources]).hide(notes))
@@ -468,7 +481,7 @@ mod tests {
             (json!({"chart": {"values": "a".repeat(9 << 20)}}), false),
             (json!({"hooks": vec![json!({}); MAX_HOOKS + 1]}), false),
         ] {
-            assert_eq!(decode(&secret(&release.to_string())).is_some(), is_accepted);
+            assert_eq!(decode(&secret(&release.to_string())).is_ok(), is_accepted);
         }
     }
 
@@ -527,7 +540,7 @@ mod tests {
             r#"{"manifest": "a", "manifest": "b"}"#,
             r#"{"hooks": [{"manifest": "a", "MANIFEST": "b"}]}"#,
         ] {
-            assert!(read(text).is_none(), "{text}");
+            assert!(read(text).is_err(), "{text}");
         }
     }
 

@@ -33,28 +33,28 @@ pub fn are_unique(items: &[Value], key: &str) -> bool {
 /// Finds the items of a list by the value of their key. A tenant can store lists with tens of
 /// thousands of items, so searching the list for each item would take too long.
 pub struct ItemIndex<'a> {
-    key: &'a str,
+    key_field: &'a str,
     /// The position and the item. If a key repeats, the first item counts.
     items: HashMap<&'a Value, (usize, &'a Value)>,
 }
 
 impl<'a> ItemIndex<'a> {
-    pub fn new(list: impl IntoIterator<Item = &'a Value>, key: &'a str) -> ItemIndex<'a> {
+    pub fn new(list: impl IntoIterator<Item = &'a Value>, key_field: &'a str) -> ItemIndex<'a> {
         let mut items = HashMap::new();
         for (position, item) in list.into_iter().enumerate() {
-            items.entry(&item[key]).or_insert((position, item));
+            items.entry(&item[key_field]).or_insert((position, item));
         }
-        ItemIndex { key, items }
+        ItemIndex { key_field, items }
     }
 
     /// Returns the item with the same key as `other`, or `null`.
     pub fn find(&self, other: &Value) -> &'a Value {
-        self.items.get(&other[self.key]).map_or(&Value::Null, |(_, item)| item)
+        self.items.get(&other[self.key_field]).map_or(&Value::Null, |(_, item)| item)
     }
 
     /// Returns the position of the item with the same key as `other`.
     pub fn position(&self, other: &Value) -> Option<usize> {
-        self.items.get(&other[self.key]).map(|(position, _)| *position)
+        self.items.get(&other[self.key_field]).map(|(position, _)| *position)
     }
 
     pub fn has(&self, other: &Value) -> bool {

@@ -13,7 +13,7 @@ static ALL_LISTS: Semaphore = Semaphore::const_new(4);
 pub(super) const LONGEST_TURN: Duration = Duration::from_secs(30);
 /// If a list hangs for its whole turn, the next list of its queue waits for up to this many turns.
 /// A few clusters with hanging lists would otherwise use all turns of the process.
-const PAUSE_IN_TURNS: u32 = 3;
+const MAX_TURNS_TO_SKIP: u32 = 3;
 
 /// The permission to read a list for a limited time. It ends early when this value is dropped.
 struct ListTurn {
@@ -33,7 +33,7 @@ impl ListTurn {
             let _ = grant.send(Instant::now());
             if timeout(lasts, &mut ended).await.is_err() {
                 drop(shared_permit);
-                let _ = timeout(lasts * PAUSE_IN_TURNS, ended).await;
+                let _ = timeout(lasts * MAX_TURNS_TO_SKIP, ended).await;
             }
         });
         ListTurn { began: granted.await.unwrap_or_else(|_| Instant::now()), _end: end }
@@ -101,10 +101,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_cluster_whose_lists_hang_leaves_most_turns_to_others() {
-        let (queue, lasts) = (Arc::new(Semaphore::new(1)), Duration::from_millis(200));
-        let hanging = ListTurn::take(queue.clone(), lasts).await;
+        let (queue, lasts) = (Arc::new(Semaphore::new(4)), Duration::from_millis(500));
+        let hanging = futures::future::join_all((0..4).map(|_| ListTurn::take(queue.clone(), lasts))).await;
+        let other = ListTurn::take(Arc::new(Semaphore::new(1)), lasts).await;
         let next = ListTurn::take(queue, lasts).await;
-        assert!(next.began - hanging.began >= lasts * 4);
+        let pause_ended = hanging.iter().map(|turn| turn.began).min().unwrap() + lasts * 4;
+        assert!(other.began < pause_ended && pause_ended <= next.began);
     }
 
     #[tokio::test]

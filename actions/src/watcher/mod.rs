@@ -265,7 +265,13 @@ impl Watcher {
         let is_listed = matches!(message, Ok(watcher::Event::InitDone) | Err(_));
         self.has_events |= is_listed && watched == WatchedKind::Events;
         match message {
-            Ok(watcher::Event::Init) => drop(self.listing.insert(what, Instant::now())),
+            Ok(watcher::Event::Init) => {
+                self.listing.insert(what, Instant::now());
+                // Forget a refusal that has already ended, so that this list does not extend it.
+                if let Some(failure) = self.failing.get_mut(what) {
+                    failure.is_refusal &= failure.lasts(Instant::now());
+                }
+            }
             Ok(watcher::Event::InitApply(_)) => {}
             _ => drop(self.listing.remove(what)),
         }

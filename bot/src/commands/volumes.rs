@@ -85,13 +85,17 @@ pub(super) async fn clusters(
 ) -> Result<(Vec<String>, Vec<String>, Guard), LedgerError> {
     let mut clusters = app.clusters_for(&caller.who, caller.now).listed;
     clusters.retain(|name| named.is_none_or(|named| named == name));
-    let notes = app.inventory_notes(&clusters, caller.now).await?;
+    let mut notes = app.inventory_notes(&clusters, caller.now).await?;
     let guard = Guard::all(clusters.iter().map(|name| guard::cluster(name).into()));
     let watched = app.ledger.watched_clusters().await?;
     let can_use_claims = |resource: &String| CLAIM_USERS.contains(&resource.as_str());
     clusters.retain(|name| {
-        let mut complete = watched.iter().filter(|one| !one.missing.iter().any(can_use_claims));
-        complete.any(|one| one.cluster == *name)
+        let Some(one) = watched.iter().find(|one| one.cluster == *name) else { return false };
+        let lacks_users = one.missing.iter().any(can_use_claims);
+        if lacks_users {
+            notes.push(format!("{name} is left out, because Petrel cannot see what uses its volumes"));
+        }
+        !lacks_users
     });
     Ok((clusters, notes, guard))
 }
