@@ -17,8 +17,9 @@ use std::collections::BTreeMap;
 
 /// [`recent_values`] reads at most this many revisions. Helm keeps as many by default.
 const MAX_RECENT_REVISIONS: usize = 10;
-/// [`recent_values`] reads no further revision once the values need this many bytes of memory.
-const MAX_RECENT_VALUES: usize = 16 << 20;
+/// [`recent_values`] reads no further revision once it has this many bytes of JSON, or of memory.
+const MAX_RECENT_VALUES: usize = 4 << 20;
+const MAX_RECENT_MEMORY: usize = 16 << 20;
 const LEFT_BEHIND: &str = "the last revision is not deployed, so Helm may leave objects of recent revisions \
                            behind; look for them afterwards";
 
@@ -96,14 +97,15 @@ fn count_failed(history: &[HistoryEntry]) -> usize {
 /// objects can come from each of them.
 async fn recent_values(context: &PlanContext<'_>, history: &[HistoryEntry]) -> Result<Value> {
     let failed = count_failed(history);
-    let (mut all, mut bytes) = (Vec::new(), 0);
+    let (mut all, mut bytes, mut memory) = (Vec::new(), 0, 0);
     // Begin with the deployed revision, so that the limit does not leave it out.
     let others = history[..failed].iter().chain(history.iter().skip(failed + 1));
     for entry in history.get(failed).into_iter().chain(others).take(MAX_RECENT_REVISIONS) {
         let values = entry.revision.summary(context.cluster, |content| content.config).await?;
-        bytes += memory_of(&values);
+        bytes += values.to_string().len();
+        memory += memory_of(&values);
         all.push(values);
-        if bytes > MAX_RECENT_VALUES {
+        if bytes > MAX_RECENT_VALUES || memory > MAX_RECENT_MEMORY {
             break;
         }
     }

@@ -25,6 +25,8 @@ const MAX_RELEASE_MEMORY: usize = 16 << 20;
 /// Maximum memory for the values of a release, with their strings. Planning makes several copies.
 const MAX_VALUES_MEMORY: usize = 8 << 20;
 const MAX_HOOKS: usize = 1_000;
+/// Maximum number of words to take from Secrets. With that many, the notes are too large to show.
+const MAX_WORDS: usize = 100_000;
 /// Maximum total size of the texts in a manifest, including the copies that aliases make.
 const MAX_TEXT_BYTES: usize = 16 << 20;
 /// Maximum number of objects in the manifest of a release.
@@ -339,22 +341,24 @@ impl Release {
         mask_or_omit(notes.len() + sources.to_string().len(), || Secrets::of([&sources]).hide(notes))
     }
 
-    /// Returns the values, the chart's defaults, and the data of the release's Secrets. Charts
-    /// store generated passwords there.
+    /// Returns everything that can contain a password of the notes: the values, the chart's
+    /// defaults, the objects, and the decoded data of the Secrets.
     fn sources_of_secrets(&self) -> Result<Value> {
         // Parse all manifests as one text, so that the parser's limits apply to their sum.
         let hooks = self.hooks.iter().map(|hook| hook.manifest.as_str());
         let manifests: Vec<&str> = hooks.chain([self.manifest.as_str()]).collect();
-        let objects = parse_objects(&manifests.join("\n---\n"))?.into_iter();
-        let mut passwords = Vec::new();
-        for (_, secret) in objects.filter(|(object, _)| object.kind == "Secret") {
-            let texts = |field: &str| {
-                secret[field].as_object().into_iter().flatten().filter_map(|(_, value)| value.as_str())
-            };
-            let decode = |text| String::from_utf8(BASE64_STANDARD.decode(text).ok()?).ok();
-            passwords.extend(texts("data").filter_map(decode).chain(texts("stringData").map(String::from)));
-        }
-        Ok(json!([self.config, self.chart.values, { "passwords": passwords }]))
+        let objects = parse_objects(&manifests.join("\n---\n"))?.into_iter().map(|(_, object)| object);
+        let (secrets, others): (Vec<Value>, Vec<Value>) = objects
+            .filter(|object| object["kind"] != "CustomResourceDefinition")
+            .partition(|object| object["kind"] == "Secret");
+        let data: Vec<String> = secrets.iter().flat_map(decoded_data).collect();
+        // A URL or a file in a Secret contains the password as one of its words.
+        let words = data.iter().flat_map(|text| text.split(|c: char| !c.is_ascii_alphanumeric()));
+        let words: Vec<&str> = words.filter(|word| looks_generated(word)).take(MAX_WORDS).collect();
+        let mut sources =
+            vec![json!([self.config, self.chart.values, data, { "passwords": (&data, words) }])];
+        sources.extend(others);
+        Ok(sources.into())
     }
 
     /// Returns true if `helm rollback` created this revision, even if it failed.
@@ -373,6 +377,20 @@ impl Release {
             _ => self.chart.metadata["annotations"][STEP] == key,
         }
     }
+}
+
+/// Returns the values of a Secret as texts.
+fn decoded_data(secret: &Value) -> impl Iterator<Item = String> {
+    let texts =
+        |field: &str| secret[field].as_object().into_iter().flatten().filter_map(|(_, value)| value.as_str());
+    // Like Kubernetes, ignore line breaks in base64.
+    let bytes = texts("data").filter_map(|text| BASE64_STANDARD.decode(text.replace(['\r', '\n'], "")).ok());
+    bytes.filter_map(|bytes| String::from_utf8(bytes).ok()).chain(texts("stringData").map(String::from))
+}
+
+/// Returns true for a long word with a digit or a capital letter after its first character.
+fn looks_generated(word: &str) -> bool {
+    word.len() >= 8 && word.bytes().skip(1).any(|byte| !byte.is_ascii_lowercase())
 }
 
 /// Returns the objects in a manifest. Objects without a namespace get that of the release.
@@ -541,6 +559,22 @@ mod tests {
             r#"{"hooks": [{"manifest": "a", "MANIFEST": "b"}]}"#,
         ] {
             assert!(read(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn notes_hide_a_generated_password_wherever_the_chart_stores_it() {
+        let secret = |field: &str, text: &str| json!({"kind": "Secret", field: {"a": text}});
+        for (password, object) in [
+            ("swordfish", secret("data", "c3dvcmRm\naXNo\n")),
+            ("swordfish", secret("stringData", "postgres://admin:swordfish@db/shop")),
+            ("swordfish", secret("stringData", "user = admin\nadmin_password = swordfish")),
+            ("qZPlaN76QnE4", secret("data", &BASE64_STANDARD.encode("<login>admin qZPlaN76QnE4</login>"))),
+            ("swordfish", json!({"kind": "Pod", "env": [{"name": "ADMIN_PASSWORD", "value": "swordfish"}]})),
+        ] {
+            let mut release = Release { manifest: object.to_string(), ..Release::default() };
+            release.info.notes = format!("Log in as admin with {password}");
+            assert_eq!(release.notes(), "Log in as admin with (hidden)", "{object}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Searches a text for many secrets at once. Requesters choose both, so the time must stay linear.
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind, Input, MatchKind};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// A text matches a long secret if it contains a prefix of this many bytes. The limit bounds the
@@ -16,17 +17,30 @@ pub(super) struct CopyFinder {
     secrets: Vec<String>,
 }
 
+/// Collects the secrets for a [`CopyFinder`]. Stores no more once there are too many to search for.
+#[derive(Default)]
+pub(super) struct SecretSet {
+    secrets: BTreeSet<String>,
+    prefix_bytes: usize,
+}
+
+impl SecretSet {
+    pub fn insert(&mut self, secret: &str) {
+        if self.prefix_bytes <= MAX_TOTAL_BYTES && self.secrets.insert(secret.into()) {
+            self.prefix_bytes += secret.len().min(MAX_PREFIX_BYTES);
+        }
+    }
+}
+
 impl CopyFinder {
-    pub fn new(mut secrets: Vec<String>) -> CopyFinder {
-        secrets.sort();
-        secrets.dedup();
+    pub fn new(SecretSet { secrets, prefix_bytes }: SecretSet) -> CopyFinder {
+        let secrets = Vec::from_iter(secrets);
         let prefixes =
             || secrets.iter().map(|secret| &secret.as_bytes()[..secret.len().min(MAX_PREFIX_BYTES)]);
         let mut builder = AhoCorasick::builder();
         // Prefer the longest secret, because one secret can begin with another.
         builder.match_kind(MatchKind::LeftmostLongest).kind(Some(AhoCorasickKind::ContiguousNFA));
-        let fits = prefixes().map(<[u8]>::len).sum::<usize>() <= MAX_TOTAL_BYTES;
-        let prefixes = fits.then(|| builder.build(prefixes()).ok()).flatten();
+        let prefixes = (prefix_bytes <= MAX_TOTAL_BYTES).then(|| builder.build(prefixes()).ok()).flatten();
         CopyFinder { prefixes, secrets }
     }
 
@@ -93,10 +107,23 @@ fn end_of_word(text: &str, from: usize) -> usize {
 mod tests {
     use super::*;
 
+    fn finder_of(secrets: Vec<String>) -> CopyFinder {
+        let mut set = SecretSet::default();
+        secrets.iter().for_each(|secret| set.insert(secret));
+        CopyFinder::new(set)
+    }
+
+    #[test]
+    fn too_many_secrets_are_not_stored_and_make_all_text_secret() {
+        let finder = finder_of((0..200_000).map(|number| format!("{number:08}")).collect());
+        assert_eq!(finder.secrets.len(), MAX_TOTAL_BYTES / 8 + 1);
+        assert_eq!(finder.copies("any text").collect::<Vec<_>>(), ["any text"]);
+    }
+
     #[test]
     fn a_long_secret_is_found_whole() {
         let secret = format!("!{}", "é ".repeat(200));
-        let finder = CopyFinder::new(vec![secret.clone(), "!other".into(), "z".repeat(300)]);
+        let finder = finder_of(vec![secret.clone(), "!other".into(), "z".repeat(300)]);
         let text = format!("is {secret}_2 or {secret}.");
         assert_eq!(finder.copies(&text).collect::<Vec<_>>(), [&format!("{secret}_2"), &secret]);
     }
@@ -106,7 +133,7 @@ mod tests {
         let known = format!("!{}", "é ".repeat(200));
         let secret = format!("{known}Xk3.zT1+Lm");
         for secrets in [vec![secret.clone()], vec![secret, known.clone()]] {
-            let finder = CopyFinder::new(secrets);
+            let finder = finder_of(secrets);
             for guess in ["", "A", "z", "Xk3.", "Xk4.", "Xk3.zT1+", "Xk3.zT2+"] {
                 let text = format!("{known}{guess} END");
                 assert_eq!(finder.copies(&text).collect::<Vec<_>>(), [&text], "{guess}");
@@ -116,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_secret_directly_after_another_one_is_found_whole() {
-        let finder = CopyFinder::new(vec!["tok3nAAAA".into(), "Sw0rd!fishTail".into()]);
+        let finder = finder_of(vec!["tok3nAAAA".into(), "Sw0rd!fishTail".into()]);
         let copies: Vec<&str> = finder.copies("is tok3nAAAA-Sw0rd!fishTail.").collect();
         assert_eq!(copies, ["tok3nAAAA-Sw0rd!fishTail"]);
     }
@@ -124,15 +151,15 @@ mod tests {
     #[test]
     fn a_repetitive_secret_takes_linear_time() {
         // With a quadratic search, this takes hours.
-        let finder = CopyFinder::new(vec!["!".repeat(6), "!".repeat(500_000) + "b"]);
+        let finder = finder_of(vec!["!".repeat(6), "!".repeat(500_000) + "b"]);
         let text = "!".repeat(2_000_000);
         assert_eq!(finder.copies(&text).map(str::len).sum::<usize>(), text.len());
     }
 
     #[test]
     fn too_many_secrets_make_all_text_secret() {
-        let finder = CopyFinder::new((0..100_000).map(|number| format!("secret{number}")).collect());
+        let finder = finder_of((0..100_000).map(|number| format!("secret{number}")).collect());
         assert_eq!(finder.copies("any text").collect::<Vec<_>>(), ["any text"]);
-        assert!(!CopyFinder::new(Vec::new()).is_match("any text"));
+        assert!(!finder_of(Vec::new()).is_match("any text"));
     }
 }

@@ -1,6 +1,6 @@
 //! Finds copies of secrets. A Helm chart can write its values to any place, without their names.
 
-use super::copy_finder::CopyFinder;
+use super::copy_finder::{CopyFinder, SecretSet};
 use super::image::is_image;
 use super::mask::{SecretReplacer, mask_with};
 use super::redact::{redact, without_control};
@@ -153,22 +153,30 @@ fn split_by_masks(text: &str) -> (String, Vec<String>) {
 
 /// Returns a pattern for the lines of each secret, and for each secret in base64.
 fn pattern(values: &Value) -> CopyFinder {
-    let mut texts = Vec::new();
+    let mut texts = SecretSet::default();
+    let mut add = |text: &str| {
+        if text.len() >= MIN_SECRET_BYTES {
+            texts.insert(text);
+        }
+    };
     mask_with(&mut values.clone(), &mut |secret| {
-        texts.extend(secret.lines().map(|line| line.trim().to_string()));
+        secret.lines().for_each(|line| add(line.trim()));
+        // The secret of a URL is `user:password`. Also match the password alone.
+        if let Some((_, password)) = secret.split_once(':').filter(|_| !secret.contains([' ', '/', '\n'])) {
+            add(password);
+        }
         // Also match the secret with JSON escapes, because error messages quote texts in that form.
-        texts.push(Value::from(secret).to_string().trim_matches('"').into());
-        texts.push(BASE64_STANDARD.encode(secret));
+        add(Value::from(secret).to_string().trim_matches('"'));
+        add(&BASE64_STANDARD.encode(secret));
         // Also match numbers in scientific notation, because Helm prints 86753091 as
         // `8.6753091e+07`.
         if let Ok(number) = secret.parse::<f64>()
             && let Some((digits, _)) = format!("{number:e}").split_once('e')
         {
-            texts.push(format!("{digits}e+"));
+            add(&format!("{digits}e+"));
         }
         HIDDEN.into()
     });
-    texts.retain(|text| text.len() >= MIN_SECRET_BYTES);
     CopyFinder::new(texts)
 }
 
