@@ -50,7 +50,7 @@ pub struct InstalledRelease {
     pub cluster: Cluster,
     /// The revisions of the release, newest first.
     pub history: Vec<Revision>,
-    /// The summary of the newest revision, or `None` if Petrel cannot read it.
+    /// The summary of the newest revision, or `None` if the cluster did not return it.
     pub content: Option<ReleaseSummary>,
     /// The health of the release's objects. `None` if the filter has no name.
     pub health: Option<ReleaseHealth>,
@@ -65,13 +65,17 @@ pub struct ReleaseSummary {
     /// The name and version of the chart: `checkout-1.4.0`.
     pub chart_with_version: String,
     pub app_version: String,
-    /// Empty unless the filter has a name, and only one release of the cluster matches.
+    /// Helm's description, or why Petrel cannot read the revision. Can be empty in lists.
     pub description: String,
-    /// Empty in the same cases as `description`.
+    /// Empty unless the filter has a name, and only one release of the cluster matches.
     pub values_and_notes: String,
 }
 
 impl ReleaseSummary {
+    fn unreadable(why: String) -> ReleaseSummary {
+        ReleaseSummary { chart_with_version: "?".into(), description: why, ..ReleaseSummary::default() }
+    }
+
     fn of(release: &Release, with_details: bool) -> ReleaseSummary {
         let field = |name: &str| {
             truncate_chars(release.chart.metadata[name].as_str().unwrap_or_default(), LONGEST_NAME)
@@ -180,9 +184,13 @@ async fn on_cluster(
             let summary = ReleaseSummary::of(&release, asked.name.is_some() && all == 1);
             (summary, asked.name.map(|_| helm::object_names(&release)))
         };
-        // Ignore errors, because Helm may have deleted this revision in the meantime.
-        let (content, names) = history[0].summary(cluster, reduce).await.ok().unzip();
-        let health = match names.flatten() {
+        let (content, names) = match history[0].summary(cluster, reduce).await {
+            Ok((summary, names)) => (Some(summary), names),
+            Err(ClusterError::Unreadable { message }) => (Some(ReleaseSummary::unreadable(message)), None),
+            // Helm may have deleted this revision in the meantime.
+            Err(_) => (None, None),
+        };
+        let health = match names {
             Some(names) => Some(health(app, who, cluster, &history[0].namespace, names, now).await),
             None => None,
         };

@@ -49,6 +49,12 @@ async fn people_see_a_release_with_its_health_and_without_secrets() {
     assert!(card.guard.needs.contains(&bot::releases::access("prod-eu", Some("ops"))), "{:?}", card.guard);
     assert!(env.said("ann", "release other").await.contains("There are no releases"));
 
+    let mut damaged = revision(3, "deployed");
+    damaged["data"]["release"] = "AAAA".into();
+    env.apply(damaged);
+    let why = "cannot read revision 3 of release checkout: it is damaged; use plain Helm";
+    env.answer("ann", "release checkout", &[why]).await;
+
     for number in 0..100 {
         let mut other = revision(1, "deployed");
         other["metadata"]["name"] = format!("sh.helm.release.v1.web-{number}.v1").into();

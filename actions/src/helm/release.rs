@@ -1,5 +1,6 @@
 //! Reads Helm releases from the cluster. Helm stores each revision in a Secret.
 
+use super::names::SUPERSEDED;
 use crate::cluster::{Cluster, ClusterError, Result, memory_of, without_objects};
 use crate::compute::{mask_or_omit, run_cpu_bound};
 use crate::json;
@@ -199,9 +200,12 @@ impl Revision {
 
     fn unreadable(&self, why: &str) -> ClusterError {
         let Revision { number, release, .. } = self;
-        let advice = "delete its Secret if nobody needs that revision, or use plain Helm";
+        let advice = match self.status == SUPERSEDED {
+            true => "delete the Secret of this old revision if nobody needs it",
+            false => "use plain Helm",
+        };
         let message = format!("cannot read revision {number} of release {release}: {why}; {advice}");
-        ClusterError::Invalid { message }
+        ClusterError::Unreadable { message }
     }
 
     /// Returns true if two revisions belong to the same release.

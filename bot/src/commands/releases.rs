@@ -66,11 +66,12 @@ fn details(release: &InstalledRelease) -> Card {
         ("Status", format!("{}: {}", newest.status, content.description)),
         ("Health", health.unwrap_or_default()),
     ];
+    let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
     Card {
         cluster: Some(draw::badge(release.cluster.name(), release.cluster.labels())),
-        fields: fields.map(|(label, value)| CardField::new(label, value)).into(),
+        fields: fields.map(|(label, value)| CardField::new(label, value)).collect(),
         table: Some(history(&release.history)),
-        code: Some(Code::plain(content.values_and_notes)),
+        code: Some(content.values_and_notes).filter(|text| !text.is_empty()).map(Code::plain),
         link: Some(format!("/releases/{}/{}", newest.namespace, newest.release)),
         ..Card::titled(Tone::Neutral, format!("Release {}, revision {}", newest.release, newest.number))
     }
