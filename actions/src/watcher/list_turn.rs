@@ -18,13 +18,14 @@ const MAX_TURNS_TO_SKIP: u32 = 3;
 /// The permission to read a list for a limited time. It ends early when this value is dropped.
 struct ListTurn {
     began: Instant,
-    _end: oneshot::Sender<()>,
+    /// A message says that the list has failed.
+    failed: oneshot::Sender<()>,
 }
 
 impl ListTurn {
     /// Waits for a permit of `queue`, and then for one of the process.
     async fn take(queue: Arc<Semaphore>, lasts: Duration) -> ListTurn {
-        let ((end, mut ended), (grant, granted)) = (oneshot::channel(), oneshot::channel());
+        let ((failed, mut ended), (grant, granted)) = (oneshot::channel(), oneshot::channel());
         // A separate task holds the permits, because a watcher that waits for the database does not
         // poll its streams.
         tokio::spawn(async move {
@@ -33,10 +34,16 @@ impl ListTurn {
             let _ = grant.send(Instant::now());
             if timeout(lasts, &mut ended).await.is_err() {
                 drop(shared_permit);
-                let _ = timeout(lasts * MAX_TURNS_TO_SKIP, ended).await;
+                // End the pause early only if the list continues. A silent list fails by itself.
+                let pause = async {
+                    if ended.await.is_ok() {
+                        std::future::pending::<()>().await;
+                    }
+                };
+                let _ = timeout(lasts * MAX_TURNS_TO_SKIP, pause).await;
             }
         });
-        ListTurn { began: granted.await.unwrap_or_else(|_| Instant::now()), _end: end }
+        ListTurn { began: granted.await.unwrap_or_else(|_| Instant::now()), failed }
     }
 }
 
@@ -59,6 +66,9 @@ pub(super) fn list_in_turns<T>(
             }
         }
         let event = events.next().await?;
+        if let Some(turn) = turn.take_if(|_| event.is_err()) {
+            let _ = turn.failed.send(());
+        }
         let listed = match event {
             // `kube` sends `Init` before it reads the first page.
             Ok(Event::Init) => Some(0),
@@ -107,6 +117,19 @@ mod tests {
         let next = ListTurn::take(queue, lasts).await;
         let pause_ended = hanging.iter().map(|turn| turn.began).min().unwrap() + lasts * 4;
         assert!(other.began < pause_ended && pause_ended <= next.began);
+    }
+
+    #[tokio::test]
+    async fn the_pause_continues_after_a_hanging_list_has_failed() {
+        let (queue, lasts) = (Arc::new(Semaphore::new(1)), Duration::from_millis(300));
+        let failure = async move {
+            tokio::time::sleep(lasts * 2).await;
+            Err(Error::NoResourceVersion)
+        };
+        let events = stream::iter([Ok(Event::<()>::Init)]).chain(stream::once(failure)).boxed();
+        let began = Instant::now();
+        list_in_turns(events, queue.clone(), 10, lasts).count().await;
+        assert!(ListTurn::take(queue, lasts).await.began >= began + lasts * 4);
     }
 
     #[tokio::test]
