@@ -120,7 +120,7 @@ async fn no_volume_counts_as_unused_while_petrel_may_not_watch_pods() {
     env.faults().fail_share(1.0, 403);
     env.faults().drop_watches();
     let found = env.answer("ann", "volumes --orphaned", &["Not shown: pods", "prod-eu is left out"]).await;
-    assert!(found.table.is_none_or(|table| table.rows.is_empty()) && found.fields.is_empty());
+    assert_eq!(found.title, "Petrel has too little data to answer");
     // No pod changes, so the resumed watch sends no event.
     env.faults().clear();
     env.answer("ann", "volumes --orphaned", &["pv-1"]).await;

@@ -6,12 +6,12 @@ mod report;
 use super::{
     grammar::{CLUSTER, NAMESPACE, OwnLine},
     reply::{Caller, CommandResult, Reply},
-    volumes::{MAX_OBJECTS, Volume, clusters, objects, volumes},
+    volumes::{MAX_OBJECTS, Volume, clusters, no_cluster_card, objects, volumes},
 };
 use crate::{
     access::{Guard, inventory::access, permission},
     app::App,
-    cards::{Card, Tone},
+    cards::Card,
 };
 use actions::{
     metric::Sample,
@@ -64,11 +64,6 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let index = objects.iter().map(|object| (object_key(object), object)).collect();
     let guard = Guard::all(needs.into_iter().map(Guard::from).chain([guard]));
     Ok(Reply::public(Card { guard, ..costs.card(by, &index, &notes) }))
-}
-
-fn no_cluster_card(notes: &[String], guard: Guard) -> Card {
-    let footer = (!notes.is_empty()).then(|| notes.join(" · "));
-    Card { footer, guard, ..Card::titled(Tone::Neutral, "Petrel has not read any cluster yet") }
 }
 
 fn inventory_filter(clusters: &[String]) -> InventoryFilter {

@@ -51,19 +51,17 @@ impl Volume<'_> {
 
 pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let (clusters, mut notes, guard) = clusters(app, caller, command.text(CLUSTER)).await?;
+    if clusters.is_empty() {
+        return Ok(Reply::public(no_cluster_card(&notes, guard)));
+    }
     let filter = InventoryFilter {
         clusters: clusters.clone(),
         kinds: ["PersistentVolume", "PersistentVolumeClaim"].map(String::from).to_vec(),
         limit: MAX_OBJECTS,
         ..InventoryFilter::default()
     };
-    let (objects, users) = match clusters.is_empty() {
-        true => (Vec::new(), Vec::new()),
-        false => {
-            let objects = objects(app, caller, filter, &mut notes).await?;
-            (objects, app.ledger.claim_users(&clusters).await?)
-        }
-    };
+    let objects = objects(app, caller, filter, &mut notes).await?;
+    let users = app.ledger.claim_users(&clusters).await?;
     let mut all = volumes(&objects, &users, &app.config.prices);
     all.retain(|one| app.may_query(&caller.who, &one.access(), caller.now).is_ok());
     if let Some(namespace) = command.text(NAMESPACE) {
@@ -98,6 +96,12 @@ pub(super) async fn clusters(
         !lacks_users
     });
     Ok((clusters, notes, guard))
+}
+
+/// Returns the answer if [`clusters`] has left out all clusters.
+pub(super) fn no_cluster_card(notes: &[String], guard: Guard) -> Card {
+    let text = (!notes.is_empty()).then(|| notes.join("\n"));
+    Card { text, guard, ..Card::titled(Tone::Neutral, "Petrel has too little data to answer") }
 }
 
 /// Returns the objects that the caller may see. Adds a note if there were too many to read.
