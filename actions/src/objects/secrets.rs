@@ -160,11 +160,9 @@ fn pattern(values: &Value) -> CopyFinder {
         }
     };
     mask_with(&mut values.clone(), &mut |secret| {
+        // In a list, a password that looks like the name of a program comes with this prefix.
+        let secret = secret.strip_prefix("exec ").unwrap_or(secret);
         secret.lines().for_each(|line| add(line.trim()));
-        // The secret of a URL is `user:password`. Also match the password alone.
-        if let Some((_, password)) = secret.split_once(':').filter(|_| !secret.contains([' ', '/', '\n'])) {
-            add(password);
-        }
         // Also match the secret with JSON escapes, because error messages quote texts in that form.
         add(Value::from(secret).to_string().trim_matches('"'));
         add(&BASE64_STANDARD.encode(secret));
