@@ -16,6 +16,7 @@ mod permit;
 mod proxy;
 mod release;
 mod run;
+mod shown;
 mod snapshots;
 mod source;
 mod stored;

@@ -74,8 +74,8 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
 }
 
 /// Returns the clusters whose volumes the caller may see, notes about missing data, and the guard
-/// for the clusters' names. Omits clusters whose pods or workloads Petrel cannot watch, because used
-/// volumes would look idle.
+/// for the clusters' names. Omits clusters whose pods or workloads Petrel cannot watch, because
+/// used volumes would look idle.
 pub(super) async fn clusters(
     app: &App,
     caller: &Caller,
