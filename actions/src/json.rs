@@ -46,6 +46,24 @@ pub fn read_within<T: DeserializeOwned>(text: &[u8], max_memory: usize) -> serde
     Err(serde_json::Error::custom(format!("the JSON text {problem}")))
 }
 
+/// Returns the length of a value as compact JSON, without building the text. Escapes can make that
+/// text six times as large as the value.
+pub fn length(value: &Value) -> usize {
+    struct Counter(usize);
+    impl io::Write for Counter {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0 += bytes.len();
+            Ok(bytes.len())
+        }
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let mut counter = Counter(0);
+    serde_json::to_writer(&mut counter, value).expect("every value can be written as JSON");
+    counter.0
+}
+
 /// Returns indented JSON, or `None` if it has more than `limit` bytes.
 pub(crate) fn indented(value: &Value, limit: usize) -> Option<String> {
     written(limit, |out| serde_json::to_writer_pretty(out, value))
@@ -183,6 +201,11 @@ mod tests {
         let text = pretty(&nested(100));
         assert!(text.len() < 4_000, "{}", text.len());
         assert_eq!(read::<Value>(text.as_bytes()).unwrap(), nested(100));
+    }
+
+    #[test]
+    fn the_length_of_a_value_includes_its_escapes() {
+        assert_eq!(length(&serde_json::json!(["\0", 1])), r#"["\u0000",1]"#.len());
     }
 
     #[test]

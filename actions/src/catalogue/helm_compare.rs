@@ -70,7 +70,7 @@ pub async fn compare(
     }
     check_owners(context, &new_in_templates).await?;
 
-    let bytes = old.size_in_bytes() + new.size_in_bytes() + transition.recent_values.to_string().len();
+    let bytes = old.size_in_bytes() + new.size_in_bytes() + crate::json::length(&transition.recent_values);
     let copies = run_cpu_bound(bytes, || Secrets::of([&old.config, &transition.recent_values, &new.config]));
     let changes = predict_changes(context, operation, &old_objects, &new_objects, apply_method).await;
     let changes = changes.map_err(|error| without_copies(error, &copies))?;

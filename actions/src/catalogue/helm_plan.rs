@@ -102,7 +102,7 @@ async fn recent_values(context: &PlanContext<'_>, history: &[HistoryEntry]) -> R
     let others = history[..failed].iter().chain(history.iter().skip(failed + 1));
     for entry in history.get(failed).into_iter().chain(others).take(MAX_RECENT_REVISIONS) {
         let values = entry.revision.summary(context.cluster, |content| content.config).await?;
-        bytes += values.to_string().len();
+        bytes += crate::json::length(&values);
         memory += memory_of(&values);
         all.push(values);
         if bytes > MAX_RECENT_VALUES || memory > MAX_RECENT_MEMORY {

@@ -2,6 +2,7 @@
 //! <https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management>.
 
 use crate::compute::run_cpu_bound;
+use crate::json;
 use crate::objects::{RESTARTED_AT, quantity};
 use serde_json::{Map, Value};
 
@@ -22,7 +23,7 @@ const SET_LIVE: [(&str, &str); 5] = [
 /// Runs a comparison of a patch with an object without blocking other tasks. Its time grows with
 /// the square of the length of their lists.
 pub fn run_comparison<T>(change: &Value, object: &Value, compare: impl FnOnce() -> T) -> T {
-    run_cpu_bound(change.to_string().len() + object.to_string().len(), compare)
+    run_cpu_bound(json::length(change) + json::length(object), compare)
 }
 
 /// Returns true if a patch changes a field that one of these managers has set.

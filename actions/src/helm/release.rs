@@ -296,7 +296,7 @@ impl Release {
     /// Returns the size of the manifests, hooks and values in bytes.
     pub fn size_in_bytes(&self) -> usize {
         let hooks: usize = self.hooks.iter().map(|hook| hook.manifest.len()).sum();
-        self.manifest.len() + self.definitions.len() + hooks + self.config.to_string().len()
+        self.manifest.len() + self.definitions.len() + hooks + json::length(&self.config)
     }
 
     pub fn is_server_side(&self) -> bool {

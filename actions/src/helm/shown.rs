@@ -3,17 +3,19 @@
 use super::release::{Release, parse_objects};
 use crate::cluster::{Result, without_objects};
 use crate::compute::mask_or_omit;
+use crate::json;
 use crate::objects::{Secrets, masked, yaml};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
-/// Maximum number of words to take from Secrets. With that many, the notes are too large to show.
-const MAX_WORDS: usize = 100_000;
+/// Maximum number of words of the notes to search for. Petrel hides further words without a search.
+const MAX_WORDS: usize = 200;
 
 impl Release {
     pub fn description(&self) -> String {
         let description = &self.info.description;
-        let bytes = description.len() + self.config.to_string().len();
+        let bytes = description.len() + json::length(&self.config);
         mask_or_omit(bytes, || Secrets::of([&self.config]).hide(&without_objects(description)))
     }
 
@@ -21,7 +23,7 @@ impl Release {
     pub fn values_and_notes(&self) -> String {
         let values = match &self.config {
             Value::Null => "none\n".into(),
-            config => mask_or_omit(config.to_string().len(), || yaml(&masked(config))),
+            config => mask_or_omit(json::length(config), || yaml(&masked(config))),
         };
         format!("VALUES\n{}\n\nNOTES\n{}", values.trim_end(), self.notes())
     }
@@ -31,41 +33,54 @@ impl Release {
         if notes.is_empty() {
             return String::new();
         }
-        let Ok(sources) = self.sources_of_secrets() else {
+        let Ok(objects) = self.all_objects() else {
             return "(not shown: Petrel cannot parse the manifests, so it cannot hide their passwords)"
                 .into();
         };
-        mask_or_omit(notes.len() + sources.to_string().len(), || Secrets::of([&sources]).hide(notes))
+        let sources = || objects.iter().chain([&self.config, &self.chart.values]);
+        mask_or_omit(notes.len() + sources().map(json::length).sum::<usize>(), || {
+            let decoded = decoded_secrets(&objects, notes);
+            let all: Value = sources().cloned().chain([decoded]).collect();
+            Secrets::of([&all]).hide(notes)
+        })
     }
 
-    /// Returns everything that can contain a password of the notes: the values, the chart's
-    /// defaults, the objects, and the decoded data of the Secrets.
-    fn sources_of_secrets(&self) -> Result<Value> {
+    /// Returns the objects of the manifest and the hooks, except CustomResourceDefinitions.
+    fn all_objects(&self) -> Result<Vec<Value>> {
         // Parse all manifests as one text, so that the parser's limits apply to their sum.
         let hooks = self.hooks.iter().map(|hook| hook.manifest.as_str());
         let manifests: Vec<&str> = hooks.chain([self.manifest.as_str()]).collect();
         let objects = parse_objects(&manifests.join("\n---\n"))?.into_iter().map(|(_, object)| object);
-        let (secrets, others): (Vec<Value>, Vec<Value>) = objects
-            .filter(|object| object["kind"] != "CustomResourceDefinition")
-            .partition(|object| object["kind"] == "Secret");
-        let data: Vec<String> = secrets.iter().flat_map(decoded_data).collect();
-        // A URL or a file in a Secret contains the password as one of its words.
-        let words = data.iter().flat_map(|text| text.split(|c: char| !c.is_ascii_alphanumeric()));
-        let words: Vec<&str> = words.filter(|word| looks_generated(word)).take(MAX_WORDS).collect();
-        let mut sources =
-            vec![json!([self.config, self.chart.values, data, { "passwords": (&data, words) }])];
-        sources.extend(others);
-        Ok(sources.into())
+        Ok(objects.filter(|object| object["kind"] != "CustomResourceDefinition").collect())
     }
 }
 
-/// Returns the values of a Secret as texts.
-fn decoded_data(secret: &Value) -> impl Iterator<Item = String> {
-    let texts =
-        |field: &str| secret[field].as_object().into_iter().flatten().filter_map(|(_, value)| value.as_str());
-    // Like Kubernetes, ignore line breaks in base64.
-    let bytes = texts("data").filter_map(|text| BASE64_STANDARD.decode(text.replace(['\r', '\n'], "")).ok());
-    bytes.filter_map(|bytes| String::from_utf8(bytes).ok()).chain(texts("stringData").map(String::from))
+/// Returns the passwords that masking the objects would miss, in a form for [`Secrets::of`].
+fn decoded_secrets(objects: &[Value], notes: &str) -> Value {
+    let secrets = objects.iter().filter(|object| object["kind"] == "Secret");
+    let data = secrets
+        .flat_map(|secret| decoded(&secret["data"]).chain(texts(&secret["stringData"]).map(String::from)));
+    let data: Vec<String> = data.collect();
+    // A file can contain a password in any syntax. So search the files for the words of the notes.
+    let binary_files = objects.iter().flat_map(|object| decoded(&object["binaryData"]));
+    let files = data.iter().cloned().chain(binary_files).collect::<Vec<String>>().join("\n");
+    let words = notes.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| looks_generated(word));
+    let words = BTreeSet::from_iter(words).into_iter().enumerate();
+    let copies = words.filter(|(index, word)| *index >= MAX_WORDS || files.contains(word));
+    let copies: Vec<&str> = copies.map(|(_, word)| word).collect();
+    let whole: Vec<&String> =
+        data.iter().filter(|text| !text.contains(char::REPLACEMENT_CHARACTER)).collect();
+    json!({ "texts": data, "passwords": (whole, copies) })
+}
+
+fn texts(map: &Value) -> impl Iterator<Item = &str> {
+    map.as_object().into_iter().flatten().filter_map(|(_, value)| value.as_str())
+}
+
+/// Decodes the base64 in a map. Ignores line breaks in it, like Kubernetes.
+fn decoded(map: &Value) -> impl Iterator<Item = String> {
+    let bytes = texts(map).filter_map(|text| BASE64_STANDARD.decode(text.replace(['\r', '\n'], "")).ok());
+    bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Returns true for a long word with a digit or a capital letter after its first character.
@@ -106,11 +121,14 @@ mod tests {
             ("swordfish", secret("stringData", "postgres://admin:swordfish@db/shop")),
             ("swordfish", secret("stringData", "user = admin\nadmin_password = swordfish")),
             ("qZPlaN76QnE4", secret("data", &BASE64_STANDARD.encode("<login>admin qZPlaN76QnE4</login>"))),
+            ("qZPlaN76QnE4", secret("data", &BASE64_STANDARD.encode(b"\xe9 admin%3AqZPlaN76QnE4"))),
+            ("qZPlaN76QnE4", json!({"kind": "ConfigMap", "binaryData": {"a": "cVpQbGFONzZRbkU0"}})),
+            ("swordfish", json!({"kind": "Secret", "metadata": {"annotations": {"password": "swordfish"}}})),
             ("swordfish", json!({"kind": "Pod", "env": [{"name": "ADMIN_PASSWORD", "value": "swordfish"}]})),
         ] {
             let mut release = Release { manifest: object.to_string(), ..Release::default() };
-            release.info.notes = format!("Log in as admin with {password}");
-            assert_eq!(release.notes(), "Log in as admin with (hidden)", "{object}");
+            release.info.notes = format!("Log in at containerPort with {password}");
+            assert_eq!(release.notes(), "Log in at containerPort with (hidden)", "{object}");
         }
     }
 

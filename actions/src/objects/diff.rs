@@ -7,10 +7,11 @@ use super::mask::mask_with;
 use super::masked_diff::{MAY_RUN, compare};
 use super::secrets::Secrets;
 use crate::compute::run_cpu_bound;
+use crate::json;
 use crate::secret::{HIDDEN, may_run};
 use ledger::ImageChange;
 use regex::{Captures, Regex};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use std::sync::LazyLock;
 
 /// Annotations that controllers and tools maintain. Diffs leave them out.
@@ -82,7 +83,7 @@ pub fn to_approve(value: &Value) -> Value {
 /// Returns true if the configuration of an object contains a hidden value that may be a command.
 pub fn hides_command(object: &Value) -> bool {
     let mut found = false;
-    run_cpu_bound(object.to_string().len(), || {
+    run_cpu_bound(json::length(object), || {
         mask_with(&mut configured(object), &mut |secret| {
             found |= may_run(secret);
             String::from(HIDDEN)
@@ -92,7 +93,7 @@ pub fn hides_command(object: &Value) -> bool {
 }
 
 fn unified(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> String {
-    let bytes = json!([before, after]).to_string().len();
+    let bytes = before.into_iter().chain(after).map(json::length).sum();
     run_cpu_bound(bytes, || without_gaps(&compare(before, after, copies)))
 }
 
@@ -137,6 +138,7 @@ mod tests {
     use super::*;
     use crate::objects::masked_diff::keep_hidden;
     use crate::secret::growth::assert_linear;
+    use serde_json::json;
 
     #[test]
     fn a_secret_stays_hidden_if_its_item_moves_and_gets_another_name() {

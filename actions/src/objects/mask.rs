@@ -59,7 +59,7 @@ pub(super) type SecretReplacer<'a> = &'a mut dyn FnMut(&str) -> String;
 /// Replaces each secret by the result of `replace`.
 /// Changes only strings, and numbers with a secret name, such as a PIN.
 pub fn mask_with(value: &mut Value, replace: SecretReplacer<'_>) {
-    run_unqueued(value.to_string().len(), || walk(value, &mut |secret| replace(secret.text)));
+    run_unqueued(crate::json::length(value), || walk(value, &mut |secret| replace(secret.text)));
 }
 
 /// Visits a value and everything in it, and replaces each secret.
