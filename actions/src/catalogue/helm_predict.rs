@@ -4,7 +4,7 @@
 use super::change::{merge_patch, three_way};
 use super::object_change::{CONCURRENT_CALLS, ObjectChange, label};
 use super::prelude::*;
-use crate::cluster::ClusterError;
+use crate::cluster::{ClusterError, memory_of};
 use crate::helm::names::{
     HOOK_ANNOTATION, KEEP, MANAGED_BY_HELM, MANAGED_BY_LABEL, RELEASE_NAME_ANNOTATION,
     RELEASE_NAMESPACE_ANNOTATION, RESOURCE_POLICY_ANNOTATION,
@@ -15,6 +15,9 @@ use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const CRD_KIND: &str = "CustomResourceDefinition";
+/// Maximum memory for the parsed hooks of two revisions, in bytes. The limits of the parser apply
+/// to each hook separately.
+const MAX_HOOKS_MEMORY: usize = 24 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum HelmOperation {
@@ -44,16 +47,20 @@ pub struct HookObject<'a> {
     pub is_foreign: bool,
 }
 
-/// Returns the objects of all hooks of two releases.
+/// Returns the objects of all hooks of two releases. Fails if they need too much memory.
 pub async fn hook_objects<'a>(
     context: &PlanContext<'_>,
     namespace: &str,
     old: &'a Release,
     new: &'a Release,
 ) -> Result<Vec<HookObject<'a>>> {
-    let mut all = Vec::new();
+    let (mut all, mut memory) = (Vec::new(), 0);
     for hook in old.hooks.iter().chain(new.hooks.iter().filter(|hook| !old.hooks.contains(hook))) {
         let objects = helm::objects(context.cluster, namespace, &hook.manifest).await?;
+        memory += objects.iter().map(|(_, document)| memory_of(document)).sum::<usize>();
+        if memory > MAX_HOOKS_MEMORY {
+            return Err(PlanError::Invalid("the hooks of the release are too large; use plain Helm".into()));
+        }
         let hook_object = |(object, document)| HookObject { hook, object, document, is_foreign: false };
         all.extend(objects.into_iter().map(hook_object));
     }

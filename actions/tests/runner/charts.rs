@@ -298,6 +298,16 @@ async fn a_hook_leaves_its_object_alone_after_another_release_has_taken_it_over(
 }
 
 #[tokio::test]
+async fn many_hooks_share_one_memory_limit() {
+    let Some(helm) = Helm::new("charts_many_hooks").await else { return };
+    let large = hook("hook-succeeded") + "extra: [{{ repeat 1000 \"{a: 0},\" }}]";
+    let template = ["{{ range until 40 }}", "---", &large, "{{ end }}"].join("\n");
+    let line = format!("helm-install web {}", helm.upload("1.0.0", &template).await);
+    let refused = helm.env.refused(&line).await;
+    assert!(refused.contains("the hooks of the release are too large"), "{refused}");
+}
+
+#[tokio::test]
 async fn a_hook_needs_a_fixed_name() {
     let Some(helm) = Helm::new("charts_generated_name").await else { return };
     let template = hook("hook-succeeded").replace("name: level", "generateName: level-");
