@@ -94,7 +94,7 @@ impl App {
 
     /// Adds the approvers of a request to the name of its requester: `healer, approved by ann`.
     pub async fn with_approvers(&self, requester: &str, id: RequestId) -> Result<String, LedgerError> {
-        let approvers = self.ledger.view(id).await?.as_ref().and_then(draw::approved_by);
+        let approvers = self.ledger.listed_view(id).await?.as_ref().and_then(draw::approved_by);
         Ok(approvers.map_or(requester.into(), |names| format!("{requester}, approved by {names}")))
     }
 }

@@ -188,7 +188,7 @@ async fn forged_rows_from_the_future_hide_no_others_and_use_up_no_cap() {
     )
     .await;
     let newest = ledger.requests(&RequestFilter { limit: 1, ..RequestFilter::default() }).await.unwrap();
-    assert_eq!(newest, std::slice::from_ref(&honest));
+    assert_eq!(newest.iter().map(|request| request.id).collect::<Vec<_>>(), [honest.id]);
     let undecided = ledger.undecided().await.unwrap();
     assert_eq!(undecided.iter().map(|view| view.request.id).collect::<Vec<_>>(), [honest.id]);
     assert_eq!(ledger.incidents(false, 1).await.unwrap()[0].0, incident);

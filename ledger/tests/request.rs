@@ -335,3 +335,36 @@ async fn the_database_refuses_invalid_states() {
     }
     assert_eq!(json!(state(&ledger, denied.id).await), json!("denied"));
 }
+
+#[tokio::test]
+async fn lists_contain_outlines_of_plans_and_still_check_their_signatures() {
+    let (ledger, owner_url) = fresh("request_outlines").await;
+    let small = submitted(&ledger, "cart", needs(1)).await;
+    let create = Step::Create { object: object("checkout"), body: json!({"data": "bulk".repeat(10_000)}) };
+    let (diff, prior) = ("+bulk\n".repeat(10_000), json!("bulk"));
+    let plan = Plan { steps: vec![create], diff, prior, ..plan("checkout") };
+    let large =
+        Request::new(RequestId::new(), ask("checkout"), masked_plan(&plan), needs(1), "1".into(), at(1));
+    store(&ledger, &large, &plan).await;
+    let outlines =
+        [&large, &small].map(|one| Request { plan: one.plan.clone().into_outline(), ..one.clone() });
+    assert!(!format!("{outlines:?}").contains("bulk") && outlines[0].plan.objects() == plan.objects());
+    let filter = RequestFilter { limit: 10, ..RequestFilter::default() };
+    assert_eq!(ledger.requests(&filter).await.unwrap(), outlines);
+    let undecided = ledger.undecided().await.unwrap();
+    assert_eq!(Vec::from_iter(undecided.into_iter().map(|view| view.request)), outlines);
+    assert_eq!(view_of(&ledger, large.id).await.request, large);
+
+    // The outline of the large plan is now in the cache, which must not vouch for other columns.
+    let sql = owner(&owner_url).await;
+    write(&sql, "alter table request disable trigger user").await;
+    for column in ["policy", "line"] {
+        write(&sql, &format!("update request set {column} = {column} || 'x'")).await;
+        assert_eq!(ledger.requests(&filter).await.unwrap(), [], "{column}");
+        write(&sql, &format!("update request set {column} = left({column}, -1)")).await;
+    }
+    // A list does not read a large plan again.
+    write(&sql, "update request set plan = replace(plan::text, 'bulk', 'junk')::json").await;
+    assert_eq!(ledger.requests(&filter).await.unwrap(), outlines);
+    assert_eq!(ledger.view(large.id).await.unwrap(), None);
+}

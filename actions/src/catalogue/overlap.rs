@@ -162,26 +162,38 @@ pub(crate) async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Res
     }
     // The undo lacks fields that already have the wanted value.
     let ours = || plan.steps.iter().chain(&plan.undo);
-    let overlaps = |other: &&Request| {
-        let mut theirs = other.plan.steps.iter().map(|step| step.for_display());
-        (other.plan.flow.undo == UndoWhen::Always || other.plan.is_drill())
-            && theirs.any(|theirs| ours().any(|ours| write_the_same(ours, theirs)))
+    let any_pair = |other: &Request, matches: fn(&Step, &Step) -> bool| {
+        other.plan.steps.iter().any(|theirs| ours().any(|ours| matches(ours, theirs.for_display())))
     };
-    let others = running_in_cluster(context, RequestFilter::default()).await?;
-    let Some(other) = others.iter().find(overlaps) else { return Ok(()) };
-    let (request, end_it) = describe(other, &context.target.namespace);
-    Err(PlanError::Occupied(format!(
-        "{request} has already changed this temporarily; {end_it}, then try again"
-    )))
+    let Some(ledger) = context.ledger else { return Ok(()) };
+    for other in running_in_cluster(context, RequestFilter::default()).await? {
+        let is_temporary = other.plan.flow.undo == UndoWhen::Always || other.plan.is_drill();
+        // Only the whole plan says which fields a step writes.
+        if is_temporary
+            && any_pair(&other, has_same_subject)
+            && let Some(view) = ledger.view(other.id).await?
+            && any_pair(&view.request, write_the_same)
+        {
+            let (request, end_it) = describe(&other, &context.target.namespace);
+            return Err(PlanError::Occupied(format!(
+                "{request} has already changed this temporarily; {end_it}, then try again"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if two steps concern the same object, or the same address of a service.
+fn has_same_subject(one: &Step, other: &Step) -> bool {
+    match (one, other) {
+        (Step::Http { address, .. }, Step::Http { address: theirs, .. }) => address == theirs,
+        _ => one.object().zip(other.object()).is_some_and(|(object, theirs)| object.is_same(theirs)),
+    }
 }
 
 /// Returns true if two steps may write the same field of an object or a service.
 pub(crate) fn write_the_same(one: &Step, other: &Step) -> bool {
-    let has_same_subject = match (one, other) {
-        (Step::Http { address, .. }, Step::Http { address: theirs, .. }) => address == theirs,
-        _ => one.object().zip(other.object()).is_some_and(|(object, theirs)| object.is_same(theirs)),
-    };
-    has_same_subject && {
+    has_same_subject(one, other) && {
         let theirs = written_fields(other);
         let overlap =
             |ours: &FieldPath, their: &FieldPath| ours.starts_with(their) || their.starts_with(ours);

@@ -203,7 +203,10 @@ impl Gate {
                 && earlier.plan.summary == masked.plan.summary
                 && earlier.ask.is_same_change(ask)
         };
-        let same: Vec<Request> = self.ledger.requests(&filter).await?.into_iter().filter(is_same).collect();
+        let mut same = Vec::new();
+        for listed in self.ledger.requests(&filter).await?.into_iter().filter(is_same) {
+            same.extend(self.ledger.view(listed.id).await?.map(|view| view.request));
+        }
         if !ask.break_glass {
             for earlier in &same {
                 if self.may_approve(who, earlier).await? {

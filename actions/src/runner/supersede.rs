@@ -23,7 +23,8 @@ pub(super) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), L
         limit: 20,
         ..RequestFilter::default()
     };
-    for waiting in runner.ledger.requests(&filter).await? {
+    for listed in runner.ledger.requests(&filter).await? {
+        let Some(waiting) = runner.ledger.view(listed.id).await?.map(|view| view.request) else { continue };
         if let Some(note) = why_obsolete(runner, &waiting, done).await {
             runner.ledger.supersede(&waiting, done.id, note, Timestamp::now()).await?;
         }

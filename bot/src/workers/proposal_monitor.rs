@@ -198,6 +198,7 @@ async fn recent_changes(app: &App, cluster: &str, now: Timestamp) -> Result<Vec<
         cluster: Some(cluster.into()),
         action: Some(action_name::HPA.into()),
         limit: PAGE_SIZE,
+        whole_plans: true,
         ..RequestFilter::default()
     };
     let mut changes = Vec::new();

@@ -17,6 +17,8 @@ use std::collections::BTreeSet;
 
 /// The `kind` argument of [`Keys::sign`] for plan digests.
 const DIGEST: &str = "plan";
+/// Maximum length of the diff in the outline of a plan, in bytes.
+const MAX_OUTLINE_DIFF: usize = 16 << 10;
 
 /// A complete description of what an action will do.
 ///
@@ -314,6 +316,24 @@ impl<S: AsRef<Step>> Plan<S> {
         let has_own_call =
             self.steps.iter().map(AsRef::as_ref).any(|step| step != undo && is_pair(undo, step));
         !has_own_undo && !has_own_call
+    }
+}
+
+impl MaskedPlan {
+    /// Removes the parts that can be as large as the changed objects: the previous values, a long
+    /// diff, and the bodies of patches and creations. The objects of all steps remain.
+    pub fn into_outline(mut self) -> MaskedPlan {
+        for MaskedStep(step) in self.steps.iter_mut().chain(&mut self.undo) {
+            if let Step::Patch { body, .. } | Step::Create { body, .. } | Step::Subresource { body, .. } =
+                step
+            {
+                *body = Value::Null;
+            }
+        }
+        if self.diff.len() > MAX_OUTLINE_DIFF {
+            self.diff = "(too long for a list; read the request)".into();
+        }
+        MaskedPlan { prior: Value::Null, ..self }
     }
 }
 

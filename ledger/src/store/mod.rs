@@ -42,6 +42,7 @@ mod notify;
 mod object_version;
 mod objective;
 mod outbox;
+mod outline;
 mod passkey;
 mod pause;
 mod people;
@@ -147,6 +148,7 @@ pub struct Ledger {
     cluster_lock_permits: Arc<Semaphore>,
     /// Limits how many callers hold a [`LogMemory`], because each needs a second connection.
     log_memory_permits: Arc<Semaphore>,
+    outlines: Arc<tokio::sync::Mutex<outline::OutlineCache>>,
 }
 
 /// How to connect to the database.
@@ -173,6 +175,7 @@ impl Ledger {
             unknown_identities: Arc::default(),
             cluster_lock_permits: Arc::new(Semaphore::new(quarter_of_pool)),
             log_memory_permits: Arc::new(Semaphore::new(quarter_of_pool)),
+            outlines: Arc::default(),
         })
     }
 

@@ -136,6 +136,11 @@ impl RequestRow {
         self.plan_signature = keys.sign("plan", &SignedPlan::new(self));
     }
 
+    /// Returns the signature of the plan, together with all that it covers in this row.
+    pub fn plan_key(&self) -> Result<String> {
+        Ok(document(&(&self.plan_signature, SignedPlan::new(self)))?.get().into())
+    }
+
     /// Writes the row as JSON for `json_populate_record`.
     pub fn json(&self) -> Result<String> {
         serde_json::to_string(self).map_err(|error| corrupt("write a request", error))
@@ -196,7 +201,7 @@ impl RequestRow {
 }
 
 /// Converts a value for a column of type JSON.
-fn document(value: &impl Serialize) -> Result<Box<RawValue>> {
+pub(super) fn document(value: &impl Serialize) -> Result<Box<RawValue>> {
     let unwritable = |error| corrupt("write a request", error);
     let text = serde_json::to_string(value).map_err(unwritable)?;
     RawValue::from_string(without_nul(&text)).map_err(unwritable)
@@ -211,9 +216,11 @@ impl Ledger {
 
     /// Converts a row to a request. Returns `None` if the row has no valid signature.
     pub(super) fn signed_request(&self, row: RequestRow) -> Option<Request> {
-        if !self.has_signed(&row) {
-            return None;
-        }
+        self.has_signed(&row).then(|| self.trusted_request(row)).flatten()
+    }
+
+    /// Converts a row whose signatures of the request and the plan the caller has checked.
+    pub(super) fn trusted_request(&self, row: RequestRow) -> Option<Request> {
         let id = RequestId(row.id);
         let cancel = self.cancelled_by(id, row.cancel.as_deref(), row.cancel_signature.as_deref());
         let has_succeeded = row
@@ -227,9 +234,12 @@ impl Ledger {
     }
 
     fn has_signed(&self, row: &RequestRow) -> bool {
-        let id = RequestId(row.id);
-        self.is_signed("request", id, &SignedAsk::new(row), &row.ask_signature)
-            && self.is_signed("plan", id, &SignedPlan::new(row), &row.plan_signature)
+        self.has_signed_ask(row)
+            && self.is_signed("plan", RequestId(row.id), &SignedPlan::new(row), &row.plan_signature)
+    }
+
+    pub(super) fn has_signed_ask(&self, row: &RequestRow) -> bool {
+        self.is_signed("request", RequestId(row.id), &SignedAsk::new(row), &row.ask_signature)
     }
 
     /// Returns true if Petrel has signed a request that this version cannot read. During an

@@ -1,5 +1,6 @@
 //! Reads requests for cards, pages and the policy.
 
+use crate::store::outline::LISTED_ROW;
 use crate::store::time::utc;
 use crate::{
     Ledger, Person, Phase, PullRequest, Request, RequestId, RequestState, Result, Run, RunQuestion,
@@ -7,13 +8,15 @@ use crate::{
 };
 use chrono::{DateTime, Utc};
 use jiff::{SignedDuration, Timestamp};
-use sqlx::{Postgres, QueryBuilder};
+use sqlx::{AssertSqlSafe, FromRow, Postgres, QueryBuilder};
 
 /// Maximum number of undecided requests to return.
 const MAX_UNDECIDED: usize = 200;
 /// Maximum number of pages to read for one list. A list needs more than one page only if forged
 /// rows had to be skipped.
 pub(super) const PAGES: usize = 20;
+/// The SQL expression for the request `r` with its whole plan.
+const WHOLE_ROW: &str = "row_to_json(r)::text";
 
 /// Selects requests. Each field narrows the selection.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +43,8 @@ pub struct RequestFilter {
     pub before: Option<Timestamp>,
     /// Maximum number of requests, newest first.
     pub limit: u32,
+    /// Reads whole plans instead of outlines. Use this only if few requests can match.
+    pub whole_plans: bool,
 }
 
 /// A request with everything that its card and page show.
@@ -76,6 +81,7 @@ impl RequestView {
 }
 
 /// The database row of a [`RequestView`], with each part as JSON.
+#[derive(FromRow)]
 struct ViewRow {
     created_at: DateTime<Utc>,
     request: String,
@@ -115,19 +121,19 @@ pub struct Activity {
 impl Ledger {
     /// Finds a request by its id. Reads all parts at the same moment.
     pub async fn view(&self, id: RequestId) -> Result<Option<RequestView>> {
-        let query = sqlx::query_as!(
-            ViewRow,
-            r#"select r.created_at as "created_at!", row_to_json(r)::text as "request!", row_to_json(u)::text as run,
-                (select coalesce(json_agg(v order by v.at), '[]')::text from vote v
-                 where v.request = r.id and v.revision = r.revision) as "votes!",
-                (select coalesce(json_agg(s order by s.phase, s.index), '[]')::text from step s where s.run = u.id) as "steps!",
-                (select row_to_json(p)::text from pull_request p where p.request = r.id) as pull
-               from request r left join run u on u.request = r.id and u.revision = r.revision
-               where r.id = $1"#,
-            id.0
-        );
-        let row = query.fetch_optional(&self.pool).await.map_err(sql("view a request"))?;
-        Ok(row.and_then(|row| self.read_view(row)))
+        let Some(row) = self.view_row(id, WHOLE_ROW).await? else { return Ok(None) };
+        Ok(self.parse_signed_request(&row.request).map(|request| self.read_view(request, row)))
+    }
+
+    /// Like [`Ledger::view`], with only the outline of the plan.
+    pub async fn listed_view(&self, id: RequestId) -> Result<Option<RequestView>> {
+        let Some(row) = self.view_row(id, LISTED_ROW).await? else { return Ok(None) };
+        Ok(self.listed_request(&row.request).await?.map(|request| self.read_view(request, row)))
+    }
+
+    async fn view_row(&self, id: RequestId, request: &'static str) -> Result<Option<ViewRow>> {
+        let query = sqlx::query_as(select_views(request, "r.id = $1"));
+        query.bind(id.0).fetch_optional(&self.pool).await.map_err(sql("view a request"))
     }
 
     /// Returns a running request that holds a target or an object for which request `id` waits.
@@ -143,30 +149,28 @@ impl Ledger {
         Ok(query.fetch_optional(&self.pool).await.map_err(sql("find a blocking request"))?.map(RequestId))
     }
 
-    /// Returns the newest 200 requests that wait for votes or have a question for people.
+    /// Returns the newest 200 requests that wait for votes or have a question for people, with the
+    /// outlines of their plans.
     pub async fn undecided(&self) -> Result<Vec<RequestView>> {
         let (mut found, mut before) = (Vec::new(), None::<DateTime<Utc>>);
         for _ in 0..PAGES {
-            let query = sqlx::query_as!(
-                ViewRow,
-                r#"/* request.undecided */ select r.created_at as "created_at!", row_to_json(r)::text as "request!", row_to_json(u)::text as run,
-                    (select coalesce(json_agg(v order by v.at), '[]')::text from vote v
-                     where v.request = r.id and v.revision = r.revision) as "votes!",
-                    (select coalesce(json_agg(s order by s.phase, s.index), '[]')::text from step s where s.run = u.id) as "steps!",
-                    (select row_to_json(p)::text from pull_request p where p.request = r.id) as pull
-                   from request r left join run u on u.request = r.id and u.revision = r.revision
-                   where r.id in (
-                       select id from request where expires_at is not null and state = 'awaiting'
-                       union all
-                       select request from run where due_at is not null and question is not null and ended_at is null)
-                     and ($1::timestamptz is null or r.created_at < $1)
-                   order by r.created_at desc limit 200"#,
-                before
-            );
-            let rows = query.fetch_all(&self.pool).await.map_err(sql("list undecided requests"))?;
+            let query = sqlx::query_as(select_views(
+                LISTED_ROW,
+                "r.id in (
+                     select id from request where expires_at is not null and state = 'awaiting'
+                     union all
+                     select request from run where due_at is not null and question is not null and ended_at is null)
+                 and ($1::timestamptz is null or r.created_at < $1)
+                 order by r.created_at desc limit 200 /* request.undecided */",
+            ));
+            let rows: Vec<ViewRow> =
+                query.bind(before).fetch_all(&self.pool).await.map_err(sql("list undecided requests"))?;
             let is_last = rows.len() < MAX_UNDECIDED;
             before = rows.last().map(|row| row.created_at);
-            found.extend(rows.into_iter().filter_map(|row| self.read_view(row)));
+            for row in rows {
+                let request = self.listed_request(&row.request).await?;
+                found.extend(request.map(|request| self.read_view(request, row)));
+            }
             if is_last || found.len() >= MAX_UNDECIDED {
                 break;
             }
@@ -175,16 +179,14 @@ impl Ledger {
         Ok(found)
     }
 
-    /// Returns `None` if the request has no valid signature.
-    fn read_view(&self, row: ViewRow) -> Option<RequestView> {
-        let request = self.parse_signed_request(&row.request)?;
-        Some(RequestView {
+    fn read_view(&self, request: Request, row: ViewRow) -> RequestView {
+        RequestView {
             votes: self.parse_signed_votes(request.id, &row.votes).into_iter().map(|row| row.vote).collect(),
             request,
             run: row.run.and_then(|run| self.parse_run_row(&run)),
             steps: self.parse_rows_or_ignore("step", &row.steps),
             pull_request: row.pull.and_then(|pull| self.signed_pull(&pull)).map(|(_, pull)| pull),
-        })
+        }
     }
 
     /// Finds requests by the short id that people type. Returns at most 5, newest first.
@@ -197,14 +199,22 @@ impl Ledger {
         Ok(ids.into_iter().map(RequestId).collect())
     }
 
-    /// Lists requests, newest first.
+    /// Lists requests, newest first. Each has only the [outline](crate::MaskedPlan::into_outline)
+    /// of its plan, unless the filter asks for whole plans.
     pub async fn requests(&self, filter: &RequestFilter) -> Result<Vec<Request>> {
         let (limit, mut found, mut before) = (filter.limit as usize, Vec::new(), filter.before.map(utc));
         for _ in 0..PAGES {
             let rows = self.request_rows(filter, before).await?;
             before = rows.last().map(|(_, created_at)| *created_at);
-            let page = rows.iter().filter_map(|(row, _)| self.parse_signed_request(row));
-            found.extend(page.filter(|one| !filter.only_temporary || one.plan.flow.undo == UndoWhen::Always));
+            for (row, _) in &rows {
+                let request = match filter.whole_plans {
+                    true => self.parse_signed_request(row),
+                    false => self.listed_request(row).await?,
+                };
+                found.extend(
+                    request.filter(|one| !filter.only_temporary || one.plan.flow.undo == UndoWhen::Always),
+                );
+            }
             if rows.len() < limit || found.len() >= limit {
                 break;
             }
@@ -214,12 +224,13 @@ impl Ledger {
     }
 
     /// Returns the requests other than `own` that are running or verifying on a target, or
-    /// that change it besides their own target.
+    /// that change it besides their own target. They have whole plans.
     pub async fn running_beside(&self, own: RequestId, target: &Target) -> Result<Vec<Request>> {
         let filter = RequestFilter {
             states: vec![RequestState::Running, RequestState::Verifying],
             targets: vec![target.key()],
             limit: 20,
+            whole_plans: true,
             ..RequestFilter::default()
         };
         let mut running = self.requests(&filter).await?;
@@ -256,9 +267,9 @@ impl Ledger {
         before: Option<DateTime<Utc>>,
     ) -> Result<Vec<(String, DateTime<Utc>)>> {
         // Add only the conditions that are used, so that each combination can use a suitable index.
-        let mut query = QueryBuilder::<Postgres>::new(
-            "select row_to_json(r)::text, created_at from request r where true",
-        );
+        let row = if filter.whole_plans { WHOLE_ROW } else { LISTED_ROW };
+        let mut query =
+            QueryBuilder::<Postgres>::new(format!("select {row}, created_at from request r where true"));
         if !filter.states.is_empty() {
             let states: Vec<&str> = filter.states.iter().map(|state| state.as_str()).collect();
             query.push(" and state = any(").push_bind(states).push(")");
@@ -313,21 +324,26 @@ impl Ledger {
         query.fetch_all(&self.pool).await.map_err(sql("list requests"))
     }
 
-    /// Returns the changes of Helm releases that ended after a time, oldest first.
+    /// Returns the changes of Helm releases that ended after a time, oldest first, with the
+    /// outlines of their plans.
     pub async fn helm_changes_ended_since(&self, since: Timestamp) -> Result<Vec<Request>> {
         // Skip requests that were created more than 40 days before `since`. They have ended
         // earlier, because a request waits at most 31 days for its planned start, plus some days
         // for a freeze.
-        let query = sqlx::query_scalar!(
-            r#"/* request.ended */ select row_to_json(r)::text as "request!" from request r
-               where action in ('helm-install', 'helm-upgrade')
-                 and created_at > $1::timestamptz - interval '40 days' and updated_at >= $1
-                 and state not in ('planned', 'awaiting', 'approved', 'running', 'verifying')
-               order by id"#,
-            utc(since)
-        );
-        let rows = query.fetch_all(&self.pool).await.map_err(sql("list requests that have ended"))?;
-        Ok(rows.iter().filter_map(|row| self.parse_signed_request(row)).collect())
+        let query = sqlx::query_scalar(AssertSqlSafe(format!(
+            "/* request.ended */ select {LISTED_ROW} from request r
+             where action in ('helm-install', 'helm-upgrade')
+               and created_at > $1::timestamptz - interval '40 days' and updated_at >= $1
+               and state not in ('planned', 'awaiting', 'approved', 'running', 'verifying')
+             order by id"
+        )));
+        let rows = query.bind(utc(since)).fetch_all(&self.pool).await;
+        let rows: Vec<String> = rows.map_err(sql("list requests that have ended"))?;
+        let mut changes = Vec::new();
+        for row in rows {
+            changes.extend(self.listed_request(&row).await?);
+        }
+        Ok(changes)
     }
 
     /// Returns up to 10,000 pipeline approvals whose callback is pending: they ended after `since`
@@ -410,6 +426,19 @@ impl Ledger {
             target_busy: counts.target_busy.map(RequestId),
         })
     }
+}
+
+/// Returns a query for [`ViewRow`]s. `request` is the expression for the request `r`.
+fn select_views(request: &'static str, condition: &'static str) -> AssertSqlSafe<String> {
+    AssertSqlSafe(format!(
+        "select r.created_at, {request} as request, row_to_json(u)::text as run,
+            (select coalesce(json_agg(v order by v.at), '[]')::text from vote v
+             where v.request = r.id and v.revision = r.revision) as votes,
+            (select coalesce(json_agg(s order by s.phase, s.index), '[]')::text from step s where s.run = u.id) as steps,
+            (select row_to_json(p)::text from pull_request p where p.request = r.id) as pull
+         from request r left join run u on u.request = r.id and u.revision = r.revision
+         where {condition}"
+    ))
 }
 
 /// Narrows a query for open requests, because the state has no index. Otherwise Postgres would read

@@ -4,6 +4,7 @@
 use super::change::{FORGED, end_forged, record, write_state};
 use super::current::{Locked, lock_request, lock_run_and_request};
 use super::limit;
+use super::outline::with_outline;
 use super::signed::SignedApproval;
 use crate::store::error::corrupt;
 use crate::store::time::{timestamp, utc};
@@ -37,6 +38,7 @@ impl Ledger {
     /// Lists up to 1,000 approved requests that wait to start, with their runs, oldest first. If
     /// `due` is set, omits requests whose wait ends after that time. Otherwise, also lists started
     /// runs that wait between two steps, because a freeze or a cap delays their first change.
+    /// The requests have only the outlines of their plans.
     pub async fn waiting(&self, due: Option<Timestamp>) -> Result<Vec<(Request, Run)>> {
         let query = sqlx::query!(
             r#"select row_to_json(r)::text as "request!", row_to_json(u)::text as "run!"
@@ -53,7 +55,8 @@ impl Ledger {
         // The statement has no limit, so that forged rows cannot push real rows out of the result.
         let (mut rows, mut waiting) = (query.fetch(&self.pool), Vec::new());
         while let Some(row) = rows.try_next().await.map_err(sql("list waiting runs"))? {
-            waiting.extend(self.parse_signed_request(&row.request).zip(self.parse_run_row(&row.run)));
+            let request = self.parse_signed_request(&row.request).map(with_outline);
+            waiting.extend(request.zip(self.parse_run_row(&row.run)));
             if waiting.len() == MAX_WAITING {
                 break;
             }

@@ -123,9 +123,7 @@ pub(super) async fn requests(
         text: query.text,
         before: timestamp("before", query.before.as_deref())?,
         limit: query.limit.unwrap_or(50).clamp(1, 200),
-        only_temporary: false,
-        break_glass_since: None,
-        after: None,
+        ..RequestFilter::default()
     };
     let found = app.requests_for(&who, filter, Timestamp::now()).await?;
     let older = found.older.and_then(|at| Timestamp::from_microsecond(at).ok()).map(|at| at.to_string());

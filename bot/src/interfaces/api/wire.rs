@@ -211,7 +211,8 @@ pub struct ApiRequest {
     pub planned_start: Option<String>,
     /// What the action does, in one sentence.
     pub summary: String,
-    /// The diff from the server-side dry run, in unified format.
+    /// The diff from the server-side dry run, in unified format. Lists of requests replace a diff
+    /// of more than 16 KiB by a note.
     pub diff: String,
     /// The risk of the change: `low`, `medium` or `high`.
     pub risk: String,
