@@ -28,6 +28,8 @@ const MAX_VALUES_MEMORY: usize = 8 << 20;
 const MAX_HOOKS: usize = 1_000;
 /// Maximum total size of the texts in a manifest, including the copies that aliases make.
 const MAX_TEXT_BYTES: usize = 16 << 20;
+/// Maximum memory for the parsed objects of a manifest, in bytes.
+const MAX_MANIFEST_MEMORY: usize = 40 << 20;
 /// Maximum number of objects in the manifest of a release.
 const MAX_DOCUMENTS: usize = 10_000;
 /// Maximum number of revisions in a list. Helm keeps ten of each release.
@@ -364,6 +366,10 @@ pub fn parse_objects(manifest: &str) -> Result<Vec<(ObjectRef, Value)>> {
     let documents: Vec<Value> = run_cpu_bound(expanded_size(manifest), read).map_err(|error| {
         ClusterError::Invalid { message: format!("the manifest of the release {}", parse_problem(&error)) }
     })?;
+    if documents.iter().map(memory_of).sum::<usize>() > MAX_MANIFEST_MEMORY {
+        let message = "the manifest of the release has too many fields; use plain Helm".into();
+        return Err(ClusterError::Invalid { message });
+    }
     let with_name = |document: Value| {
         let object = ObjectRef {
             api_version: text(&document, "/apiVersion"),

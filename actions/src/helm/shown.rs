@@ -1,7 +1,7 @@
 //! Hides the secrets in the description, the values and the notes of a release.
 
 use super::release::{Release, parse_objects};
-use crate::cluster::{Result, without_objects};
+use crate::cluster::{Result, memory_of, without_objects};
 use crate::compute::mask_or_omit;
 use crate::json;
 use crate::objects::{Secrets, masked, yaml};
@@ -9,8 +9,8 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// Maximum number of words of the notes to search for. Petrel hides further words without a search.
-const MAX_WORDS: usize = 200;
+/// Maximum memory of the objects that Petrel searches for passwords. The search copies them twice.
+const MAX_SEARCHED_MEMORY: usize = 8 << 20;
 
 impl Release {
     pub fn description(&self) -> String {
@@ -33,15 +33,16 @@ impl Release {
         if notes.is_empty() {
             return String::new();
         }
-        let Ok(objects) = self.all_objects() else {
-            return "(not shown: Petrel cannot parse the manifests, so it cannot hide their passwords)"
+        let fits = |objects: &Vec<Value>| objects.iter().map(memory_of).sum::<usize>() <= MAX_SEARCHED_MEMORY;
+        let Some(objects) = self.all_objects().ok().filter(fits) else {
+            return "(not shown: Petrel cannot search the manifests for passwords; use helm get notes)"
                 .into();
         };
         let sources = || objects.iter().chain([&self.config, &self.chart.values]);
         mask_or_omit(notes.len() + sources().map(json::length).sum::<usize>(), || {
             let decoded = decoded_secrets(&objects, notes);
             let all: Value = sources().cloned().chain([decoded]).collect();
-            Secrets::of([&all]).hide(notes)
+            Secrets::of([&all]).hide_lines(notes)
         })
     }
 
@@ -62,12 +63,13 @@ fn decoded_secrets(objects: &[Value], notes: &str) -> Value {
         .flat_map(|secret| decoded(&secret["data"]).chain(texts(&secret["stringData"]).map(String::from)));
     let data: Vec<String> = data.collect();
     // A file can contain a password in any syntax. So search the files for the words of the notes.
+    // Compare whole words, because a requester can add guesses to the notes. Also try each word
+    // without its first one or two characters, which can belong to an escape such as `%3A`.
     let binary_files = objects.iter().flat_map(|object| decoded(&object["binaryData"]));
     let files = data.iter().cloned().chain(binary_files).collect::<Vec<String>>().join("\n");
-    let words = notes.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| looks_generated(word));
-    let words = BTreeSet::from_iter(words).into_iter().enumerate();
-    let copies = words.filter(|(index, word)| *index >= MAX_WORDS || files.contains(word));
-    let copies: Vec<&str> = copies.map(|(_, word)| word).collect();
+    let in_notes = BTreeSet::from_iter(generated_words(notes));
+    let in_files = generated_words(&files).flat_map(|word| [word, &word[1..], &word[2..]]);
+    let copies = BTreeSet::from_iter(in_files.filter(|word| in_notes.contains(word)));
     let whole: Vec<&String> =
         data.iter().filter(|text| !text.contains(char::REPLACEMENT_CHARACTER)).collect();
     json!({ "texts": data, "passwords": (whole, copies) })
@@ -83,9 +85,10 @@ fn decoded(map: &Value) -> impl Iterator<Item = String> {
     bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Returns true for a long word with a digit or a capital letter after its first character.
-fn looks_generated(word: &str) -> bool {
-    word.len() >= 8 && word.bytes().skip(1).any(|byte| !byte.is_ascii_lowercase())
+/// Returns the long words that have a digit or a capital letter after their first character.
+fn generated_words(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric());
+    words.filter(|word| word.len() >= 8 && word.bytes().skip(1).any(|byte| !byte.is_ascii_lowercase()))
 }
 
 #[cfg(test)]
@@ -127,9 +130,33 @@ mod tests {
             ("swordfish", json!({"kind": "Pod", "env": [{"name": "ADMIN_PASSWORD", "value": "swordfish"}]})),
         ] {
             let mut release = Release { manifest: object.to_string(), ..Release::default() };
-            release.info.notes = format!("Log in at containerPort with {password}");
-            assert_eq!(release.notes(), "Log in at containerPort with (hidden)", "{object}");
+            release.info.notes = format!("Log in at containerPort\nwith {password}");
+            assert_eq!(release.notes(), "Log in at containerPort\n(hidden)", "{object}");
         }
+    }
+
+    #[test]
+    fn the_values_of_a_requester_reveal_no_part_of_a_password_in_the_notes() {
+        let data = json!({"a": "k.Zq8-aB3+Lm9x", "b": "auth ZGVwbG95LWJvdDpYazM5"});
+        let manifest = json!({"kind": "Secret", "stringData": data}).to_string();
+        // The last line prints a value of the requester, with the beginning of a stored word.
+        let notes = "Hello\nadmin with k.Zq8-aB3+Lm9x\nredis://app:looked-up@db\nHost: ZGVwbG95LWJvd";
+        for guess in ["admin with a", "admin with k", "redis://app:a", "redis://app:l"] {
+            let config = json!({"tokens": [guess]});
+            let mut release = Release { manifest: manifest.clone(), config, ..Release::default() };
+            release.info.notes = notes.into();
+            assert_eq!(release.notes(), "Hello\n(hidden)\n(hidden)\nHost: ZGVwbG95LWJvd", "{guess}");
+        }
+    }
+
+    #[test]
+    fn a_manifest_with_many_mappings_is_neither_searched_nor_kept() {
+        let manifest = |count: usize| format!("{{kind: ConfigMap, a: [{}]}}", "{a: 0},".repeat(count));
+        let mut release = Release { manifest: manifest(20_000), ..Release::default() };
+        release.info.notes = "Hello".into();
+        assert!(parse_objects(&release.manifest).is_ok() && release.notes().starts_with("(not shown: "));
+        let error = parse_objects(&manifest(70_000)).map(drop).unwrap_err().to_string();
+        assert!(error.contains("has too many fields"), "{error}");
     }
 
     #[test]

@@ -51,6 +51,17 @@ impl Secrets {
         HIDDEN.into()
     }
 
+    /// Hides each whole line that contains one of these secrets, or anything that [`redact`] hides.
+    /// Use this if a requester may have added some of the secrets. With [`Secrets::hide`], an added
+    /// secret that overlaps a real one would show whether it matches, or uncover the rest.
+    pub fn hide_lines(&self, text: &str) -> String {
+        let redacted = redact(text);
+        let unchanged: BTreeSet<&str> = redacted.lines().collect();
+        let is_harmless =
+            |line: &str| unchanged.contains(line) && !self.patterns.iter().any(|one| one.is_match(line));
+        Vec::from_iter(text.lines().map(|line| if is_harmless(line) { line } else { HIDDEN })).join("\n")
+    }
+
     /// Replaces each copy of a secret by the result of `hidden`.
     pub(super) fn replace(&self, text: &str, hidden: SecretReplacer<'_>) -> String {
         replace(text, &self.patterns, hidden)
