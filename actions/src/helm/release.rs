@@ -23,8 +23,12 @@ use std::io::Read;
 const MAX_RELEASE_BYTES: u64 = 32 << 20;
 /// Maximum memory for a parsed release without its strings, in bytes.
 const MAX_RELEASE_MEMORY: usize = 16 << 20;
-/// Maximum memory for the values of a release, with their strings. Planning makes several copies.
+/// Maximum memory for the values that people have set, with their strings. Planning makes several
+/// copies.
 const MAX_VALUES_MEMORY: usize = 8 << 20;
+/// Maximum memory for those values and the chart's defaults together. Helm adds a copy of `global`
+/// to the defaults of each subchart.
+const MAX_WITH_DEFAULTS: usize = 16 << 20;
 const MAX_HOOKS: usize = 1_000;
 /// Maximum total size of the texts in a manifest, including the copies that aliases make.
 const MAX_TEXT_BYTES: usize = 16 << 20;
@@ -279,9 +283,12 @@ impl Release {
         // The parser's error can quote a secret.
         let release = json::read_within::<Release>(text, MAX_RELEASE_MEMORY);
         let release = release.map_err(|_| "it is damaged or too large")?;
-        let values = [&release.config, &release.chart.values, &release.chart.metadata];
-        if values.into_iter().map(memory_of).sum::<usize>() > MAX_VALUES_MEMORY {
+        let values = memory_of(&release.config) + memory_of(&release.chart.metadata);
+        if values > MAX_VALUES_MEMORY {
             return Err(format!("its values need more than {} MiB of memory", MAX_VALUES_MEMORY >> 20));
+        }
+        if values + memory_of(&release.chart.values) > MAX_WITH_DEFAULTS {
+            return Err(format!("its defaults need more than {} MiB of memory", MAX_WITH_DEFAULTS >> 20));
         }
         if release.hooks.len() > MAX_HOOKS {
             return Err(format!("it has more than {MAX_HOOKS} hooks"));
@@ -436,7 +443,8 @@ mod tests {
             (json!({"config": maps(10_000), "hooks": vec![json!({}); MAX_HOOKS]}), true),
             (json!({"chart": {"files": maps(30_000)}}), false),
             (json!({"config": maps(15_000)}), false),
-            (json!({"chart": {"values": "a".repeat(9 << 20)}}), false),
+            (json!({"config": maps(2_000), "chart": {"values": maps(15_000)}}), true),
+            (json!({"chart": {"values": "a".repeat(17 << 20)}}), false),
             (json!({"hooks": vec![json!({}); MAX_HOOKS + 1]}), false),
         ] {
             assert_eq!(decode(&secret(&release.to_string())).is_ok(), is_accepted);
