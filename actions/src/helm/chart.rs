@@ -6,6 +6,7 @@
 
 use super::names::{HOOK_ANNOTATION, RESOURCE_POLICY_ANNOTATION};
 use super::release::{ChartInfo, Hook, Release, STEP};
+use crate::compute::run_cpu_bound;
 use crate::json::for_yaml;
 use crate::objects::configured;
 use crate::yaml::without_lists;
@@ -21,6 +22,8 @@ use std::io::Write;
 pub const LARGEST_MANIFESTS: usize = 8 << 20;
 /// Maximum size of one file in a chart that `helm` loads.
 const LARGEST_FILE: usize = 5_242_000;
+/// Maximum size of the data of a Secret. Helm stores each revision in one.
+const LARGEST_SECRET: usize = 1 << 20;
 
 pub fn too_large() -> String {
     format!("the release has more than {} MB of manifests", LARGEST_MANIFESTS >> 20)
@@ -226,34 +229,46 @@ pub fn unambiguous_json(value: &Value, limit: usize) -> Option<String> {
     Some(text.replace("<no value>", r"\u003cno value>")).filter(|text| text.len() <= limit)
 }
 
-/// Fails if `helm` would refuse the result of [`archive`] because of its size.
-pub fn check_file_sizes(chart: &Value) -> Result<(), String> {
+/// Fails if `helm` could not load the result of [`archive`], or store its revision.
+pub fn check_sizes(chart: &Value) -> Result<(), String> {
     let is_too_large = |field: &&str| chart[field].as_str().is_some_and(|text| text.len() > LARGEST_FILE);
-    match ["manifests", "definitions"].into_iter().find(is_too_large) {
-        Some(field) => {
-            Err(format!("the release has more than 5 MB of {field}, which Helm cannot load from one file"))
-        }
-        None => Ok(()),
+    if let Some(field) = ["manifests", "definitions"].into_iter().find(is_too_large) {
+        return Err(format!(
+            "the release has more than 5 MB of {field}, which Helm cannot load from one file"
+        ));
     }
+    // Estimate the size of the revision, which Helm compresses and then encodes in base64.
+    let stored = ["manifests", "defaults", "values", "notes"].map(|field| chart[field].to_string()).concat();
+    let compressed =
+        run_cpu_bound(stored.len(), || gzip(stored.as_bytes())).map_err(|error| error.to_string())?;
+    if compressed.len() * 4 / 3 > LARGEST_SECRET {
+        return Err(
+            "the release is too large for the Secret in which Helm stores it (1 MiB); split the chart".into(),
+        );
+    }
+    Ok(())
 }
 
 /// Returns the packed chart for `helm`. `key` identifies the step that applies it.
+///
+/// The manifests are in a subchart, because Helm copies all files of the main chart into the Secret
+/// of the revision, where space is scarce.
 pub fn archive(chart: &Value, key: &str) -> std::io::Result<Vec<u8>> {
     let text = |field: &str| chart[field].as_str().unwrap_or_default().to_string();
     let mut metadata = chart["metadata"].clone();
     metadata["annotations"][STEP] = key.into();
+    let subchart = json!({"apiVersion": "v2", "name": "petrel-manifests", "version": "1.0.0"});
     let mut files = vec![
         ("chart/Chart.yaml", for_yaml(&metadata)),
         ("chart/values.yaml", for_yaml(&chart["defaults"])),
-        ("chart/manifests.yaml", text("manifests")),
         ("chart/notes.txt", text("notes")),
-        ("chart/templates/all.yaml", r#"{{ .Files.Get "manifests.yaml" }}"#.into()),
         ("chart/templates/NOTES.txt", r#"{{ .Files.Get "notes.txt" }}"#.into()),
+        ("chart/charts/sub/Chart.yaml", subchart.to_string()),
+        ("chart/charts/sub/manifests.yaml", text("manifests")),
+        ("chart/charts/sub/templates/all.yaml", r#"{{ .Files.Get "manifests.yaml" }}"#.into()),
     ];
     // Leave out an empty file, because Helm refuses it.
-    files.extend(
-        Some(("chart/crds/all.yaml", text("definitions"))).filter(|(_, text)| !text.trim().is_empty()),
-    );
+    files.extend(has_definitions(chart).then(|| ("chart/charts/sub/crds/all.yaml", text("definitions"))));
     pack(&files)
 }
 
@@ -309,8 +324,12 @@ fn documents(manifests: &str) -> impl Iterator<Item = &str> {
 }
 
 fn pack(files: &[(&str, String)]) -> std::io::Result<Vec<u8>> {
+    gzip(&tar(files))
+}
+
+fn gzip(bytes: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut packed = GzEncoder::new(Vec::new(), Compression::default());
-    packed.write_all(&tar(files))?;
+    packed.write_all(bytes)?;
     packed.finish()
 }
 
@@ -409,7 +428,7 @@ mod tests {
 
     #[test]
     fn a_chart_has_no_file_that_helm_cannot_load() {
-        let check = |size: usize| check_file_sizes(&json!({"definitions": "x".repeat(size)}));
+        let check = |size: usize| check_sizes(&json!({"definitions": "x".repeat(size)}));
         assert!(check(LARGEST_FILE).is_ok() && check(LARGEST_FILE + 1).is_err());
     }
 

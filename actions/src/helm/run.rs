@@ -1,7 +1,7 @@
 //! Runs the program `helm`. Its errors can contain secrets, so callers must use [`sanitize_error`].
 
 use super::chart::{
-    LARGEST_MANIFESTS, MANIFESTS, VALUES, approved, archive, check_file_sizes, check_places, manifests,
+    LARGEST_MANIFESTS, MANIFESTS, VALUES, approved, archive, check_places, check_sizes, manifests,
     only_values, reader, schema, too_large, unambiguous_json,
 };
 use super::fetch::HelmChart;
@@ -124,7 +124,7 @@ pub async fn render(
     let release = normalized(cluster, rendered).await?;
     check_places(&release)?;
     let chart = approved(&release);
-    check_file_sizes(&chart)?;
+    check_sizes(&chart)?;
     Ok(RenderedChart { chart, api_reads: Some(reads.into_inner()), release })
 }
 

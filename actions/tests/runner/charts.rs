@@ -298,6 +298,22 @@ async fn a_hook_leaves_its_object_alone_after_another_release_has_taken_it_over(
 }
 
 #[tokio::test]
+async fn a_release_can_fill_the_secret_of_its_revision_but_not_exceed_it() {
+    let Some(helm) = Helm::new("charts_secret_size").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let random = |bytes: usize| LEVEL.replace("info", &format!("x{{{{ randBytes {bytes} }}}}"));
+    let line = format!("helm-install web {}", helm.upload("1.0.0", &random(800_000)).await);
+    let refused = helm.env.refused(&line).await;
+    assert!(refused.contains("too large for the Secret"), "{refused}");
+
+    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.1", &random(30_000)).await)).await;
+    let secret = helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v1").unwrap();
+    // The data has two layers of base64, so one copy of the manifest needs 53 kB.
+    let stored = secret["data"]["release"].as_str().unwrap().len();
+    assert!(stored < 70_000, "{stored}");
+}
+
+#[tokio::test]
 async fn many_hooks_share_one_memory_limit() {
     let Some(helm) = Helm::new("charts_many_hooks").await else { return };
     let large = hook("hook-succeeded") + "extra: [{{ repeat 1000 \"{a: 0},\" }}]";
