@@ -4,7 +4,7 @@ use super::links::MEASURED;
 use super::picture::svg;
 use super::problem::ErrorPage;
 use super::query::ask;
-use super::viewer::Viewer;
+use super::viewer::{Viewer, in_page_queue};
 use super::zone;
 use crate::access::permission;
 use crate::{
@@ -82,7 +82,7 @@ async fn usage(
     if cluster.user().is_some() && !app.snapshots.may_list(&cluster, "Pod", namespace, PATIENCE).await {
         return Err("You need the permission to list pods to see this chart.".into());
     }
-    let points = read(&cluster, &subject, now).await?;
+    let points = in_page_queue(&viewer.who(), Box::pin(read(&cluster, &subject, now))).await?;
     let newest = points.last().map_or(now.as_second(), |(at, _)| *at);
     if points.len() < 2 {
         return Err(format!("There are no samples of {} in this period.", subject.metric));
