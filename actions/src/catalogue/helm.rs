@@ -88,7 +88,7 @@ pub const UNINSTALL: Helm = Helm {
         name: action_name::HELM_UNINSTALL,
         about: "Remove a Helm release with all its objects",
         targets: TARGETS,
-        parameters: &[],
+        parameters: &[Parameter::option("no-hooks", Kind::Switch, "Do not run the hooks of the chart")],
         example: "helm-uninstall checkout -n shop -c prod-eu",
         risk: Risk::High,
         rights: &[],

@@ -8,7 +8,7 @@ use super::helm_predict::{ApplyMethod, HelmOperation};
 use super::prelude::*;
 use crate::cluster::memory_of;
 use crate::compute::run_cpu_bound;
-use crate::helm::names::{DEPLOYED, SUPERSEDED, UNINSTALLING};
+use crate::helm::names::{DEPLOYED, NO_HOOKS, SUPERSEDED, UNINSTALLING};
 use crate::helm::{self, FetchError, HistoryEntry, Release, RenderedChart};
 use crate::objects::Secrets;
 use ledger::{Flow, UndoWhen};
@@ -202,7 +202,11 @@ async fn find_installed(
     let is_replaced =
         |entry: &&HistoryEntry| operation != HelmOperation::Upgrade || entry.revision.status == DEPLOYED;
     let Some(entry) = history.iter().find(is_replaced).or(history.first()) else { return Ok(None) };
-    Ok(Some(Installed { number: entry.revision.number, content: read_revision(context, entry).await? }))
+    let mut content = read_revision(context, entry).await?;
+    if skips_hooks(context) {
+        content.hooks.clear();
+    }
+    Ok(Some(Installed { number: entry.revision.number, content }))
 }
 
 /// Returns what a command does to a release that exists.
@@ -225,7 +229,7 @@ async fn change_installed(
         }
         HelmOperation::Upgrade => upgrade(context, release, installed).await,
         HelmOperation::Rollback => rollback(context, release, installed, &history[1..]).await,
-        HelmOperation::Uninstall => Ok(uninstall(release, installed)),
+        HelmOperation::Uninstall => Ok(uninstall(release, installed, skips_hooks(context))),
     }
 }
 
@@ -234,8 +238,12 @@ fn why_not_upgradable(name: &str, status: &str) -> Option<String> {
     let advice = match status {
         // `helm uninstall --keep-history` leaves this status.
         "uninstalled" => "delete its history with helm-uninstall, and install it again",
-        "pending-install" | UNINSTALLING => {
+        "pending-install" => {
             "if nobody is changing it now, remove it with helm-uninstall, and install it again"
+        }
+        UNINSTALLING => {
+            "if nobody is changing it now, remove it with helm-uninstall, and install it again; \
+             add --no-hooks if its hooks have already run"
         }
         "pending-upgrade" | "pending-rollback" => {
             "if nobody is changing it now, repair it with helm-rollback"
@@ -328,10 +336,19 @@ async fn rollback(
     })
 }
 
-fn uninstall(release: &ObjectRef, installed: &Installed) -> ReleaseChange {
+fn skips_hooks(context: &PlanContext<'_>) -> bool {
+    context.parameters["no_hooks"] == true
+}
+
+fn uninstall(release: &ObjectRef, installed: &Installed, skips_hooks: bool) -> ReleaseChange {
+    let how = if skips_hooks { " without running its hooks" } else { "" };
     ReleaseChange {
-        summary: format!("uninstall release {} ({})", release.name, installed.content.chart_name()),
-        arguments: vec!["uninstall".into()],
+        summary: format!("uninstall release {} ({}){how}", release.name, installed.content.chart_name()),
+        arguments: ["uninstall"]
+            .into_iter()
+            .chain(skips_hooks.then_some(NO_HOOKS))
+            .map(String::from)
+            .collect(),
         chart: Value::Null,
         after: None,
         api_reads: None,

@@ -18,3 +18,6 @@ pub const SUPERSEDED: &str = "superseded";
 pub const UNINSTALLING: &str = "uninstalling";
 /// The status of the newest revision after `helm uninstall --keep-history`.
 pub const UNINSTALLED: &str = "uninstalled";
+
+/// The option with which `helm uninstall` runs no hooks.
+pub const NO_HOOKS: &str = "--no-hooks";

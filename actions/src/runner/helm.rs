@@ -9,7 +9,7 @@ use super::helm_history::{
 };
 use super::messages;
 use crate::cluster::{Cluster, ClusterError};
-use crate::helm::names::{UNINSTALLED, UNINSTALLING};
+use crate::helm::names::{NO_HOOKS, UNINSTALLED, UNINSTALLING};
 use crate::helm::{self, ProxyRules, Release, ReleaseSnapshots};
 use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, StepResult, backoff};
@@ -314,8 +314,20 @@ impl Attempt<'_> {
             false => self.why_must_not_repeat(step.phase).await?,
         };
         let has_started = exit.is_some() || self.is_left_over(step.phase, step.index);
+        let has_delete_hooks = match newest {
+            Some(newest) => newest
+                .content
+                .hooks
+                .iter()
+                .flat_map(|hook| &hook.events)
+                .any(|event| event.ends_with("delete")),
+            // Without a history, only the plan's diff still names the events of the hooks.
+            None => is_act && self.plan().diff.contains("post-delete"),
+        };
+        let runs_hooks = uninstalls && has_delete_hooks && !step.arguments.iter().any(|one| one == NO_HOOKS);
         Ok(HelmFacts {
             last_error,
+            has_unconfirmed_hooks: runs_hooks && has_started && exit.is_none(),
             has_uninstall_failed: uninstalls && is_act && matches!(exit, Some(HelmExit::Failed(_))),
             is_partly_uninstalled,
             too_late,

@@ -33,6 +33,8 @@ pub(super) struct HelmFacts {
     pub has_uninstall_failed: bool,
     /// True if an uninstall has begun, and has not ended.
     pub is_partly_uninstalled: bool,
+    /// True if the step is an uninstall with hooks, and an earlier worker may have run them.
+    pub has_unconfirmed_hooks: bool,
     /// Why the step must not begin any more.
     pub too_late: Option<String>,
     /// True if this worker or an earlier one may have started `helm`.
@@ -60,6 +62,9 @@ pub(super) fn result_from_history(
             )),
             // `helm` can ignore a refused deletion.
             Some(why) if facts.is_stopped => StepResult::Unknown(why),
+            None if facts.has_unconfirmed_hooks => StepResult::Unknown(
+                "helm removed the release, but was interrupted; check whether its post-delete hooks succeeded".into(),
+            ),
             _ => StepResult::Done,
         }),
         StepInHistory::Failed(why) => {
@@ -83,6 +88,13 @@ pub(super) fn result_from_history(
 
 /// Like [`result_from_history`], for a step that the history does not show.
 fn result_if_not_applied(facts: HelmFacts) -> Option<StepResult> {
+    // `helm` would run all hooks again, even those that have finished (G5).
+    if facts.is_partly_uninstalled && facts.has_unconfirmed_hooks {
+        return Some(partly_uninstalled(
+            "helm was interrupted, and its hooks may have run; \
+             finish with helm-uninstall, and add --no-hooks unless they must run again",
+        ));
+    }
     let Some(why) = facts.last_error else {
         // Do not start `helm` after a cancellation, in a freeze, or after the expiry (G2).
         let why = facts.too_late?;

@@ -213,6 +213,38 @@ async fn an_interrupted_uninstall_does_not_remove_a_new_installation() {
 }
 
 #[tokio::test]
+async fn an_interrupted_uninstall_neither_repeats_its_hooks_nor_claims_that_they_succeeded() {
+    let Some(helm) = Helm::new("release_crash_hooks").await else { return };
+    let chart =
+        helm.upload("1.0.0", &format!("{WORKLOAD}{}", HOOK.replace("pre-upgrade", "post-delete"))).await;
+    for (has_history, advice) in
+        [(true, "add --no-hooks"), (false, "whether its post-delete hooks succeeded")]
+    {
+        let first = helm.env.runner("w1").await;
+        helm.succeeds(&format!("helm-install web {chart}")).await;
+        first.stop().await;
+        let id = helm.env.ask("helm-uninstall web").await;
+        let (ledger, now) = (&helm.env.ledger, Timestamp::now());
+        let claim = ledger.claim_runs("dead", Duration::ZERO, 1, now).await.unwrap().remove(0);
+        ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({"key": ""}), now).await.unwrap();
+        if has_history {
+            helm.mark(1, "uninstalling");
+        } else {
+            helm.env.practice.delete("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v1");
+        }
+        let second = helm.env.runner("w2").await;
+        let note = helm.env.ends(id, RequestState::Unknown).await;
+        assert!(note.contains(advice), "{note}");
+        if has_history {
+            helm.succeeds("helm-uninstall web --no-hooks").await;
+            assert!(helm.history().await.is_empty() && helm.env.get("Deployment", "web").is_none());
+        }
+        assert_eq!(helm.env.practice.get("batch/v1", "Job", Some(NAMESPACE), "migrate"), None);
+        second.stop().await;
+    }
+}
+
+#[tokio::test]
 async fn a_cancelled_change_does_not_start_helm_after_a_crash() {
     let Some(mut helm) = Helm::new("release_cancelled_crash").await else { return };
     helm.env.can_arrive_for = Duration::from_secs(3);
