@@ -43,6 +43,7 @@ mod object_version;
 mod objective;
 mod outbox;
 mod outline;
+mod outline_cache;
 mod passkey;
 mod pause;
 mod people;
@@ -148,7 +149,7 @@ pub struct Ledger {
     cluster_lock_permits: Arc<Semaphore>,
     /// Limits how many callers hold a [`LogMemory`], because each needs a second connection.
     log_memory_permits: Arc<Semaphore>,
-    outlines: Arc<tokio::sync::Mutex<outline::OutlineCache>>,
+    outlines: Arc<tokio::sync::Mutex<outline_cache::OutlineCache>>,
 }
 
 /// How to connect to the database.

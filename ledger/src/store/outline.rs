@@ -5,34 +5,12 @@ use super::error::corrupt;
 use super::request_row::{RequestRow, document};
 use crate::{Ledger, Request, Result, sql};
 use serde_json::value::RawValue;
-use std::collections::HashMap;
 
 /// The SQL expression for the request `r` in a list. It replaces a plan of more than 16 KiB by
 /// [`LEFT_OUT`]. Pass its result to [`Ledger::listed_request`].
 pub(super) const LISTED_ROW: &str = r#"row_to_json(case when octet_length(r.plan::text) <= 16384 then r
     else json_populate_record(r, '{"plan": 0}') end)::text"#;
 const LEFT_OUT: &str = "0";
-/// The cache starts again when it has this many bytes.
-const MAX_CACHE_BYTES: usize = 16 << 20;
-
-/// The outlines of large plans with valid signatures, as JSON. Pages and workers read the same
-/// lists every few seconds.
-#[derive(Debug, Default)]
-pub(super) struct OutlineCache {
-    /// The key is [`RequestRow::plan_key`].
-    outlines: HashMap<String, Box<RawValue>>,
-    bytes: usize,
-}
-
-impl OutlineCache {
-    fn insert(&mut self, key: String, outline: Box<RawValue>) {
-        if self.bytes > MAX_CACHE_BYTES {
-            *self = OutlineCache::default();
-        }
-        self.bytes += key.len() + outline.get().len();
-        self.outlines.insert(key, outline);
-    }
-}
 
 impl Ledger {
     /// Converts a result of [`LISTED_ROW`] to a request with the outline of its plan. Returns
@@ -46,8 +24,8 @@ impl Ledger {
         let key = row.plan_key()?;
         // Keep the lock while reading the plan, so that all lists together parse one at a time.
         let mut cache = self.outlines.clone().lock_owned().await;
-        if let Some(outline) = cache.outlines.get(&key) {
-            row.plan = outline.clone();
+        if let Some(outline) = cache.get(&key) {
+            row.plan = outline;
             drop(cache);
             return Ok(self.has_signed_ask(&row).then(|| self.trusted_request(row)).flatten());
         }
