@@ -180,7 +180,7 @@ async fn a_claim_is_deleted_only_if_no_pod_uses_it() {
     volume["spec"]["persistentVolumeReclaimPolicy"] = "Delete".into();
     env.apply(volume);
     env.post("ann", "release-volumes pv/pv-1 --claims --snapshot").await;
-    let newest = ledger::RequestFilter { limit: 1, ..Default::default() };
+    let newest = ledger::RequestFilter { limit: 1, whole_plans: true, ..Default::default() };
     let ledger::Request { id, plan, .. } = env.app.ledger.requests(&newest).await.unwrap().remove(0);
     let undo: Vec<String> = plan.undo.iter().map(|step| json!(step.for_display()).to_string()).collect();
     let restores: Vec<usize> = (0..undo.len())

@@ -259,9 +259,13 @@ async fn a_list_of_open_requests_does_not_read_the_ended_ones() {
     let open = submitted(&ledger, "checkout", needs(1)).await;
     let filter = RequestFilter { states: RequestState::OPEN.into(), limit: 50, ..RequestFilter::default() };
     for _ in 0..100 {
-        assert_eq!(ledger.requests(&filter).await.unwrap(), std::slice::from_ref(&open));
+        assert_eq!(listed_ids(&ledger, &filter).await, [open.id]);
     }
     assert!(requests_read_by_100_scans(ledger, &sql).await < 50_000);
+}
+
+async fn listed_ids(ledger: &Ledger, filter: &RequestFilter) -> Vec<RequestId> {
+    ledger.requests(filter).await.unwrap().iter().map(|request| request.id).collect()
 }
 
 /// Closes the ledger, because Postgres updates its statistics when the connections end.
@@ -287,7 +291,7 @@ async fn the_lists_that_each_run_needs_do_not_read_the_whole_queue() {
     let for_target = RequestFilter { states: vec![RequestState::Awaiting], targets, ..running.clone() };
     for _ in 0..100 {
         assert_eq!(ledger.requests(&running).await.unwrap(), []);
-        assert_eq!(ledger.requests(&for_target).await.unwrap(), std::slice::from_ref(&open));
+        assert_eq!(listed_ids(&ledger, &for_target).await, [open.id]);
     }
     assert!(requests_read_by_100_scans(ledger, &sql).await < 50_000);
 }

@@ -505,6 +505,9 @@ spec:
                   helm-uninstall:
                     description: Remove a Helm release with all its objects
                     properties:
+                      no_hooks:
+                        description: Do not run the hooks of the chart
+                        type: boolean
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string
