@@ -154,6 +154,27 @@ async fn a_denied_change_stays_denied_in_other_words() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_denial_of_a_long_diff_does_not_cover_other_values() {
+    let agent = Agent::new("mcp_long_diff").await;
+    let checkout = || agent.env.object("apps/v1", "Deployment", "checkout");
+    let revision = || checkout()["metadata"]["annotations"]["deployment.kubernetes.io/revision"].clone();
+    let mut commands = Vec::new();
+    for value in 0..3 {
+        let (mut changed, before) = (checkout(), revision());
+        let variables = (0..500).map(|n| json!({"name": format!("SIZE_{n}"), "value": value.to_string()}));
+        changed["spec"]["template"]["spec"]["containers"][0]["env"] = variables.collect();
+        agent.env.apply(changed);
+        eventually("a new revision", async || revision() != before).await;
+        commands.push(format!("rollback deploy/checkout --to {} -n shop", revision().as_str().unwrap()));
+    }
+    let first = agent.request(agent.plan(&commands[0]).await).await.unwrap();
+    let view = agent.env.app.ledger.view(first).await.unwrap().unwrap();
+    assert!(view.request.plan.diff.len() > 16 << 10, "lists must leave out this diff");
+    assert!(matches!(agent.vote("bob", Verdict::Deny, first).await, DecisionOutcome::Accepted(_)));
+    agent.request(agent.plan(&commands[1]).await).await.expect("another change");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_runbook_that_was_denied_at_its_approve_step_stays_denied() {
     let runbook = r#"runbook "web-ask" {
   about "Ask before the change"

@@ -251,9 +251,10 @@ impl Agent {
             limit: MAX_COMPARED,
             ..RequestFilter::default()
         };
-        let is_same = |earlier: &Request| is_open_or_recent(earlier, now) && repeats(planned, earlier);
-        let unapproved = self.app.ledger.requests(&filter(&[Awaiting, Denied])).await?;
-        if let Some(earlier) = unapproved.into_iter().find(is_same) {
+        for earlier in self.app.ledger.requests(&filter(&[Awaiting, Denied])).await? {
+            if self.view_if_repeated(planned, &earlier, now).await?.is_none() {
+                continue;
+            }
             return Ok(Some(match earlier.state {
                 Awaiting => still_waits(earlier.id),
                 _ => was_denied(earlier.id, earlier.note.as_deref().unwrap_or("denied")),
@@ -265,10 +266,7 @@ impl Agent {
             let steps = (0_u32..).zip(&earlier.plan.steps);
             let approvals = steps.filter(|(_, step)| matches!(step.for_display(), Step::Approve { .. }));
             let Some(last) = approvals.map(|(index, _)| index).max() else { continue };
-            if !is_same(&earlier) {
-                continue;
-            }
-            let Some(view) = self.app.ledger.view(earlier.id).await? else { continue };
+            let Some(view) = self.view_if_repeated(planned, &earlier, now).await? else { continue };
             let mut denials = view.steps.iter().filter_map(denial);
             if let Some((why, _)) = denials.find(|(_, at)| now.duration_since(*at) < DENIAL_LASTS) {
                 return Ok(Some(was_denied(earlier.id, &why)));
@@ -280,6 +278,20 @@ impl Agent {
             }
         }
         Ok(None)
+    }
+
+    /// Reads the whole `earlier` request if it is open or recent, and `planned` repeats it.
+    async fn view_if_repeated(
+        &self,
+        planned: &Request,
+        earlier: &Request,
+        now: Timestamp,
+    ) -> Result<Option<RequestView>, LedgerError> {
+        if !is_open_or_recent(earlier, now) || !repeats(planned, earlier) {
+            return Ok(None);
+        }
+        // Compare again, because the outline of a plan in a list can lack the diff.
+        Ok(self.app.ledger.view(earlier.id).await?.filter(|view| repeats(planned, &view.request)))
     }
 
     /// Creates a request and returns its id. Fails if the policy or the cluster refuses it.
