@@ -8,7 +8,7 @@ use super::manual_undo::{
 use super::report::{CLAIMS_STAY_DELETED, NotUndoneReport, plain};
 use crate::objects::{STEP_ANNOTATION, listed};
 use crate::words;
-use ledger::request_note::KEPT;
+use ledger::request_note::{KEPT, NOTHING_DONE};
 use ledger::{GivenChoice, ObjectRef, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause};
 
 /// The reason to undo a temporary change at its planned end, or when somebody ends it early.
@@ -19,7 +19,6 @@ pub(super) const TIME_IS_UP: &str = "verification failed, time is up";
 pub(super) const EXPIRED: &str = "its approval expired before the change was made";
 pub(super) const REQUEST_AGAIN: &str = "Request the change again.";
 pub(super) const CORRECT_AND_REQUEST_AGAIN: &str = "Correct that, and request the change again.";
-const NOTHING_DONE: &str = "nothing was done";
 
 /// Returns which changes were done, such as
 /// `step 1 of 2 (change Deployment checkout) was done and remains in effect`.
@@ -125,7 +124,7 @@ pub(super) fn chosen(what: &str, given: &GivenChoice) -> String {
 }
 
 pub(super) fn nothing_done(why: &str, advice: &str) -> String {
-    format!("nothing was done: {}. {advice}", plain(why.trim_end_matches('.')))
+    format!("{NOTHING_DONE}: {}. {advice}", plain(why.trim_end_matches('.')))
 }
 
 /// Returns the message for a change that a tool such as Argo CD has overwritten.
@@ -142,7 +141,7 @@ pub(super) fn not_verified(plan: &Plan, why: String) -> String {
 }
 
 pub(super) fn cancelled_before(by: &str) -> String {
-    format!("nothing was done: cancelled by {by}")
+    format!("{NOTHING_DONE}: cancelled by {by}")
 }
 
 pub(super) fn cancelled_between(by: &str, plan: &Plan, records: &[StepRecord]) -> String {

@@ -157,7 +157,8 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Assigne
     let whole = key.until_value_ends(rest, closing, is_header);
     let end = start + whole.len();
     let value = if is_header { without_scheme(whole) } else { whole };
-    let is_number = words.ends_with("tokens") && value.bytes().all(|byte| byte.is_ascii_digit());
+    let is_counted = words.ends_with("tokens") || key.is_in_quota_error();
+    let is_number = is_counted && value.trim_end_matches('.').bytes().all(|byte| byte.is_ascii_digit());
     let is_prose = is_colon && closing.is_none() && is_prose(value);
     let is_secret = !is_number && !is_prose && !is_no_secret(value) && key.has_secret_format(value);
     Some(AssignedValue { range: end - value.len()..end, is_secret })
@@ -195,6 +196,13 @@ struct AssignedKey<'a> {
 }
 
 impl<'a> AssignedKey<'a> {
+    /// Returns true for the number of Secrets in an error such as `exceeded quota: used: secrets=9`.
+    fn is_in_quota_error(&self) -> bool {
+        let lead = self.lead.strip_suffix("count/").unwrap_or(self.lead);
+        let has_label = [" requested: ", " used: ", " limited: "].iter().any(|label| lead.ends_with(label));
+        has_label && self.name == "secrets" && !self.is_inherited
+    }
+
     /// Parses the text before a separator. Returns `None` if the name does not mean a secret.
     fn parse(before: &'a str, is_colon: bool, above: Option<&'a str>) -> Option<AssignedKey<'a>> {
         // Makefiles also assign with `?=` and `+=`.

@@ -41,6 +41,7 @@ fn only_secrets_are_hidden_in_text() {
         ("auth: YW5uOmh1bnRlcjI=\nport: 80", "auth: (hidden)\nport: 80"),
         ("Unseal Key 1: 4jYbl2CBIv6SpkKj6H+s9iD32k5/fGkLzlosrrq/JgOm", "Unseal Key 1: (hidden)"),
         ("Recovery Key: 4jYbl2CBIv6SpkKj6H+s9iD32k5/fGkLzlosrrq/JgOm", "Recovery Key: (hidden)"),
+        ("x used: secrets=hunter2 or secrets=1234", "x used: secrets=(hidden) or secrets=(hidden)"),
         ("PIN=1234 otp=123456", "PIN=(hidden) otp=(hidden)"),
         ("JSESSIONID=0a1b; Path=/", "JSESSIONID=(hidden); Path=/"),
         ("user=ann pass=hunter2", "user=ann pass=(hidden)"),
@@ -260,6 +261,7 @@ fn the_name_of_a_secret_hides_no_command() {
 fn text_without_secrets_is_unchanged() {
     for text in [
         "invalid token, basic auth failed",
+        "exceeded quota: x, requested: secrets=1, used: count/secrets=20, limited: secrets=20. Correct that",
         "password expired\nToken refreshed.\ninvalid token\ntoken mismatch",
         "Secret shop/db\ntoken-service v2\nmax_tokens 4096\ncredentials {",
         "Header Authorization is missing",

@@ -163,6 +163,13 @@ fn failed() {
 }
 
 #[test]
+fn a_failure_without_any_change_does_not_ask_for_a_check() {
+    let ended = started().end(RunOutcome::Failed("nothing was done: no quota".into()), at(70)).unwrap();
+    let text = shown(with_ended_run(ended, &[(Phase::Act, StepState::Failed)]));
+    assert!(text.contains("Nothing was done: no quota.") && !text.contains("Check the target"), "{text}");
+}
+
+#[test]
 fn rolled_back() {
     let ended = verifying().end(RunOutcome::RolledBack("2 pods crash-loop".into()), at(100)).unwrap();
     let steps = [(Phase::Act, StepState::Done), (Phase::Undo, StepState::Done)];

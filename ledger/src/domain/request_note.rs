@@ -6,6 +6,8 @@ use super::request_state::RequestState;
 
 /// The start of the sentence that names the new objects that an undo has not deleted.
 pub const KEPT: &str = "Petrel kept ";
+/// The start of the note of a run that has changed nothing.
+pub const NOTHING_DONE: &str = "nothing was done";
 const REASON_SEPARATOR: &str = ": ";
 
 #[derive(Debug, PartialEq, Eq)]

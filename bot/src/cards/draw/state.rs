@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use ledger::{
     Actor, Decision, MaskedPlan, Phase, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure,
     RunQuestion, Step, StepState, Tally, Verdict,
-    request_note::{KEPT, without_console},
+    request_note::{KEPT, NOTHING_DONE, without_console},
     tally,
 };
 
@@ -168,6 +168,9 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
         RequestState::Cancelled => note,
         RequestState::Failed | RequestState::RolledBack if is_unhealthy(request) => {
             format!("{note}Check {} now.", request.plan.target)
+        }
+        RequestState::Failed if request.note.as_ref().is_some_and(|note| note.starts_with(NOTHING_DONE)) => {
+            note
         }
         RequestState::Failed => format!("{note}Check the target before you try again."),
         // The undo does not take back the changes of a cleanup.
