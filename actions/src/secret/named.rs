@@ -75,6 +75,8 @@ pub fn is_prose(value: &str) -> bool {
 /// Maximum number of harmless values that can contain each other, as in `auth=auth=auth=`. A deeper
 /// value counts as a secret, because reading all of them would take quadratic time.
 const MAX_NESTED_VALUES: usize = 8;
+/// How far back to search for the label of a quota. Without a limit, the time would be quadratic.
+const MAX_QUOTA_BYTES: usize = 128;
 
 /// Finds the values in `name=value` and `name: value` in one line.
 /// `above` is the name of the field that contains the line.
@@ -198,9 +200,13 @@ struct AssignedKey<'a> {
 impl<'a> AssignedKey<'a> {
     /// Returns true for the number of Secrets in an error such as `exceeded quota: used: secrets=9`.
     fn is_in_quota_error(&self) -> bool {
-        let lead = self.lead.strip_suffix("count/").unwrap_or(self.lead);
-        let has_label = [" requested: ", " used: ", " limited: "].iter().any(|label| lead.ends_with(label));
-        has_label && self.name == "secrets" && !self.is_inherited
+        if self.name != "secrets" || self.is_inherited {
+            return false;
+        }
+        // Other resources can follow the label first, without spaces: `used: pods=2,secrets=9`.
+        let start = self.lead.floor_char_boundary(self.lead.len().saturating_sub(MAX_QUOTA_BYTES));
+        let (before, _) = self.lead[start..].rsplit_once(' ').unwrap_or_default();
+        [" requested:", " used:", " limited:"].iter().any(|label| before.ends_with(label))
     }
 
     /// Parses the text before a separator. Returns `None` if the name does not mean a secret.

@@ -261,7 +261,7 @@ fn the_name_of_a_secret_hides_no_command() {
 fn text_without_secrets_is_unchanged() {
     for text in [
         "invalid token, basic auth failed",
-        "exceeded quota: x, requested: secrets=1, used: count/secrets=20, limited: secrets=20. Correct that",
+        "exceeded quota: x, requested: secrets=1, used: count/secrets=20,secrets=20, limited: secrets=20. Correct that",
         "password expired\nToken refreshed.\ninvalid token\ntoken mismatch",
         "Secret shop/db\ntoken-service v2\nmax_tokens 4096\ncredentials {",
         "Header Authorization is missing",
