@@ -25,6 +25,8 @@ fn command(request: &Request) -> (&str, Value, String) {
     // Ignore the parameters that do not change what people approve.
     let ignored: &[&str] = match request.plan.action.as_str() {
         action_name::EXTERNAL => &["within_s", "callback", "started_by"],
+        // People who deny the deletion of a release also deny it without its hooks.
+        action_name::HELM_UNINSTALL => &["within_s", "no_hooks"],
         _ => &["within_s"],
     };
     if let Some(parameters) = parameters.as_object_mut() {
@@ -158,6 +160,15 @@ mod tests {
         let denied = external(json!({"title": "Deploy", "callback": "a", "started_by": "bob"}));
         assert!(repeats(&external(json!({"title": "Deploy"})), &denied));
         assert!(!repeats(&external(json!({"title": "Migrate"})), &denied));
+    }
+
+    #[test]
+    fn an_uninstall_without_hooks_repeats_an_uninstall() {
+        let uninstall = |parameters| {
+            let (action, steps) = (action_name::HELM_UNINSTALL.into(), Vec::new());
+            request(Plan { action, parameters, steps, ..testing::plan("checkout") })
+        };
+        assert!(repeats(&uninstall(json!({"no_hooks": true})), &uninstall(json!({}))));
     }
 
     #[test]
