@@ -21,6 +21,10 @@ use std::{
 /// The size of the read buffer. All logs of a thread share one buffer.
 pub const BUFFER: usize = 4 * MAX_RECORD_BYTES;
 
+/// How much of a deleted file the agent still reads, in bytes. All other logs wait meanwhile, and a
+/// sparse or compressed file can have terabytes.
+const MAX_REST_BYTES: u64 = 64 << 20;
+
 /// How long a program may keep writing to its old file after a rotation.
 const REOPEN: Duration = Duration::from_secs(60);
 
@@ -189,7 +193,12 @@ impl Tail {
 
     /// Reads the rest of a log whose files were deleted, and ends its findings.
     pub fn end(&mut self, engine: &mut Engine, buffer: &mut [u8], now: Timestamp, out: &mut Vec<Finding>) {
+        let limit = self.offset.saturating_add(MAX_REST_BYTES);
         while let Some(content) = &mut self.open {
+            if self.offset >= limit {
+                tracing::warn!(log = self.log.name, "a log file was deleted; its rest is too long to read");
+                break;
+            }
             let Ok(length) = content.fill(buffer, self.offset) else { break };
             let next = if length < buffer.len() { AfterInput::End } else { AfterInput::More };
             let input = ReadChunk {

@@ -268,6 +268,19 @@ fn findings_end_when_their_pod_is_gone() {
 }
 
 #[test]
+fn the_agent_reads_only_a_part_of_a_huge_deleted_file() {
+    let mut node = Node::new();
+    node.write(1);
+    node.look();
+    node.write(1);
+    let file = OpenOptions::new().write(true).open(node.container().join("0.log")).unwrap();
+    file.set_len(1 << 30).unwrap();
+    fs::remove_dir_all(node.container().parent().unwrap()).unwrap();
+    node.reader().search();
+    assert_eq!(node.reader().ended[0].offset >> 20, 64);
+}
+
+#[test]
 fn findings_end_in_a_log_that_grows_between_all_polls() {
     let mut node = Node::new();
     node.write(1);
