@@ -26,7 +26,7 @@ use std::io;
 use std::io::{ErrorKind, Write};
 use std::os::fd::AsRawFd;
 use std::process::Stdio;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -101,8 +101,12 @@ pub async fn render(
         }
         _ => Vec::new(),
     };
-    let reads = AtomicUsize::new(0);
+    let (reads, wants_foreign_secret) = (AtomicUsize::new(0), AtomicBool::new(false));
     let may = |method: &Method, path: &str, _: &[u8]| match *method {
+        Method::GET if chart.may_look_up && is_foreign_secret(path, release) => {
+            wants_foreign_secret.store(true, Ordering::Relaxed);
+            Err(StatusCode::FORBIDDEN)
+        }
         Method::GET if chart.may_look_up || is_about_kinds(path) || is_history(path, release) => Ok(()),
         Method::GET => {
             reads.fetch_add(1, Ordering::Relaxed);
@@ -115,9 +119,14 @@ pub async fn render(
             .map(String::from);
     let arguments = [&arguments(release, command, Some(&path))[..], &options].concat();
     let printed =
-        run(cluster, ProxyRules { may: &may, knows, snapshots: None }, &arguments, RENDER_TIMEOUT).await?;
+        run(cluster, ProxyRules { may: &may, knows, snapshots: None }, &arguments, RENDER_TIMEOUT).await;
     drop((file, values));
-    let rendered = Release::parse(&printed);
+    if wants_foreign_secret.into_inner() {
+        return Err(
+            "a chart with lookup can read and create Secrets only in the namespace of its release".into()
+        );
+    }
+    let rendered = Release::parse(&printed?);
     let mut rendered = rendered.map_err(|why| format!("cannot read the rendered release: {why}"))?;
     check_values(cluster, &rendered).await?;
     rendered.definitions = String::from_utf8_lossy(&definitions).into_owned();
@@ -223,6 +232,16 @@ fn arguments(release: &ObjectRef, command: &[String], chart: Option<&str>) -> Ve
     // `helm` does not need to check fields, because the API server does.
     all.extend(chart.map(|_| "--disable-openapi-validation".to_string()));
     all
+}
+
+/// Returns true if an API path leads to Secrets outside the namespace of the release (G13).
+fn is_foreign_secret(path: &str, release: &ObjectRef) -> bool {
+    let path: Vec<&str> = path.split('?').next().unwrap_or_default().trim_matches('/').split('/').collect();
+    match path[..] {
+        ["api", _, "namespaces", namespace, "secrets", ..] => Some(namespace) != release.namespace.as_deref(),
+        ["api", _, "secrets", ..] => true,
+        _ => false,
+    }
 }
 
 /// Returns true if a call lists the revisions of this release.

@@ -20,7 +20,8 @@ pub struct Source {
     pub user: Option<String>,
     /// The file with the password. Petrel reads it for every chart.
     pub password_file: Option<PathBuf>,
-    /// True if charts from this source may read objects of the cluster with `lookup`, even Secrets.
+    /// True if charts from this source may read objects of the cluster with `lookup`, even the
+    /// Secrets in the namespace of their release.
     #[serde(default)]
     pub lookup: bool,
 }

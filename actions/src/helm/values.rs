@@ -15,6 +15,8 @@ use std::collections::BTreeSet;
 
 /// Maximum size of the values of a request in bytes, as indented JSON.
 const LARGEST_VALUES: usize = 8 << 20;
+/// Tells people what [`may_become_template`] finds.
+const TEMPLATE_SYNTAX: &str = r"{{, \, !!, !<, %TAG or a { at the end";
 
 /// Returns YAML values as JSON, which `helm` reads in the same way each time. If the original has
 /// the keys `1` and `"1"`, `helm` chooses one at random, so a check could see the other value.
@@ -39,12 +41,12 @@ fn without_values(error: String) -> String {
     format!("the values are not valid YAML{place}; put texts with special characters in quotes")
 }
 
-/// Returns true if the values of a revision cannot read the cluster through template syntax (`{{`).
+/// Returns true if the values of a revision cannot read the cluster through a template.
 /// Revisions that were superseded before the installed revision `before` are harmless, because
 /// `helm` does not render them.
 pub fn is_harmless(chart: &HelmChart, before: &Release, revision: &Release) -> bool {
     let is_unused = revision.version < before.version && revision.info.status == SUPERSEDED;
-    !chart.may_look_up || is_unused || !revision.config.to_string().contains("{{")
+    !chart.may_look_up || is_unused || !any_name_or_text(&revision.config, may_become_template)
 }
 
 /// Checks that templates written by the requester can read neither the cluster nor the release's
@@ -64,12 +66,14 @@ pub async fn protect_secrets(
     let given = given_values(cluster, set, values).await?;
     // Refuse template syntax in values, because many charts execute values as templates, with the
     // function `tpl`.
-    if chart.may_look_up && given.to_string().contains("{{") {
-        return Err("values cannot contain {{, because this chart may read Secrets of the cluster".into());
+    if chart.may_look_up && any_name_or_text(&given, may_become_template) {
+        return Err(format!("values cannot contain {TEMPLATE_SYNTAX}, because this chart may read Secrets"));
     }
     if !is_harmless(chart, before, before) {
-        let why = "the release has a value with {{, and this chart may read Secrets of the cluster";
-        return Err(format!("{why}; remove the value with plain Helm first"));
+        return Err(format!(
+            "the release has a value with {TEMPLATE_SYNTAX}, and this chart may read Secrets; \
+             remove the value with plain Helm first"
+        ));
     }
     let kept = kept_secrets(&before.config, &shown, &given);
     let reader = match chart.name.as_deref() {
@@ -105,11 +109,22 @@ pub fn check_copies(before: &Release, after: &Release, kept: &[String]) -> Resul
 /// chart prints such a value next to a secret, the value can move, split or decode the secret.
 fn has_syntax(values: &Value) -> bool {
     let is_syntax = |c: char| c.is_control() || "{[!\\\"'\u{2028}\u{2029}".contains(c);
+    any_name_or_text(values, |text| text.contains(is_syntax))
+}
+
+/// Returns true if a text has the start of a template, or can get one when a chart joins it with
+/// another text or parses it as YAML. Escapes and the tag `!!binary` can both encode `{{`.
+fn may_become_template(text: &str) -> bool {
+    ["{{", "\\", "!!", "!<", "%TAG"].iter().any(|part| text.contains(part)) || text.trim_end().ends_with('{')
+}
+
+/// Returns true if any string or field name, at any depth, passes the test.
+fn any_name_or_text(values: &Value, test: impl Fn(&str) -> bool + Copy) -> bool {
     match values {
-        Value::String(text) => text.contains(is_syntax),
-        Value::Array(items) => items.iter().any(has_syntax),
+        Value::String(text) => test(text),
+        Value::Array(items) => items.iter().any(|item| any_name_or_text(item, test)),
         Value::Object(fields) => {
-            fields.iter().any(|(name, value)| name.contains(is_syntax) || has_syntax(value))
+            fields.iter().any(|(name, value)| test(name) || any_name_or_text(value, test))
         }
         _ => false,
     }
@@ -182,6 +197,17 @@ mod tests {
         let plain =
             json!({"image": {"tag": "1.5+a"}, "url": "https://a.example/?b=1&c=2", "cron": "*/5 * * * *"});
         assert!(!has_syntax(&plain));
+    }
+
+    #[test]
+    fn a_template_is_found_in_the_encodings_of_yaml() {
+        let tagged = ["a: !!binary e3s=", "a: !<tag:yaml.org,2002:binary> e3s=", "%TAG ! tag:yaml.org,2002:"];
+        for text in tagged.into_iter().chain(["{{ 1 }}", r#"a: "\x7b\u007b""#, "a {"]) {
+            assert!(may_become_template(text), "{text}");
+        }
+        for text in ["Passw0rd!", r#"{"a": {"b": [1]}}"#, "home: ${HOME}\nname: 'a'"] {
+            assert!(!may_become_template(text), "{text}");
+        }
     }
 
     #[test]

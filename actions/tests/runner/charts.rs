@@ -243,7 +243,10 @@ async fn templates_of_the_requester_get_no_stored_secrets() {
         assert!(!why.contains("ON3TA4TE"), "the secret in base32: {why}");
     }
     allow(true);
-    assert!(refusal("repo/web", &escaped).await.contains("may read Secrets of the cluster"));
+    // Bitnami's charts parse such a text as YAML, and then execute the result as a template.
+    for values in [&escaped, r#"image: 'a: "\x7b\x7b 1 }}"'"#] {
+        assert!(refusal("repo/web", values).await.contains("because this chart may read Secrets"));
+    }
     let plain = upgrade(&helm.env, "repo/web", "image: debug").await;
     let SubmitOutcome::Request { request, .. } = plain else { panic!("{plain:?}") };
     helm.env.ends(request.id, RequestState::Succeeded).await;
@@ -256,6 +259,26 @@ async fn templates_of_the_requester_get_no_stored_secrets() {
     helm.env.ends(request.id, RequestState::Succeeded).await;
     allow(true);
     assert!(refusal("repo/web", "replicas: 2").await.contains("the release has a value with {{"));
+}
+
+#[tokio::test]
+async fn lookup_reads_only_the_secrets_in_the_namespace_of_the_release() {
+    let Some(helm) = Helm::new("charts_lookup_namespace").await else { return };
+    let found = r#"{{ len (lookup "v1" "Secret" .Values.namespace .Values.name) | quote }}"#;
+    let port = source(helm.package("1.0.0", &LEVEL.replace("info", found)).await).await;
+    let source = format!("name = 'repo'\nurl = 'http://127.0.0.1:{port}/repo'\nlookup = true");
+    configure(Settings { program: helm.program.clone(), sources: vec![toml::from_str(&source).unwrap()] });
+    for (namespace, name) in [("vault", "root"), ("vault", ""), ("", ""), (NAMESPACE, "db")] {
+        let values = json!({"namespace": namespace, "name": name}).to_string();
+        let parameters = json!({"chart": "repo/web", "version": "1.0.0", "values": values});
+        match submit(&helm.env, "helm-install", "ann", parameters).await {
+            SubmitOutcome::Request { .. } => assert_eq!(namespace, NAMESPACE),
+            SubmitOutcome::Rejected(Rejection::NoPlan(why)) if namespace != NAMESPACE => {
+                assert!(why.contains("Secrets only in the namespace of its release"), "{why}");
+            }
+            other => panic!("{other:?}"),
+        }
+    }
 }
 
 #[tokio::test]
