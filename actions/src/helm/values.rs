@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 /// Maximum size of the values of a request in bytes, as indented JSON.
 const LARGEST_VALUES: usize = 8 << 20;
 /// Tells people what [`may_become_template`] finds.
-const TEMPLATE_SYNTAX: &str = r"{{, \, !!, !<, %TAG or a { at the end";
+const TEMPLATE_SYNTAX: &str = r"{{, \, !!, !<, %TAG, <no value> or a { at the end";
 
 /// Returns YAML values as JSON, which `helm` reads in the same way each time. If the original has
 /// the keys `1` and `"1"`, `helm` chooses one at random, so a check could see the other value.
@@ -115,7 +115,10 @@ fn has_syntax(values: &Value) -> bool {
 /// Returns true if a text has the start of a template, or can get one when a chart joins it with
 /// another text or parses it as YAML. Escapes and the tag `!!binary` can both encode `{{`.
 fn may_become_template(text: &str) -> bool {
-    ["{{", "\\", "!!", "!<", "%TAG"].iter().any(|part| text.contains(part)) || text.trim_end().ends_with('{')
+    ["{{", "\\", "!!", "!<", "%TAG"].iter().any(|part| text.contains(part))
+        || text.trim_end().ends_with('{')
+        // Helm removes `<no value>` from the result of a template, and so joins its neighbours.
+        || text.split("<no").skip(1).any(|rest| rest.starts_with(char::is_whitespace))
 }
 
 /// Returns true if any string or field name, at any depth, passes the test.
@@ -202,10 +205,10 @@ mod tests {
     #[test]
     fn a_template_is_found_in_the_encodings_of_yaml() {
         let tagged = ["a: !!binary e3s=", "a: !<tag:yaml.org,2002:binary> e3s=", "%TAG ! tag:yaml.org,2002:"];
-        for text in tagged.into_iter().chain(["{{ 1 }}", r#"a: "\x7b\u007b""#, "a {"]) {
+        for text in tagged.into_iter().chain(["{{ 1 }}", r#"a: "\x7b\u007b""#, "a {", "{<no value>{ 1 }}"]) {
             assert!(may_become_template(text), "{text}");
         }
-        for text in ["Passw0rd!", r#"{"a": {"b": [1]}}"#, "home: ${HOME}\nname: 'a'"] {
+        for text in ["Passw0rd!", "<noreply@a.example>", r#"{"a": {"b": [1]}}"#, "home: ${HOME}\nname: 'a'"] {
             assert!(!may_become_template(text), "{text}");
         }
     }
