@@ -33,6 +33,18 @@ async fn a_file_below_a_command_is_applied_and_its_secrets_stay_hidden() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn people_see_the_number_of_secrets_in_a_quota() {
+    let env = Environment::new("manifests_quota").await;
+    let file = "apiVersion: v1\nkind: ResourceQuota\nmetadata: {name: limits}\n\
+        spec: {hard: {secrets: '5000', count/secrets: '6000'}}";
+    let card = env.ask(&format!("apply shop\n```yaml\n{file}\n```")).await;
+    let diff = &card.code.as_ref().expect("a diff").text;
+    assert!(diff.contains("5000") && diff.contains("6000") && !diff.contains("(hidden"), "{diff}");
+    env.approve(&card).await;
+    env.answer("ann", "describe quota/limits", &["5000", "6000"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_editor_knows_the_fields_of_the_cluster() {
     let config = format!("{ROOM}[[console.person]]\nperson = \"ann\"\ntoken_env = \"ann\"\n");
     let env = Environment::with("manifests_editor", &config).await;

@@ -7,6 +7,7 @@ use crate::secret::{
     is_program, is_secret_below, is_secret_field, is_secret_name, is_secret_option, merged, mixes_references,
     replace_in_json, secret_parts,
 };
+use ledger::Quantity;
 use serde_json::{Map, Value};
 use std::ops::Range;
 
@@ -97,6 +98,7 @@ fn mask_fields(fields: &mut Map<String, Value>, replace: Replacer<'_>) {
             "action" if field["pass"].is_string() && field.as_object().map(Map::len) == Some(1) => {
                 walk(&mut field["pass"], replace);
             }
+            "hard" | "used" if is_quota(field) => {}
             "value" | "Value" if has_secret_value => mask_every_string_except_commands(field, replace),
             "data" | "stringData" if is_secret_object => mask_every_string(field, replace),
             "body" if is_secret_object => mask_secret_patch(field, replace),
@@ -108,6 +110,14 @@ fn mask_fields(fields: &mut Map<String, Value>, replace: Replacer<'_>) {
             _ => walk(field, replace),
         }
     }
+}
+
+/// Returns true for the numbers of a ResourceQuota, such as `{pods: "50", secrets: "20"}`.
+fn is_quota(value: &Value) -> bool {
+    let is_resource = |name: &str| name == "secrets" || name.starts_with("count/") || !is_secret_field(name);
+    let is_amount =
+        |one: &Value| one.is_number() || one.as_str().is_some_and(|text| text.parse::<Quantity>().is_ok());
+    value.as_object().is_some_and(|all| all.iter().all(|(name, one)| is_resource(name) && is_amount(one)))
 }
 
 /// Returns the fields of a JSON object that are secret because of its other fields, such as the
