@@ -124,7 +124,7 @@ async fn a_card_names_the_kinds_that_petrel_cannot_watch() {
     let card = env.app.with_staleness_note(card, &["limited".into()], now).await.unwrap();
     assert_eq!(
         card.text.as_deref(),
-        Some("Not shown: configmaps, which Petrel cannot watch in one cluster.")
+        Some("Missing or outdated: configmaps, which Petrel cannot watch in one cluster.")
     );
 }
 

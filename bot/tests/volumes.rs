@@ -119,7 +119,8 @@ async fn no_volume_counts_as_unused_while_petrel_may_not_watch_pods() {
     env.faults().fail_only("/pods");
     env.faults().fail_share(1.0, 403);
     env.faults().drop_watches();
-    let found = env.answer("ann", "volumes --orphaned", &["Not shown: pods", "prod-eu is left out"]).await;
+    let found =
+        env.answer("ann", "volumes --orphaned", &["Missing or outdated: pods", "prod-eu is left out"]).await;
     assert_eq!(found.title, "Petrel has too little data to answer");
     // No pod changes, so the resumed watch sends no event.
     env.faults().clear();

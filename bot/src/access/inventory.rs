@@ -161,10 +161,12 @@ impl App {
     }
 }
 
-/// Returns a note if Petrel cannot watch some kinds in a cluster.
+/// Returns a note if Petrel cannot watch some kinds in a cluster. The inventory keeps the objects
+/// of these kinds that it has read earlier.
 fn gap_note(cluster: &str, missing: &[String]) -> Option<String> {
-    (!missing.is_empty())
-        .then(|| format!("Not shown: {}, which Petrel cannot watch in {cluster}", missing.join(", ")))
+    (!missing.is_empty()).then(|| {
+        format!("Missing or outdated: {}, which Petrel cannot watch in {cluster}", missing.join(", "))
+    })
 }
 
 /// Returns a note if Petrel has not read a cluster recently.
