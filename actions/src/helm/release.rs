@@ -23,8 +23,8 @@ use std::io::Read;
 const MAX_RELEASE_BYTES: u64 = 32 << 20;
 /// Maximum memory for a parsed release without its strings, in bytes.
 const MAX_RELEASE_MEMORY: usize = 16 << 20;
-/// Maximum memory for the values that people have set, with their strings. Planning makes several
-/// copies.
+/// Maximum memory for the values that people have set, with their strings.
+/// Planning makes several copies of them.
 const MAX_VALUES_MEMORY: usize = 8 << 20;
 /// Maximum memory for those values and the chart's defaults together. Helm adds a copy of `global`
 /// to the defaults of each subchart.

@@ -198,7 +198,7 @@ struct AssignedKey<'a> {
 }
 
 impl<'a> AssignedKey<'a> {
-    /// Returns true for the number of Secrets in an error such as `exceeded quota: used: secrets=9`.
+    /// Returns true for the number of Secrets in an error about a quota: `used: secrets=9`.
     fn is_in_quota_error(&self) -> bool {
         if self.name != "secrets" || self.is_inherited {
             return false;

@@ -1,5 +1,4 @@
-//! Keeps the outlines of large plans, because pages and workers read the same lists every few
-//! seconds.
+//! Keeps the outlines of large plans, because pages and workers often read the same lists.
 
 use serde_json::value::RawValue;
 use std::collections::HashMap;
