@@ -3,6 +3,7 @@
 use crate::json::items;
 use crate::objects::{is_image, redact};
 use crate::secret::{HIDDEN, is_no_secret, is_secret_field};
+use ledger::Quantity;
 use serde_json::Value;
 
 /// Useful columns that Petrel always shows. kubectl shows them only with `-o wide`.
@@ -24,7 +25,10 @@ impl QueryTable {
         let names = columns.iter().map(|(_, column)| text(&column["name"]).to_uppercase());
         let row = |row: &Value| {
             let namespace = with_namespace.then(|| text(&row["object"]["metadata"]["namespace"]).to_string());
-            let cells = columns.iter().map(|(index, column)| cell(column, &row["cells"][*index]));
+            let cells = columns.iter().map(|(index, column)| match row["cells"][*index].as_str() {
+                Some(usage) if kind == "ResourceQuota" && is_usage(usage) => usage.into(),
+                _ => cell(column, &row["cells"][*index]),
+            });
             namespace.into_iter().chain(cells).collect()
         };
         QueryTable {
@@ -45,6 +49,14 @@ fn is_shown(kind: &str, column: &Value) -> bool {
     let is_usual = column["priority"].as_i64().unwrap_or(0) == 0;
     // Hide even the number of keys of a Secret.
     (is_usual || ALSO.contains(&name)) && !(kind == "Secret" && name == "Data")
+}
+
+/// Returns true for the numbers of a quota, such as `pods: 3/50, secrets: 2/20`.
+fn is_usage(text: &str) -> bool {
+    text.split(", ").all(|one| {
+        let amounts = one.split_once(": ").and_then(|(_, amounts)| amounts.split_once('/'));
+        amounts.is_some_and(|(used, hard)| [used, hard].iter().all(|one| one.parse::<Quantity>().is_ok()))
+    })
 }
 
 fn cell(column: &Value, cell: &Value) -> String {
@@ -86,6 +98,14 @@ mod tests {
         let table = QueryTable::read("Pod", &json!({"columnDefinitions": columns, "rows": [row]}), true);
         assert_eq!(table.header, ["NAMESPACE", "NAME", "NODE"]);
         assert_eq!(table.rows, [["shop", "db-0", "node-1"]]);
+    }
+
+    #[test]
+    fn a_quota_shows_the_number_of_secrets() {
+        let usage = "count/secrets: 4000/6k, pods: 3/50, secrets: 4000/5000";
+        let table = json!({"columnDefinitions": [{"name": "Request"}], "rows": [{"cells": [usage]}]});
+        assert_eq!(QueryTable::read("ResourceQuota", &table, false).rows, [[usage]]);
+        assert!(QueryTable::read("Shop", &table, false).rows[0][0].contains(HIDDEN));
     }
 
     #[test]
