@@ -119,12 +119,13 @@ pub(super) fn without_dry_run_values(change: &ObjectChange, manifest: &Value) ->
     after
 }
 
-/// Returns warnings about powers that pods get through a change.
+/// Returns warnings about powers that pods or people get through a change.
 pub(super) fn new_privileges(change: &ObjectChange) -> Vec<String> {
     if change.deletes() {
         return Vec::new();
     }
-    let checks = [takes_node, takes_account, takes_token, weakens_pod_security, pins_pod_security];
+    let checks =
+        [takes_node, takes_account, takes_token, edits_revision, weakens_pod_security, pins_pod_security];
     checks.iter().filter_map(|check| check(change)).collect()
 }
 
@@ -144,6 +145,17 @@ fn takes_token(change: &ObjectChange) -> Option<String> {
     let is_token = object.kind == "Secret" && after["type"] == "kubernetes.io/service-account-token";
     (is_token && (change.creates() || account(before) != account(after)))
         .then(|| format!("Secret {} gets a token of the service account {}", object.name, account(after)))
+}
+
+/// Returns a warning if a change touches the history of a Helm release. The diff hides its data.
+fn edits_revision(change: &ObjectChange) -> Option<String> {
+    let ObjectChange { object, before, after } = change;
+    // Helm finds revisions by this label, and also by their names.
+    let is_revision = object.name.starts_with("sh.helm.release.")
+        || [before, after].iter().any(|secret| secret["metadata"]["labels"]["owner"] == "helm");
+    (object.kind == "Secret" && is_revision).then(|| {
+        format!("Secret {} is a Helm revision, so it decides what upgrades and rollbacks apply", object.name)
+    })
 }
 
 /// Returns a warning if a namespace enforces a weaker Pod Security level than before.
@@ -287,5 +299,16 @@ mod tests {
         let object = ObjectRef::new("v1", "Secret", Some("shop"), "key");
         let change = ObjectChange { object, before: Value::Null, after };
         assert_eq!(new_privileges(&change), ["Secret key gets a token of the service account admin"]);
+    }
+
+    #[test]
+    fn a_change_of_a_helm_revision_gets_a_warning() {
+        for (name, owner, warnings) in
+            [("sh.helm.release.v1.web.v1", "", 1), ("db", "helm", 1), ("db", "ann", 0)]
+        {
+            let object = ObjectRef::new("v1", "Secret", Some("shop"), name);
+            let before = json!({"metadata": {"labels": {"owner": owner}}});
+            assert_eq!(new_privileges(&ObjectChange { object, before, after: json!({}) }).len(), warnings);
+        }
     }
 }
