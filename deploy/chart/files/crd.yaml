@@ -982,7 +982,7 @@ spec:
                     - target
                     type: object
                   uncordon:
-                    description: Let new pods run on nodes again
+                    description: Let new pods run on nodes again (does not stop a drain)
                     properties:
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
