@@ -67,6 +67,15 @@ tests:
       - {series: 'petrel_database_up{pod="b"}', values: 1x4 0x5 stale}
       - {series: petrel_panics_total, values: 0x10 stale}
     alert_rule_test:
+      - {alertname: PetrelReplicaWithoutDatabase, eval_time: 2m}
+      - alertname: PetrelReplicaWithoutDatabase
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, pod: a}
+            exp_annotations:
+              summary: One replica of Petrel has lost its database
+              description: This replica cannot write to the database, although another one can. It refuses its share of the commands from Slack, and can miss those from Discord. Its log says why. Delete its pod if the problem is on its node.
+      - {alertname: PetrelReplicaWithoutDatabase, eval_time: 7m}
       - {alertname: PetrelDatabaseDown, eval_time: 6m}
       - alertname: PetrelDatabaseDown
         eval_time: 7m

@@ -54,6 +54,15 @@ groups:
           summary: Petrel's database does not answer or cannot write
           description: No replica can write to the database, so people cannot approve changes and Petrel heals nothing. Petrel's log says why. Petrel continues when the database is back.
 
+      # The readiness probe keeps only HTTP requests away from this replica, not those of WebSockets.
+      - alert: PetrelReplicaWithoutDatabase
+        expr: petrel_database_up == 0 and on () max(petrel_database_up) == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: One replica of Petrel has lost its database
+          description: This replica cannot write to the database, although another one can. It refuses its share of the commands from Slack, and can miss those from Discord. Its log says why. Delete its pod if the problem is on its node.
+
       # A database with a full disk still answers, so it does not count as down.
       - alert: PetrelDatabaseFull
         expr: sum(increase(petrel_disk_full_errors_total[15m])) > 0
