@@ -3,8 +3,9 @@
 
 use super::action::read_parameters;
 use super::definition::RELEASE;
-use super::helm_plan::{ChartParameters, plan};
+use super::helm_plan::plan;
 use super::helm_predict::HelmOperation;
+use super::helm_render::ChartParameters;
 use super::prelude::*;
 use crate::objects::masked;
 use crate::secret::{hide, is_secret_field};

@@ -12,7 +12,7 @@ use super::prelude::*;
 use crate::cluster::hide_in_warnings;
 use crate::compute::run_cpu_bound;
 use crate::helm::names::{KEEP, RESOURCE_POLICY_ANNOTATION};
-use crate::helm::{self, Release};
+use crate::helm::{self, HiddenReads, Release};
 use crate::objects::{Secrets, WORKLOADS};
 use crate::policy::{Access, Scope};
 use crate::secret::HIDDEN;
@@ -28,10 +28,8 @@ pub struct Transition<'a> {
     pub has_failed: bool,
     /// The values of further revisions from which live objects may come.
     pub recent_values: Value,
-    /// How many objects `helm` tried to read from the cluster while it rendered the chart. `helm`
-    /// itself reads each added object once. A higher number means that the chart calls the template
-    /// function `lookup`, and Petrel refuses the chart. With `None`, Petrel skips this check.
-    pub api_reads: Option<usize>,
+    /// `None` if Petrel has not rendered a chart.
+    pub hidden_reads: Option<HiddenReads>,
     pub apply_method: ApplyMethod,
 }
 
@@ -181,7 +179,7 @@ async fn manifests(
     namespace: &str,
     transition: &Transition<'_>,
 ) -> Result<(Objects, Objects, Vec<ObjectRef>)> {
-    let Transition { operation, old, new, api_reads, .. } = *transition;
+    let Transition { operation, old, new, hidden_reads, .. } = *transition;
     let old_manifest = match operation {
         HelmOperation::Uninstall => helm::removed_by_uninstall(&old.manifest),
         HelmOperation::Install | HelmOperation::Upgrade | HelmOperation::Rollback => old.manifest.clone(),
@@ -193,15 +191,32 @@ async fn manifests(
         HelmOperation::Install | HelmOperation::Uninstall => old_objects.into_iter().collect(),
     };
     let mut new_objects = helm::objects(context.cluster, namespace, &new.manifest).await?;
-    // `helm` itself reads each added object once. More reads mean that the chart uses `lookup`.
-    let added = new_objects.iter().filter(|(object, _)| !old_objects.contains_key(object)).count();
-    if api_reads.is_some_and(|reads| reads > added) {
-        let why = "the chart reads objects of the cluster with `lookup`; only `lookup = true` in its [[chart]] allows that";
-        return Err(PlanError::Invalid(why.into()));
+    if let Some(reads) = hidden_reads {
+        let all = new_objects.iter().map(|(object, _)| object);
+        check_lookups(reads, namespace, all.filter(|object| !old_objects.contains_key(object)))?;
     }
     let new_in_templates = added_objects(&old_objects, &new_objects);
     new_objects.extend(helm::objects(context.cluster, namespace, &new.definitions).await?);
     Ok((old_objects, unique(new_objects)?, new_in_templates))
+}
+
+/// Fails if a chart has looked up an object that Petrel has hidden. The chart would otherwise take
+/// the object for missing, and for example generate a new password.
+fn check_lookups<'a>(
+    reads: HiddenReads,
+    namespace: &str,
+    added: impl Iterator<Item = &'a ObjectRef>,
+) -> Result<()> {
+    let is_foreign = |object: &&ObjectRef| object.namespace.as_deref().is_some_and(|own| own != namespace);
+    // `helm` itself reads each added object once. Further reads come from `lookup`.
+    let why = match reads {
+        HiddenReads::Everywhere(count) => (count > added.count()).then_some(
+            "the chart reads objects of the cluster with `lookup`; only `lookup = true` in its [[chart]] allows that",
+        ),
+        HiddenReads::InOtherNamespaces(count) => (count > added.filter(is_foreign).count())
+            .then_some("the chart reads another namespace with `lookup`; it may read only that of its release"),
+    };
+    why.map_or(Ok(()), |why| Err(PlanError::Invalid(why.into())))
 }
 
 /// Fails if the release contains an object twice, because Helm would apply both.

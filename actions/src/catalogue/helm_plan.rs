@@ -5,15 +5,14 @@ use super::action::read_parameters;
 use super::definition::RELEASE;
 use super::helm_compare::{Comparison, Transition, compare};
 use super::helm_predict::{ApplyMethod, HelmOperation};
+use super::helm_render::{busy_error, render};
 use super::prelude::*;
 use crate::cluster::memory_of;
-use crate::compute::run_cpu_bound;
 use crate::helm::names::{DEPLOYED, NO_HOOKS, SUPERSEDED, UNINSTALLING};
-use crate::helm::{self, FetchError, HistoryEntry, Release, RenderedChart};
+use crate::helm::{self, HiddenReads, HistoryEntry, Release, RenderedChart};
 use crate::objects::Secrets;
 use ledger::{Flow, UndoWhen};
 use serde::Deserialize;
-use std::collections::BTreeMap;
 
 /// [`recent_values`] reads at most this many revisions. Helm keeps as many by default.
 const MAX_RECENT_REVISIONS: usize = 10;
@@ -22,18 +21,6 @@ const MAX_RECENT_VALUES: usize = 4 << 20;
 const MAX_RECENT_MEMORY: usize = 16 << 20;
 const LEFT_BEHIND: &str = "the last revision is not deployed, so Helm may leave objects of recent revisions \
                            behind; look for them afterwards";
-
-/// The parameters of `helm-install` and `helm-upgrade`.
-#[derive(Deserialize)]
-pub struct ChartParameters {
-    chart: String,
-    version: Option<String>,
-    #[serde(default)]
-    pub set: BTreeMap<String, String>,
-    pub then: Option<String>,
-    /// The text of the attached file. It can contain secrets.
-    pub values: Option<String>,
-}
 
 #[derive(Deserialize)]
 struct HelmRollbackParameters {
@@ -48,8 +35,8 @@ struct ReleaseChange {
     chart: Value,
     /// The release after the command. `None` if it is removed.
     after: Option<Release>,
-    /// How many cluster objects `helm` tried to read while it rendered the chart, if known.
-    api_reads: Option<usize>,
+    /// `None` if Petrel has not rendered a chart.
+    hidden_reads: Option<HiddenReads>,
     apply_method: ApplyMethod,
     /// The arguments of the `helm` command that undoes the change, if there is one.
     undo_arguments: Option<Vec<String>>,
@@ -76,7 +63,7 @@ pub async fn plan(context: PlanContext<'_>, operation: HelmOperation) -> Result<
         new: change.after.as_ref().unwrap_or(&empty),
         has_failed: history.first().is_some_and(|newest| newest.revision.status != DEPLOYED),
         recent_values: recent_values(&context, &history).await?,
-        api_reads: change.api_reads,
+        hidden_reads: change.hidden_reads,
         apply_method: change.apply_method,
     };
     let mut comparison = compare(&context, &release, transition).await?;
@@ -171,21 +158,6 @@ async fn read_revision(
     })
 }
 
-fn busy_error() -> PlanError {
-    let why = "Petrel is busy rendering charts (only one at a time per person); try again soon";
-    PlanError::Unavailable(why.into())
-}
-
-impl From<FetchError> for PlanError {
-    fn from(error: FetchError) -> Self {
-        match error {
-            FetchError::Invalid(why) => PlanError::Invalid(why),
-            FetchError::Unavailable(why) => PlanError::Unavailable(format!("{why}; try again")),
-            FetchError::Ledger(error) => PlanError::from(error),
-        }
-    }
-}
-
 /// The revision of a release that a command replaces.
 struct Installed {
     number: u32,
@@ -255,15 +227,14 @@ fn why_not_upgradable(name: &str, status: &str) -> Option<String> {
 
 async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<ReleaseChange> {
     let arguments = vec!["install".to_string(), "--force-conflicts".into()];
-    let parameters: ChartParameters = read_parameters(context.parameters)?;
-    let RenderedChart { release: after, chart, api_reads } =
-        render(context, release, &arguments, &parameters, &Release::default()).await?;
+    let RenderedChart { release: after, chart, hidden_reads } =
+        render(context, release, &arguments, &Release::default()).await?;
     Ok(ReleaseChange {
         summary: format!("install {} as release {}", after.chart_name(), release.name),
         arguments,
         chart,
         after: Some(after),
-        api_reads,
+        hidden_reads,
         // Helm 4 installs with server-side apply. Later commands use the method of the release.
         apply_method: ApplyMethod::ServerSide,
         undo_arguments: Some(vec!["uninstall".into()]),
@@ -276,19 +247,21 @@ async fn upgrade(
     installed: &Installed,
 ) -> Result<ReleaseChange> {
     let before = &installed.content;
-    let parameters: ChartParameters = read_parameters(context.parameters)?;
-    let dry_run = upgrade_arguments(before, "--reset-then-reuse-values");
-    let RenderedChart { release: after, chart, api_reads } =
-        render(context, release, &dry_run, &parameters, before).await?;
+    // Petrel passes the stored values itself. `helm` chooses the revision whose values it reuses
+    // by other rules, and could choose one that Petrel has not checked.
+    let mut arguments = vec!["upgrade".to_string()];
+    arguments.extend(force_conflicts_flag(before));
+    arguments.push("--reset-values".into());
+    let RenderedChart { release: after, chart, hidden_reads } =
+        render(context, release, &arguments, before).await?;
     let (from, to) = (before.chart_name(), after.chart_name());
     let change = if from == to { format!("values of {to}") } else { format!("{from} to {to}") };
     Ok(ReleaseChange {
         summary: format!("upgrade release {}: {change}", release.name),
-        // Reset all values, because the packaged chart already contains them.
-        arguments: upgrade_arguments(before, "--reset-values"),
+        arguments,
         chart,
         after: Some(after),
-        api_reads,
+        hidden_reads,
         apply_method: if before.is_server_side() { ApplyMethod::ServerSide } else { ApplyMethod::ClientSide },
         undo_arguments: Some(rollback_arguments(installed.number, before)),
     })
@@ -330,7 +303,7 @@ async fn rollback(
         arguments: rollback_arguments(to, &after),
         chart: Value::Null,
         after: Some(after),
-        api_reads: None,
+        hidden_reads: None,
         apply_method: if is_server_side { ApplyMethod::ServerSide } else { ApplyMethod::ClientSide },
         undo_arguments: Some(rollback_arguments(installed.number, &installed.content)),
     })
@@ -351,18 +324,11 @@ fn uninstall(release: &ObjectRef, installed: &Installed, skips_hooks: bool) -> R
             .collect(),
         chart: Value::Null,
         after: None,
-        api_reads: None,
+        hidden_reads: None,
         // The method has no effect, because the command only deletes objects.
         apply_method: ApplyMethod::ClientSide,
         undo_arguments: None,
     }
-}
-
-fn upgrade_arguments(installed: &Release, values_flag: &str) -> Vec<String> {
-    let mut arguments = vec!["upgrade".to_string()];
-    arguments.extend(force_conflicts_flag(installed));
-    arguments.push(values_flag.to_string());
-    arguments
 }
 
 fn rollback_arguments(revision: u32, content: &Release) -> Vec<String> {
@@ -378,73 +344,9 @@ fn force_conflicts_flag(content: &Release) -> Option<String> {
     content.is_server_side().then(|| "--force-conflicts".to_string())
 }
 
-/// Renders the chart, or returns the approved one. `before` is the installed release.
-/// Without `--version`, uses the chart version of `before`.
-async fn render(
-    context: &PlanContext<'_>,
-    release: &ObjectRef,
-    arguments: &[String],
-    parameters: &ChartParameters,
-    before: &Release,
-) -> Result<RenderedChart> {
-    if let Some(chart) = context.approved
-        && let Some(release) = helm::approved_release(chart)
-    {
-        return Ok(RenderedChart { release, chart: chart.clone(), api_reads: None });
-    }
-    let version = parameters.version.as_deref().or(before.chart.metadata["version"].as_str());
-    let chart = helm::fetch(context.ledger, &parameters.chart, version).await?;
-    let mut set = Vec::new();
-    for (name, value) in &parameters.set {
-        set.extend(["--set".to_string(), format!("{name}={value}")]);
-    }
-    let values = parameters.values.as_deref().unwrap_or_default();
-    // Collect the secret values to hide them in errors, because a chart can quote its values there.
-    let secrets = Secrets::of([&before.config, &Value::from(values)]);
-    let _permit = helm::render_permit(context.person).await.ok_or_else(busy_error)?;
-    let rendered = async {
-        let values = helm::unambiguous(context.cluster, values).await?;
-        let kept = helm::protect_secrets(context.cluster, &chart, before, &set, &values).await?;
-        let arguments = [arguments, &set].concat();
-        let is_harmless = |revision: &Release| helm::is_harmless(&chart, before, revision);
-        let rendered =
-            helm::render(context.cluster, release, &arguments, &chart, &values, &is_harmless).await?;
-        let check = || helm::check_copies(before, &rendered.release, &kept);
-        run_cpu_bound(before.size_in_bytes() + rendered.release.size_in_bytes(), check).map(|()| rendered)
-    };
-    rendered.await.map_err(|why| {
-        PlanError::Invalid(match why.starts_with(helm::TIMED_OUT) {
-            true => {
-                format!(
-                    "{why}. Petrel may be overloaded, so try again. If that fails too, simplify the chart"
-                )
-            }
-            false => helm::sanitize_error(&why, &secrets),
-        })
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::LedgerError;
-    use std::io;
-
-    #[test]
-    fn only_a_transient_failure_to_fetch_a_chart_is_retried() {
-        let source = io::Error::from(io::ErrorKind::ConnectionReset).into();
-        let what = "read a chart";
-        for (error, expected) in [
-            (FetchError::Unavailable("a test".into()), true),
-            (FetchError::Invalid("a test".into()), false),
-            (FetchError::Ledger(LedgerError::Sql { what, source }), true),
-            (FetchError::Ledger(LedgerError::Corrupt { what, why: "a test".into() }), false),
-        ] {
-            let error = PlanError::from(error);
-            assert_eq!(error.is_unavailable(), expected, "{error}");
-            assert_eq!(error.to_string().ends_with("; try again"), expected, "{error}");
-        }
-    }
 
     #[test]
     fn a_release_that_helm_cannot_upgrade_gets_advice_that_works() {

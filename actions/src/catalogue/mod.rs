@@ -28,6 +28,7 @@ mod helm_compare;
 mod helm_impact;
 mod helm_plan;
 mod helm_predict;
+mod helm_render;
 mod helm_undo;
 mod hpa;
 mod hpa_facts;

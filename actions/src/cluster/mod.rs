@@ -30,7 +30,7 @@ mod warning;
 
 pub use access::*;
 pub use answer::error_chain;
-pub(crate) use answer::{is_denied_by_webhook, may_be_stored, without_objects};
+pub(crate) use answer::{is_denied_by_webhook, may_be_stored, refusal, without_objects};
 pub use config::{ClusterConfig, is_production};
 pub use connect::install_tls;
 pub(crate) use connect::{WATCH_S, cluster_of};

@@ -11,6 +11,7 @@
 mod chart;
 mod fetch;
 mod health;
+mod lookup;
 pub(crate) mod names;
 mod permit;
 mod proxy;
@@ -23,14 +24,17 @@ mod stored;
 mod values;
 
 pub(crate) use chart::{contains, has_definitions, release as approved_release, removed_by_uninstall};
-pub(crate) use fetch::{FetchError, fetch};
+pub(crate) use fetch::{FetchError, HelmChart, fetch};
 pub use health::{health, object_names};
+pub(crate) use lookup::{LookupResult, Lookups, changed_since_lookup, with_placeholders};
 pub(crate) use permit::{Permit, change_permit, waiting_place};
 pub(crate) use proxy::ProxyRules;
 pub(crate) use release::{HistoryEntry, Hook, history, objects, parse_objects};
 pub use release::{Release, Revision, newest, revisions};
-pub(crate) use run::{RenderedChart, TIMED_OUT, change, normalized, render, render_permit, sanitize_error};
+pub(crate) use run::{
+    HiddenReads, RenderedChart, TIMED_OUT, change, normalized, render, render_permit, sanitize_error,
+};
 pub(crate) use snapshots::{ObjectManifests, ReleaseSnapshots, is_protected};
 pub use source::{Settings, Source, configure, qualified_chart_name};
 pub(crate) use stored::check_stored;
-pub(crate) use values::{check_copies, is_harmless, protect_secrets, unambiguous};
+pub(crate) use values::{check_copies, protect_secrets, read_values, values_for_helm, why_not_plain};

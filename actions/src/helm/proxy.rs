@@ -1,6 +1,7 @@
 //! A local proxy through which `helm` reaches the API server.
 //! The proxy's address contains a secret, so that no other program on this machine can use it.
 
+use super::lookup::Lookups;
 use super::release::{Release, are_known};
 use super::snapshots::{LastContent, ReleaseSnapshots, WriteTarget};
 use crate::cluster::{Cluster, ClusterError, is_denied_by_webhook, may_be_stored};
@@ -42,12 +43,18 @@ pub struct ProxyRules<'a> {
     pub knows: RevisionFilter<'a>,
     /// The proxy updates them with each write. `None` if `helm` only reads.
     pub snapshots: Option<&'a ReleaseSnapshots>,
+    /// Answers the reads of objects while `helm` renders a chart.
+    pub lookups: Option<&'a Lookups<'a>>,
 }
 
 impl ProxyRules<'_> {
     /// Refuses all calls.
-    pub const OFFLINE: Self =
-        ProxyRules { may: &|_, _, _| Err(StatusCode::FORBIDDEN), knows: &|_| false, snapshots: None };
+    pub const OFFLINE: Self = ProxyRules {
+        may: &|_, _, _| Err(StatusCode::FORBIDDEN),
+        knows: &|_| false,
+        snapshots: None,
+        lookups: None,
+    };
 }
 
 pub struct ApiProxy {
@@ -120,7 +127,7 @@ impl ApiProxy {
     async fn pass(
         &self,
         cluster: &Cluster,
-        ProxyRules { may, knows, snapshots }: ProxyRules<'_>,
+        ProxyRules { may, knows, snapshots, lookups }: ProxyRules<'_>,
         request: Request<Incoming>,
     ) -> Result<Response<Body>, Infallible> {
         let (mut parts, body) = request.into_parts();
@@ -155,6 +162,12 @@ impl ApiProxy {
         // Ask last, because this also checks the lease.
         if let Err(status) = may(&parts.method, path, &body) {
             return Ok(refusal(status, "Petrel does not forward this call"));
+        }
+        if let Some(lookups) = lookups.filter(|lookups| !is_about_kinds(path) && !lookups.is_history(path)) {
+            return Ok(match lookups.answer(cluster, path).await {
+                Ok(object) => json_response(StatusCode::OK, object),
+                Err(status) => refusal(status, "Petrel does not show this object to the chart"),
+            });
         }
         let is_history = parts.method == Method::GET
             && (path.contains("owner%3Dhelm") || path.contains("/secrets/sh.helm.release."));
@@ -327,7 +340,11 @@ fn refusal(status: StatusCode, message: &str) -> Response<Body> {
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
         "code": status.as_u16(), "reason": reason, "message": message,
     });
-    let mut response = Response::new(Body::from(body.to_string().into_bytes()));
+    json_response(status, body.to_string().into_bytes())
+}
+
+fn json_response(status: StatusCode, body: Vec<u8>) -> Response<Body> {
+    let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, JSON);
     response

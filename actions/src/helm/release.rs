@@ -155,14 +155,19 @@ pub struct HistoryEntry {
 pub async fn history(cluster: &Cluster, release: &ObjectRef) -> Result<Vec<HistoryEntry>> {
     let all = revisions(cluster, release.namespace.as_deref(), Some(&release.name)).await?;
     let read = |revision: Revision| async move {
-        let content = revision.read(cluster).await?;
+        let content = match revision.read(cluster).await {
+            // Helm deletes the oldest revision during an upgrade.
+            Err(ClusterError::NotFound { .. }) => return Ok(None),
+            content => content?,
+        };
         // Helm uses the number in the content, not the one in the name of the Secret.
         if content.version != revision.number {
             return Err(revision.unreadable("it contains another number"));
         }
-        Ok(HistoryEntry { revision, digest: content.digest() })
+        Ok(Some(HistoryEntry { revision, digest: content.digest() }))
     };
-    stream::iter(all).map(read).buffered(AT_ONCE).try_collect().await
+    let found: Vec<_> = stream::iter(all).map(read).buffered(AT_ONCE).try_collect().await?;
+    Ok(found.into_iter().flatten().collect())
 }
 
 pub async fn newest(cluster: &Cluster, release: &ObjectRef) -> Result<Option<Revision>> {

@@ -5,7 +5,8 @@ use super::chart::{
     only_values, reader, schema, too_large, unambiguous_json,
 };
 use super::fetch::HelmChart;
-use super::proxy::{ApiProxy, ProxyRules, RevisionFilter, is_about_kinds};
+use super::lookup::Lookups;
+use super::proxy::{ApiProxy, ProxyRules};
 use super::release::{REPLACES, Release};
 use super::source;
 use crate::cluster::{Cluster, without_objects};
@@ -26,7 +27,6 @@ use std::io;
 use std::io::{ErrorKind, Write};
 use std::os::fd::AsRawFd;
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -61,10 +61,15 @@ pub struct RenderedChart {
     pub release: Release,
     /// The parts of the chart that the plan stores.
     pub chart: Value,
-    /// How many cluster objects `helm` tried to read while rendering: one for each new object, and
-    /// one for each `lookup` in the chart. Petrel hid these objects from `helm`.
     /// `None` if Petrel reuses an approved chart and does not render it again.
-    pub api_reads: Option<usize>,
+    pub hidden_reads: Option<HiddenReads>,
+}
+
+/// How many reads of `helm` got "not found" from Petrel instead of an answer from the cluster.
+#[derive(Clone, Copy)]
+pub enum HiddenReads {
+    Everywhere(usize),
+    InOtherNamespaces(usize),
 }
 
 /// Waits for a person's permit to call [`render`] or [`normalized`]. Dropping the result releases
@@ -82,15 +87,15 @@ pub async fn render_permit(person: &Person) -> Option<impl Sized> {
     timeout(PERMIT_TIMEOUT, permits).await.ok()
 }
 
-/// Renders a chart without changing anything. The chart sees cluster objects only if its source
-/// allows that. `command` is `install` or `upgrade`, with options. `values` is YAML.
+/// Renders a chart without changing anything. `command` is `install` or `upgrade`, with options.
+/// `values` is YAML.
 pub async fn render(
     cluster: &Cluster,
     release: &ObjectRef,
     command: &[String],
     chart: &HelmChart,
     values: &str,
-    knows: RevisionFilter<'_>,
+    lookups: &Lookups<'_>,
 ) -> Result<RenderedChart, String> {
     let files = [memory_file(&chart.archive), memory_file(values.as_bytes())];
     let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
@@ -101,30 +106,20 @@ pub async fn render(
         }
         _ => Vec::new(),
     };
-    let (reads, wants_foreign_secret) = (AtomicUsize::new(0), AtomicBool::new(false));
-    let may = |method: &Method, path: &str, _: &[u8]| match *method {
-        Method::GET if chart.may_look_up && is_foreign_secret(path, release) => {
-            wants_foreign_secret.store(true, Ordering::Relaxed);
-            Err(StatusCode::FORBIDDEN)
-        }
-        Method::GET if chart.may_look_up || is_about_kinds(path) || is_history(path, release) => Ok(()),
-        Method::GET => {
-            reads.fetch_add(1, Ordering::Relaxed);
-            Err(StatusCode::NOT_FOUND)
-        }
+    let may = |method: &Method, _: &str, _: &[u8]| match *method {
+        Method::GET => Ok(()),
         _ => Err(StatusCode::FORBIDDEN),
     };
+    // Any revision is acceptable, because the chart gets nothing from it.
+    let rules = ProxyRules { may: &may, knows: &|_| true, snapshots: None, lookups: Some(lookups) };
     let options =
         ["--values", &values_path, "--dry-run=server", "--output", "json", "--skip-schema-validation"]
             .map(String::from);
     let arguments = [&arguments(release, command, Some(&path))[..], &options].concat();
-    let printed =
-        run(cluster, ProxyRules { may: &may, knows, snapshots: None }, &arguments, RENDER_TIMEOUT).await;
+    let printed = run(cluster, rules, &arguments, RENDER_TIMEOUT).await;
     drop((file, values));
-    if wants_foreign_secret.into_inner() {
-        return Err(
-            "a chart with lookup can read and create Secrets only in the namespace of its release".into()
-        );
+    if let Some(why) = &lookups.record().refusal {
+        return Err(why.clone());
     }
     let rendered = Release::parse(&printed?);
     let mut rendered = rendered.map_err(|why| format!("cannot read the rendered release: {why}"))?;
@@ -132,9 +127,15 @@ pub async fn render(
     rendered.definitions = String::from_utf8_lossy(&definitions).into_owned();
     let release = normalized(cluster, rendered).await?;
     check_places(&release)?;
-    let chart = approved(&release);
-    check_sizes(&chart)?;
-    Ok(RenderedChart { chart, api_reads: Some(reads.into_inner()), release })
+    let mut stored = approved(&release);
+    check_sizes(&stored)?;
+    let record = lookups.record();
+    stored["lookups"] = json!(record.versions);
+    let hidden_reads = match chart.may_look_up {
+        true => HiddenReads::InOtherNamespaces(record.hidden),
+        false => HiddenReads::Everywhere(record.hidden),
+    };
+    Ok(RenderedChart { chart: stored, hidden_reads: Some(hidden_reads), release })
 }
 
 /// Rewrites the manifests of a release so that every parser reads them in the same way. Otherwise
@@ -232,26 +233,6 @@ fn arguments(release: &ObjectRef, command: &[String], chart: Option<&str>) -> Ve
     // `helm` does not need to check fields, because the API server does.
     all.extend(chart.map(|_| "--disable-openapi-validation".to_string()));
     all
-}
-
-/// Returns true if an API path leads to Secrets outside the namespace of the release (G13).
-fn is_foreign_secret(path: &str, release: &ObjectRef) -> bool {
-    let path: Vec<&str> = path.split('?').next().unwrap_or_default().trim_matches('/').split('/').collect();
-    match path[..] {
-        ["api", _, "namespaces", namespace, "secrets", ..] => Some(namespace) != release.namespace.as_deref(),
-        ["api", _, "secrets", ..] => true,
-        _ => false,
-    }
-}
-
-/// Returns true if a call lists the revisions of this release.
-/// Only `helm` itself makes this call, never a template of the chart.
-fn is_history(path: &str, release: &ObjectRef) -> bool {
-    let ObjectRef { namespace, name, .. } = release;
-    let namespace = namespace.as_deref().unwrap_or_default();
-    let list = format!("/api/v1/namespaces/{namespace}/secrets?labelSelector=name%3D{name}%2Cowner%3Dhelm");
-    // Also accept the filter `status=deployed`, which `helm` uses after a failed upgrade.
-    matches!(path.strip_prefix(&list), Some("" | "%2Cstatus%3Ddeployed"))
 }
 
 /// The start of the error after a timeout. The errors of `helm` itself start with `helm:`.

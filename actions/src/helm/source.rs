@@ -20,8 +20,8 @@ pub struct Source {
     pub user: Option<String>,
     /// The file with the password. Petrel reads it for every chart.
     pub password_file: Option<PathBuf>,
-    /// True if charts from this source may read objects of the cluster with `lookup`, even the
-    /// Secrets in the namespace of their release.
+    /// True if charts from this source may use `lookup`. They can then read the namespace of their
+    /// release, even its Secrets.
     #[serde(default)]
     pub lookup: bool,
 }

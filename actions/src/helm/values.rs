@@ -5,34 +5,71 @@
 
 use super::chart::{parsed, unambiguous_json};
 use super::fetch::HelmChart;
-use super::names::SUPERSEDED;
 use super::release::Release;
 use super::run::given_values;
 use crate::cluster::Cluster;
 use crate::objects::{Secrets, masked};
-use serde_json::Value;
-use std::collections::BTreeSet;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum size of the values of a request in bytes, as indented JSON.
+/// Maximum size of the values of a release in bytes, as indented JSON.
 const LARGEST_VALUES: usize = 8 << 20;
 /// Tells people what [`may_become_template`] finds.
 const TEMPLATE_SYNTAX: &str = r"{{, \, !!, !<, %TAG, <no value> or a { at the end";
 
-/// Returns YAML values as JSON, which `helm` reads in the same way each time. If the original has
-/// the keys `1` and `"1"`, `helm` chooses one at random, so a check could see the other value.
-pub async fn unambiguous(cluster: &Cluster, values: &str) -> Result<String, String> {
-    if values.is_empty() {
-        return Ok(String::new());
+/// The characters that a plain text can have after its first one, apart from letters and digits.
+const PLAIN_PUNCTUATION: &str = "-_./:@+=?&~";
+
+/// Returns the values of a request as `helm` reads them. `file` is YAML.
+pub async fn read_values(
+    cluster: &Cluster,
+    set: &BTreeMap<String, String>,
+    file: &str,
+) -> Result<Value, String> {
+    if set.is_empty() && file.is_empty() {
+        return Ok(json!({}));
     }
-    let given = given_values(cluster, &[], values).await.map_err(without_values)?;
-    unambiguous_json(&given, LARGEST_VALUES)
-        .ok_or_else(|| "the values are too large or too deeply nested".into())
+    given_values(cluster, &set_options(set.iter()), file).await.map_err(without_values)
+}
+
+/// Returns the options and the file that give a chart the stored values and those of the request.
+/// `given` is the result of [`read_values`] for `set`.
+///
+/// The file is JSON, which `helm` reads in the same way each time. If YAML has the keys `1` and
+/// `"1"`, `helm` chooses one at random, so a check could see the other value.
+pub fn values_for_helm(
+    stored: &Value,
+    given: &Value,
+    set: &BTreeMap<String, String>,
+) -> Result<(Vec<String>, String), String> {
+    let file = unambiguous_json(&merged(stored, given), LARGEST_VALUES)
+        .ok_or("the values are too large or too deeply nested")?;
+    // Repeat `--set`, because `helm` reads the numbers in a file as floats, and prints 20270104 as
+    // `2.0270104e+07`. A repeated `null` would also remove the chart's default.
+    Ok((set_options(set.iter().filter(|(_, value)| !value.eq_ignore_ascii_case("null"))), file))
+}
+
+fn set_options<'a>(set: impl Iterator<Item = (&'a String, &'a String)>) -> Vec<String> {
+    set.flat_map(|(name, value)| ["--set".to_string(), format!("{name}={value}")]).collect()
+}
+
+/// Merges values like `helm upgrade --reset-then-reuse-values`. A given null removes a stored value.
+fn merged(stored: &Value, given: &Value) -> Value {
+    let (Some(stored), Some(given)) = (stored.as_object(), given.as_object()) else { return given.clone() };
+    let mut all = stored.clone();
+    for (name, value) in given {
+        match all.remove(name).unwrap_or_default() {
+            old if value.is_null() && !old.is_null() => {}
+            old => drop(all.insert(name.clone(), merged(&old, value))),
+        }
+    }
+    all.into()
 }
 
 /// Keeps only the line number of an error about the values. The parser's message can quote a
 /// secret, for example a password that begins with `*`.
 fn without_values(error: String) -> String {
-    if !error.starts_with("helm: ") {
+    if !error.starts_with("helm: ") || error.starts_with("helm: failed parsing --set data") {
         return error;
     }
     let after = error.split_once("yaml: line ").and_then(|(_, rest)| rest.split_once(':'));
@@ -41,49 +78,51 @@ fn without_values(error: String) -> String {
     format!("the values are not valid YAML{place}; put texts with special characters in quotes")
 }
 
-/// Returns true if the values of a revision cannot read the cluster through a template.
-/// Revisions that were superseded before the installed revision `before` are harmless, because
-/// `helm` does not render them.
-pub fn is_harmless(chart: &HelmChart, before: &Release, revision: &Release) -> bool {
-    let is_unused = revision.version < before.version && revision.info.status == SUPERSEDED;
-    !chart.may_look_up || is_unused || !any_name_or_text(&revision.config, may_become_template)
-}
-
 /// Checks that templates written by the requester can read neither the cluster nor the release's
-/// stored secrets. Returns the names of the stored secrets that the chart gets. `values` must come
-/// from [`unambiguous`].
-pub async fn protect_secrets(
-    cluster: &Cluster,
-    chart: &HelmChart,
-    before: &Release,
-    set: &[String],
-    values: &str,
-) -> Result<Vec<String>, String> {
-    let shown = masked(&before.config);
-    if shown == before.config && !chart.may_look_up {
-        return Ok(Vec::new());
-    }
-    let given = given_values(cluster, set, values).await?;
+/// stored secrets. Returns the names of the stored secrets that the chart gets.
+pub fn protect_secrets(chart: &HelmChart, before: &Release, given: &Value) -> Result<Vec<String>, String> {
     // Refuse template syntax in values, because many charts execute values as templates, with the
     // function `tpl`.
-    if chart.may_look_up && any_name_or_text(&given, may_become_template) {
+    if chart.may_look_up && find_text(given, may_become_template).is_some() {
         return Err(format!("values cannot contain {TEMPLATE_SYNTAX}, because this chart may read Secrets"));
     }
-    if !is_harmless(chart, before, before) {
+    if chart.may_look_up
+        && let Some(name) = find_text(&merged(&before.config, given), may_become_template)
+    {
         return Err(format!(
             "the release has a value with {TEMPLATE_SYNTAX}, and this chart may read Secrets; \
-             remove the value with plain Helm first"
+             replace or remove {name}"
         ));
     }
-    let kept = kept_secrets(&before.config, &shown, &given);
-    let reader = match chart.name.as_deref() {
+    let kept = kept_secrets(&before.config, &masked(&before.config), given);
+    let why = match (chart.name.as_deref(), why_not_plain(given)) {
         _ if kept.is_empty() => return Ok(kept),
-        None => "an uploaded chart",
-        name if name != before.chart.metadata["name"].as_str() => "another chart",
-        _ if has_syntax(&given) => "a value with several lines, or with quotes, brackets, ! or \\",
-        _ => return Ok(kept),
+        (None, _) => "an uploaded chart could read the stored secrets".into(),
+        (name, _) if name != before.chart.metadata["name"].as_str() => {
+            "another chart could read the stored secrets".into()
+        }
+        (_, Some(why)) => format!("the chart gets stored secrets, so {why}"),
+        (_, None) => return Ok(kept),
     };
-    Err(write_again(&format!("{reader} could read the stored secrets"), &kept))
+    Err(write_again(&why, &kept))
+}
+
+/// Says which value is not plain, if there is one. A chart can print such a value next to a secret.
+/// YAML or a template could then move, split or decode that secret.
+pub fn why_not_plain(given: &Value) -> Option<String> {
+    let name = find_text(given, |text| !is_plain(text))?;
+    Some(format!(
+        "{name} must be one word of letters, digits and {PLAIN_PUNCTUATION} that begins like a name or a path"
+    ))
+}
+
+/// Returns true if a text has no special meaning in YAML or in a template, wherever it stands.
+fn is_plain(text: &str) -> bool {
+    let word = ["--", "-", ".", "_"].iter().find_map(|start| text.strip_prefix(start)).unwrap_or(text);
+    text.is_empty()
+        || word.starts_with(|c: char| c.is_alphanumeric() || c == '/')
+            && word.chars().all(|c| c.is_alphanumeric() || PLAIN_PUNCTUATION.contains(c))
+            && !word.ends_with(':')
 }
 
 /// Fails if an upgrade moves a stored secret to a field that diffs show, such as an image.
@@ -105,13 +144,6 @@ pub fn check_copies(before: &Release, after: &Release, kept: &[String]) -> Resul
     Err(write_again("the diff would show a stored secret", kept))
 }
 
-/// Returns true if values contain characters that mean something in templates or in YAML. If a
-/// chart prints such a value next to a secret, the value can move, split or decode the secret.
-fn has_syntax(values: &Value) -> bool {
-    let is_syntax = |c: char| c.is_control() || "{[!\\\"'\u{2028}\u{2029}".contains(c);
-    any_name_or_text(values, |text| text.contains(is_syntax))
-}
-
 /// Returns true if a text has the start of a template, or can get one when a chart joins it with
 /// another text or parses it as YAML. Escapes and the tag `!!binary` can both encode `{{`.
 fn may_become_template(text: &str) -> bool {
@@ -121,15 +153,16 @@ fn may_become_template(text: &str) -> bool {
         || text.split("<no").skip(1).any(|rest| rest.starts_with(char::is_whitespace))
 }
 
-/// Returns true if any string or field name, at any depth, passes the test.
-fn any_name_or_text(values: &Value, test: impl Fn(&str) -> bool + Copy) -> bool {
+/// Returns the name of a value in which a string or a field name passes the test: `image.tag`.
+fn find_text(values: &Value, test: impl Fn(&str) -> bool + Copy) -> Option<String> {
     match values {
-        Value::String(text) => test(text),
-        Value::Array(items) => items.iter().any(|item| any_name_or_text(item, test)),
-        Value::Object(fields) => {
-            fields.iter().any(|(name, value)| test(name) || any_name_or_text(value, test))
-        }
-        _ => false,
+        Value::String(text) => test(text).then(String::new),
+        Value::Array(items) => items.iter().find_map(|item| find_text(item, test)),
+        Value::Object(fields) => fields.iter().find_map(|(name, value)| {
+            let below = if test(name) { String::new() } else { find_text(value, test)? };
+            Some(if below.is_empty() { name.clone() } else { format!("{name}.{below}") })
+        }),
+        _ => None,
     }
 }
 
@@ -159,7 +192,6 @@ fn kept_secrets(stored: &Value, shown: &Value, given: &Value) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn an_upgrade_cannot_move_a_stored_secret_to_a_visible_field() {
@@ -193,13 +225,28 @@ mod tests {
     }
 
     #[test]
-    fn templates_tags_and_escapes_in_values_are_syntax() {
-        for text in ["{{ .Values }}", "a\nb: c", "!!binary", "\u{1b}[", "\"\\x", "[a"] {
-            assert!(has_syntax(&json!({"list": [text]})) && has_syntax(&json!({text: 1})), "{text}");
+    fn a_text_that_means_something_in_yaml_or_in_a_template_is_not_plain() {
+        let yaml =
+            ["? x", "?", "- a", "-", "---a", "...", "a:", "a: b", "a,b", "*a", "&a", "|", ">", "#", "<<"];
+        for text in yaml.into_iter().chain(["{{1}}", "a\nb", "a\u{2028}", "!!binary", "\"\\x", "[a", "%x"]) {
+            assert!(
+                why_not_plain(&json!({"a": {"list": [text]}})).unwrap().starts_with("a.list must"),
+                "{text}"
+            );
+            assert!(why_not_plain(&json!({text: 1})).is_some(), "{text}");
         }
         let plain =
-            json!({"image": {"tag": "1.5+a"}, "url": "https://a.example/?b=1&c=2", "cron": "*/5 * * * *"});
-        assert!(!has_syntax(&plain));
+            json!(["1.5+a", "https://a.example/?b=1&c=2", "--level=debug", "/data", ".cache", "", -1]);
+        assert_eq!(why_not_plain(&plain), None);
+    }
+
+    #[test]
+    fn given_values_are_merged_with_stored_ones_as_in_helm() {
+        let stored = json!({"a": {"b": 1, "c": 2, "d": null}, "list": [1, 2], "e": {"f": 1}, "g": 1});
+        let given = json!({"a": {"b": null, "d": null, "h": 3}, "list": [3], "e": 1, "g": {"i": null}});
+        let expected = json!({"a": {"c": 2, "d": null, "h": 3}, "list": [3], "e": 1, "g": {"i": null}});
+        assert_eq!(merged(&stored, &given), expected);
+        assert_eq!(merged(&Value::Null, &given), given);
     }
 
     #[test]

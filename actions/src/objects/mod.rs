@@ -42,7 +42,7 @@ pub(crate) use diff::{
 };
 pub(crate) use events::{cluster_event, event_time, event_times, events_about, warnings_about};
 pub(crate) use ledger::Quantity;
-pub(crate) use mask::mask_in_place;
+pub(crate) use mask::{mask_in_place, mask_with};
 pub(crate) use masked_diff::{CHANGED, MAY_RUN};
 pub(crate) use pods::{
     MAX_PODS, amount, belongs_to, controller, is_live, limits, node_access, pod_selector, pods_controlled_by,

@@ -277,7 +277,8 @@ impl Attempt<'_> {
         };
         let accepts =
             |content: &Release| is_approved_revision(&self.plan().steps, &self.plan().undo, content);
-        let rules = ProxyRules { may: &authorize, knows: &accepts, snapshots: Some(snapshots) };
+        let rules =
+            ProxyRules { may: &authorize, knows: &accepts, snapshots: Some(snapshots), lookups: None };
         let ended = helm::change(as_requester, rules, release, arguments, chart, &step.key).await;
         match (snapshots.why_stopped(), ended) {
             (Some(why), _) => HelmExit::Stopped(why),

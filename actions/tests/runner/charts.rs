@@ -1,10 +1,8 @@
 //! Tests that a Helm chart cannot harm other releases or people, or reveal secret values.
 
-use super::chart_sources::source;
 use super::environment::{CLUSTER, Environment, NAMESPACE, broken_webhook};
 use super::release::{Helm, LEVEL, WORKLOAD};
 use actions::gate::{Rejection, SubmitOutcome};
-use actions::helm::{Settings, configure};
 use futures::{StreamExt, stream::FuturesUnordered};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -12,7 +10,7 @@ use kube::api::{Api, Patch, PatchParams};
 use ledger::{Ask, RequestOrigin, RequestState, Target, private::tables_with, testing};
 use serde_json::{Value, json};
 
-const SECRET: &str = "sw0rdfish";
+pub const SECRET: &str = "sw0rdfish";
 /// A chart that copies a secret value to fields whose names do not suggest a secret.
 const COPIES: &str = r#"
 apiVersion: apps/v1
@@ -53,11 +51,11 @@ async fn install(env: &Environment, who: &str, chart: &str, values: &str) -> Sub
     submit(env, "helm-install", who, json!({"chart": chart, "values": values})).await
 }
 
-async fn upgrade(env: &Environment, chart: &str, values: &str) -> SubmitOutcome {
+pub async fn upgrade(env: &Environment, chart: &str, values: &str) -> SubmitOutcome {
     submit(env, "helm-upgrade", "ann", json!({"chart": chart, "values": values})).await
 }
 
-async fn submit(env: &Environment, action: &str, who: &str, parameters: Value) -> SubmitOutcome {
+pub async fn submit(env: &Environment, action: &str, who: &str, parameters: Value) -> SubmitOutcome {
     let ask = Ask {
         actor: format!("console:{who}").parse().expect("an actor"),
         room: None,
@@ -201,84 +199,6 @@ async fn the_hooks_of_an_undo_have_only_the_rights_of_the_requester() {
     assert_eq!(level(&helm.env), Some("info".into()), "the hook has run");
     let effects = helm.env.effects();
     assert!(effects.iter().all(|call| call.impersonated_user.is_some()), "{effects:#?}");
-}
-
-#[tokio::test]
-async fn templates_of_the_requester_get_no_stored_secrets() {
-    let Some(helm) = Helm::new("charts_templates").await else { return };
-    let _runner = helm.env.runner("w1").await;
-    let trusted = LEVEL.replace("info", "{{ tpl (toString .Values.image) . | quote }}")
-        + r#"{{ if eq (toString .Values.replicas) "many" }}{{ fail "too many" }}{{ end }}"#;
-    let address = format!("http://127.0.0.1:{}/repo", source(helm.package("1.0.0", &trusted).await).await);
-    let allow = |lookup: bool| {
-        let source = toml::from_str(&format!("name = 'repo'\nurl = '{address}'\nlookup = {lookup}"));
-        configure(Settings { program: helm.program.clone(), sources: vec![source.expect("a source")] });
-    };
-    allow(false);
-    let first =
-        json!({"chart": "repo/web", "version": "1.0.0", "values": format!("db: {{password: {SECRET}}}")});
-    let submitted = submit(&helm.env, "helm-install", "ann", first).await;
-    let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
-    helm.env.ends(request.id, RequestState::Succeeded).await;
-
-    let steal = "{{ fail (.Values.db.password | b32enc) }}";
-    let uploaded = helm.upload("1.0.1", steal).await;
-    let refusal = async |chart: &str, values: &str| match upgrade(&helm.env, chart, values).await {
-        SubmitOutcome::Rejected(Rejection::NoPlan(why)) => why,
-        other => panic!("{other:?}"),
-    };
-    let escaped = format!("image: \"{}\"", steal.replace('{', "\\x7b"));
-    for (chart, values) in [(uploaded.as_str(), ""), (&uploaded, "db: {}"), ("repo/web", &escaped)] {
-        let why = refusal(chart, values).await;
-        assert!(why.ends_with("write these values below the command again: db.password"), "{why}");
-    }
-    // `MFRGG===` is `abc` in base32.
-    assert!(refusal(&uploaded, "db: {password: abc}").await.contains("MFRGG==="));
-    // Helm treats the keys `'1'` and `1` as equal and picks one at random. Repeat the upgrade to
-    // check that the template in `'1'` never bypasses Petrel's check. `replicas: many` makes each
-    // upgrade fail.
-    let trap = format!("image: {{'1': '{steal}', 1: plain}}\nreplicas: many");
-    for _ in 0..12 {
-        let why = refusal("repo/web", &trap).await;
-        assert!(!why.contains("ON3TA4TE"), "the secret in base32: {why}");
-    }
-    allow(true);
-    // Bitnami's charts parse such a text as YAML, and then execute the result as a template.
-    for values in [&escaped, r#"image: 'a: "\x7b\x7b 1 }}"'"#] {
-        assert!(refusal("repo/web", values).await.contains("because this chart may read Secrets"));
-    }
-    let plain = upgrade(&helm.env, "repo/web", "image: debug").await;
-    let SubmitOutcome::Request { request, .. } = plain else { panic!("{plain:?}") };
-    helm.env.ends(request.id, RequestState::Succeeded).await;
-
-    // A template in the stored values of a release is refused too, once charts may read the
-    // cluster.
-    allow(false);
-    let stored = upgrade(&helm.env, "repo/web", "{image: '{{ 1 }}', db: {password: abc}}").await;
-    let SubmitOutcome::Request { request, .. } = stored else { panic!("{stored:?}") };
-    helm.env.ends(request.id, RequestState::Succeeded).await;
-    allow(true);
-    assert!(refusal("repo/web", "replicas: 2").await.contains("the release has a value with {{"));
-}
-
-#[tokio::test]
-async fn lookup_reads_only_the_secrets_in_the_namespace_of_the_release() {
-    let Some(helm) = Helm::new("charts_lookup_namespace").await else { return };
-    let found = r#"{{ len (lookup "v1" "Secret" .Values.namespace .Values.name) | quote }}"#;
-    let port = source(helm.package("1.0.0", &LEVEL.replace("info", found)).await).await;
-    let source = format!("name = 'repo'\nurl = 'http://127.0.0.1:{port}/repo'\nlookup = true");
-    configure(Settings { program: helm.program.clone(), sources: vec![toml::from_str(&source).unwrap()] });
-    for (namespace, name) in [("vault", "root"), ("vault", ""), ("", ""), (NAMESPACE, "db")] {
-        let values = json!({"namespace": namespace, "name": name}).to_string();
-        let parameters = json!({"chart": "repo/web", "version": "1.0.0", "values": values});
-        match submit(&helm.env, "helm-install", "ann", parameters).await {
-            SubmitOutcome::Request { .. } => assert_eq!(namespace, NAMESPACE),
-            SubmitOutcome::Rejected(Rejection::NoPlan(why)) if namespace != NAMESPACE => {
-                assert!(why.contains("Secrets only in the namespace of its release"), "{why}");
-            }
-            other => panic!("{other:?}"),
-        }
-    }
 }
 
 #[tokio::test]

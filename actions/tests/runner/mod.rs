@@ -7,6 +7,7 @@ mod apply_undo;
 mod approvals;
 mod approvers;
 mod cancel;
+mod chart_secrets;
 mod chart_sources;
 mod charts;
 mod cleanup;

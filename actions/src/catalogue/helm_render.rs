@@ -1,0 +1,150 @@
+//! Renders the chart of a request. Nobody has approved it yet, so it must reveal no secret (G12).
+
+use super::prelude::*;
+use crate::compute::run_cpu_bound;
+use crate::helm::{self, FetchError, HelmChart, LookupResult, Lookups, Release, RenderedChart};
+use crate::objects::Secrets;
+use crate::policy::{Access, Scope};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+const ERROR_WITHHELD: &str = "the chart fails only with the real secrets, so its error could reveal one; \
+                              see the error with plain Helm and --dry-run=server";
+
+/// The parameters of `helm-install` and `helm-upgrade`.
+#[derive(Deserialize)]
+pub struct ChartParameters {
+    chart: String,
+    version: Option<String>,
+    #[serde(default)]
+    pub set: BTreeMap<String, String>,
+    pub then: Option<String>,
+    /// The text of the attached file. It can contain secrets.
+    pub values: Option<String>,
+}
+
+pub fn busy_error() -> PlanError {
+    let why = "Petrel is busy rendering charts (only one at a time per person); try again soon";
+    PlanError::Unavailable(why.into())
+}
+
+impl From<FetchError> for PlanError {
+    fn from(error: FetchError) -> Self {
+        match error {
+            FetchError::Invalid(why) => PlanError::Invalid(why),
+            FetchError::Unavailable(why) => PlanError::Unavailable(format!("{why}; try again")),
+            FetchError::Ledger(error) => PlanError::from(error),
+        }
+    }
+}
+
+/// Renders the chart, or returns the approved one. `before` is the installed release.
+/// Without `--version`, uses the chart version of `before`.
+pub async fn render(
+    context: &PlanContext<'_>,
+    release: &ObjectRef,
+    command: &[String],
+    before: &Release,
+) -> Result<RenderedChart> {
+    if let Some(chart) = context.approved
+        && let Some(release) = helm::approved_release(chart)
+    {
+        if let Some(object) = helm::changed_since_lookup(context.cluster, chart).await? {
+            return Err(PlanError::Invalid(format!("{object} has changed since the chart read it")));
+        }
+        return Ok(RenderedChart { release, chart: chart.clone(), hidden_reads: None });
+    }
+    let parameters: ChartParameters = super::action::read_parameters(context.parameters)?;
+    let version = parameters.version.as_deref().or(before.chart.metadata["version"].as_str());
+    let chart = helm::fetch(context.ledger, &parameters.chart, version).await?;
+    let _permit = helm::render_permit(context.person).await.ok_or_else(busy_error)?;
+    let rendering = Rendering { context, release, command, chart: &chart, parameters: &parameters };
+    Box::pin(rendering.without_revealing_secrets(before)).await.map_err(|why| {
+        PlanError::Invalid(if why.starts_with(helm::TIMED_OUT) {
+            format!("{why}. Petrel may be overloaded, so try again. If that fails too, simplify the chart")
+        } else {
+            // A chart can quote its values in an error.
+            helm::sanitize_error(&why, &Secrets::of([&before.config, &Value::from(parameters.values)]))
+        })
+    })
+}
+
+struct Rendering<'a> {
+    context: &'a PlanContext<'a>,
+    release: &'a ObjectRef,
+    command: &'a [String],
+    chart: &'a HelmChart,
+    parameters: &'a ChartParameters,
+}
+
+impl Rendering<'_> {
+    async fn without_revealing_secrets(&self, before: &Release) -> Result<RenderedChart, String> {
+        let (context, chart, set) = (self.context, self.chart, &self.parameters.set);
+        let file = self.parameters.values.as_deref().unwrap_or_default();
+        let given = helm::read_values(context.cluster, set, file).await?;
+        let kept = helm::protect_secrets(chart, before, &given)?;
+        let refusal =
+            helm::why_not_plain(&given).map(|why| format!("this chart reads the cluster, so {why}"));
+        let result = |allowed| match &refusal {
+            _ if !chart.may_look_up => LookupResult::Nothing,
+            Some(why) => LookupResult::Refusal(why),
+            None => allowed,
+        };
+        let may_read = |namespace: Option<&str>| {
+            let scope = namespace.map_or(Scope::Cluster, |namespace| Scope::Namespace(namespace.into()));
+            (context.may_read)(&Access { scope, ..Access::describe(context.target) })
+        };
+        let lookups = Lookups::new(self.release, result(LookupResult::Object), &may_read);
+        let error = match self.with(&before.config, &given, &lookups).await {
+            Ok(rendered) => {
+                let bytes = before.size_in_bytes() + rendered.release.size_in_bytes();
+                run_cpu_bound(bytes, || helm::check_copies(before, &rendered.release, &kept))?;
+                return Ok(rendered);
+            }
+            Err(error) => error,
+        };
+        let had_secrets = !kept.is_empty() || lookups.record().has_found;
+        if !had_secrets || error.starts_with(helm::TIMED_OUT) || lookups.record().refusal.is_some() {
+            return Err(error);
+        }
+        // An error can quote a secret in a form that masking misses. So show the error of a second
+        // rendering, which gets no real secrets.
+        let lookups = Lookups::new(self.release, result(LookupResult::WithPlaceholders), &may_read);
+        let second = self.with(&helm::with_placeholders(&before.config), &given, &lookups).await;
+        Err(second.err().unwrap_or_else(|| ERROR_WITHHELD.into()))
+    }
+
+    async fn with(
+        &self,
+        stored: &Value,
+        given: &Value,
+        lookups: &Lookups<'_>,
+    ) -> Result<RenderedChart, String> {
+        let (options, values) = helm::values_for_helm(stored, given, &self.parameters.set)?;
+        let command = [self.command, &options].concat();
+        helm::render(self.context.cluster, self.release, &command, self.chart, &values, lookups).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::LedgerError;
+    use std::io;
+
+    #[test]
+    fn only_a_transient_failure_to_fetch_a_chart_is_retried() {
+        let source = io::Error::from(io::ErrorKind::ConnectionReset).into();
+        let what = "read a chart";
+        for (error, expected) in [
+            (FetchError::Unavailable("a test".into()), true),
+            (FetchError::Invalid("a test".into()), false),
+            (FetchError::Ledger(LedgerError::Sql { what, source }), true),
+            (FetchError::Ledger(LedgerError::Corrupt { what, why: "a test".into() }), false),
+        ] {
+            let error = PlanError::from(error);
+            assert_eq!(error.is_unavailable(), expected, "{error}");
+            assert_eq!(error.to_string().ends_with("; try again"), expected, "{error}");
+        }
+    }
+}
