@@ -244,10 +244,16 @@ impl Reader {
             logs.into_iter().map(|log| (log.name.clone(), log)).collect();
         let now = Timestamp::now();
         let mut gone = Vec::new();
+        let mut ends_large_backlog = false;
         for (index, tail) in self.tails.iter_mut().enumerate() {
             match logs_by_name.remove(&tail.log.name) {
                 Some(found) => update_tail(tail, found, &self.rules),
-                None if is_complete && tail.is_gone() => gone.push(index),
+                // Ending a log reads its rest, so end only one with a large backlog per search.
+                None if ends_large_backlog && tail.queued_in_round.is_some() => {}
+                None if is_complete && tail.is_gone() => {
+                    ends_large_backlog |= tail.queued_in_round.is_some();
+                    gone.push(index);
+                }
                 None => {}
             }
         }
@@ -333,7 +339,7 @@ impl Reader {
         }
     }
 
-    /// Reads new lines of all logs. Uses a second thread if the previous call has left a backlog.
+    /// Reads one round. Uses a second thread if the previous round has left a backlog.
     fn read(&mut self, previous: Backlog) -> Backlog {
         let threads = match previous {
             Backlog::Empty => 1,

@@ -71,6 +71,8 @@ pub struct Tail {
     /// Something has changed since the position was stored.
     pub has_changed: bool,
     has_failed: bool,
+    /// Since which round the log waits for its turn. `None` if it has no large backlog.
+    pub queued_in_round: Option<u64>,
 }
 
 impl Tail {
@@ -91,6 +93,7 @@ impl Tail {
             caught_up: None,
             has_changed: true,
             has_failed: false,
+            queued_in_round: None,
         };
         if let Some(position) = position {
             (tail.file, tail.offset) = (position.file, position.offset);
@@ -215,6 +218,11 @@ impl Tail {
             }
         }
         self.log.end(now, out);
+    }
+
+    /// Returns how much of the current file the last read has left. Too low for a compressed file.
+    pub fn unread_bytes(&self) -> u64 {
+        self.size.saturating_sub(self.offset)
     }
 
     /// Returns where to continue after a restart.

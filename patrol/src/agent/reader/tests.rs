@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    agent::petrel::Address,
+    agent::{petrel::Address, tail::BUFFER},
     rule::{LogRule, When},
 };
 use flate2::{Compression, write::GzEncoder};
@@ -10,6 +10,7 @@ use proptest::prelude::*;
 use std::{
     collections::{BTreeMap, HashSet},
     fs::{self, File, OpenOptions},
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -94,6 +95,30 @@ impl Node {
         reader.load_rules();
         reader.search();
         while reader.read(Backlog::Empty) == Backlog::Unread {}
+    }
+
+    /// Follows the files in the node's folder that match `pattern`. New files are read from their
+    /// start, and each thread gives only one turn per round to logs with a large backlog.
+    fn follow_files(&mut self, pattern: &str) {
+        let pattern = self.folder.path().join(pattern).display().to_string();
+        let reader = self.reader();
+        (reader.options.containers, reader.options.files) = (None, vec![pattern]);
+        reader.workers.backlog_time_limit = Duration::ZERO;
+        self.look();
+    }
+
+    /// Creates a sparse log. Its only line with text follows `size` zeros.
+    fn write_sparse(&self, number: usize, size: u64) {
+        let file = File::create(self.folder.path().join(format!("sparse-{number}.log"))).unwrap();
+        file.write_all_at(format!("\nneedle {number}\n").as_bytes(), size).unwrap();
+    }
+
+    /// Stores the report, and returns all reported line numbers in ascending order.
+    fn store_and_list(&mut self) -> Vec<usize> {
+        assert_eq!(self.reader().store(), SpoolOutcome::Stored);
+        let mut found: Vec<usize> = self.found().into_values().collect();
+        found.sort_unstable();
+        found
     }
 
     /// Reads once as if the time were `now`, then ticks. Returns true if a finding has ended.
@@ -406,4 +431,57 @@ fn more_idle_files_are_followed_than_stay_open() {
     }
     assert_eq!(node.reader().report.findings.len(), 1);
     assert!(node.reader().tails.iter().filter(|tail| tail.is_open()).count() <= MAX_OPEN_FILES);
+}
+
+#[test]
+fn an_ordinary_log_is_read_in_each_round_while_huge_files_take_turns() {
+    let mut node = Node::new();
+    node.follow_files("*.log");
+    (1..=10).for_each(|number| node.write_sparse(number, 1 << 30));
+    let mut ordinary = File::create(node.folder.path().join("web.log")).unwrap();
+    node.reader().search();
+    for round in 1..=3 {
+        // A burst of several buffers is not a large backlog.
+        writeln!(ordinary, "{}\nneedle {round}\nend", "x".repeat(2 * BUFFER)).unwrap();
+        assert!(node.reader().read(Backlog::Empty) == Backlog::Unread);
+        assert_eq!(node.store_and_list(), Vec::from_iter(1..=round));
+        let huge = node.reader().tails.iter().filter(|tail| !tail.path.ends_with("web.log"));
+        let buffers = huge.map(|tail| tail.position().offset).sum::<u64>() / BUFFER as u64;
+        assert_eq!(buffers as usize, 10 + 8 * round, "one buffer of each file, then one turn per round");
+    }
+}
+
+#[test]
+fn each_large_file_has_its_turn_and_is_read_to_its_end() {
+    let mut node = Node::new();
+    node.follow_files("*.log");
+    (1..=4).for_each(|number| node.write_sparse(number, 20 * BUFFER as u64));
+    node.reader().search();
+    for turns in 1..=2 {
+        (0..4).for_each(|_| _ = node.reader().read(Backlog::Empty));
+        let buffers = node.reader().tails.iter().map(|tail| tail.position().offset / BUFFER as u64);
+        assert_eq!(buffers.collect::<Vec<_>>(), [1 + 8 * turns; 4]);
+    }
+    while node.reader().read(Backlog::Unread) == Backlog::Unread {}
+    node.look();
+    assert_eq!(node.store_and_list(), [1, 2, 3, 4]);
+}
+
+#[test]
+fn a_search_ends_only_one_deleted_log_with_a_large_backlog() {
+    let mut node = Node::new();
+    node.follow_files("*.log");
+    (1..=3).for_each(|number| node.write_sparse(number, 20 * BUFFER as u64));
+    node.reader().search();
+    node.write_sparse(4, 0);
+    node.reader().search();
+    node.reader().read(Backlog::Empty);
+    node.reader().tails.iter().for_each(|tail| fs::remove_file(&tail.path).unwrap());
+    for left in [2, 1, 0] {
+        node.reader().search();
+        assert_eq!(node.reader().tails.len(), left);
+    }
+    let mut found = node.store_and_list();
+    found.dedup();
+    assert_eq!(found, [1, 2, 3, 4]);
 }
