@@ -25,7 +25,7 @@ pub use petrel::Address;
 use pods::ApiServer;
 use reader::Reader;
 use shared::AgentState;
-use spool::Spool;
+use spool::{Spool, unless_disk_is_full};
 use std::{
     io,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
@@ -37,7 +37,7 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Runs until SIGTERM or SIGINT. If standard input is the only source, also stops at its end.
 pub fn run(options: AgentOptions) -> Result<(), String> {
     let failed = |error: io::Error| format!("{}: {error}", options.state.display());
-    std::fs::create_dir_all(&options.state).map_err(failed)?;
+    unless_disk_is_full(std::fs::create_dir_all(&options.state)).map_err(failed)?;
     let spool = Spool::open(&options.state).map_err(failed)?;
     let shared = Arc::new(AgentState::default());
     let api = match &options.containers {

@@ -1,9 +1,12 @@
 //! Sends reports to Petrel, and asks it for rules.
 
-use super::{shared::AgentState, spool::Spool};
+use super::{
+    shared::AgentState,
+    spool::{Spool, UnsentReport},
+};
 use crate::report::RuleSet;
 use reqwest::{Client, RequestBuilder, StatusCode, redirect::Policy};
-use std::{fs, path::PathBuf, sync::atomic::Ordering, time::Duration};
+use std::{fs, sync::atomic::Ordering, time::Duration};
 
 /// How often the agent asks for new rules.
 const RULES: Duration = Duration::from_secs(5);
@@ -29,16 +32,10 @@ pub fn client() -> Result<Client, String> {
 pub async fn send(http: &Client, to: &Address, spool: &Spool, shared: &AgentState) {
     let mut pause = Duration::ZERO;
     loop {
-        let path = spool.waiting().ok().and_then(|waiting| waiting.into_iter().next());
-        let read = |path: PathBuf| match fs::read(&path) {
-            Ok(body) => Some((path, body)),
-            Err(error) => {
-                tracing::error!(%error, path = %path.display(), "cannot read a report, so later ones wait; repair or delete it");
-                None
-            }
-        };
-        let Some((path, body)) = path.and_then(read) else {
-            if shared.finished.load(Ordering::Relaxed) {
+        // Load the flag first, because the reader may add a last report just before it finishes.
+        let is_finished = shared.finished.load(Ordering::Relaxed);
+        let Some(UnsentReport { path, body }) = spool.oldest() else {
+            if is_finished {
                 return;
             }
             let _ = tokio::time::timeout(PATIENCE, shared.reported.notified()).await;
@@ -70,6 +67,10 @@ pub async fn send(http: &Client, to: &Address, spool: &Spool, shared: &AgentStat
                 continue;
             }
         }
+        let Some(path) = path else {
+            spool.clear_memory();
+            continue;
+        };
         if let Err(error) = fs::remove_file(&path) {
             tracing::error!(%error, path = %path.display(), "cannot delete a report that was sent");
             tokio::time::sleep(PATIENCE).await;

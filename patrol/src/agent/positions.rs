@@ -1,7 +1,7 @@
 //! Stores how far each log was read. The agent appends changes to a file, and compacts the file
 //! when it grows too large.
 
-use super::file::FileFingerprint;
+use super::{file::FileFingerprint, spool::unless_disk_is_full};
 use crate::{engine::Memory, rule::LogSource};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,8 @@ pub struct Position {
 
 pub struct Positions {
     path: PathBuf,
-    file: File,
+    /// `None` after a failed write. The file then lacks some changes, and needs a rewrite.
+    file: Option<File>,
     /// The current size of the file in bytes. `shortest` is its size right after the last
     /// compaction.
     size: u64,
@@ -68,13 +69,20 @@ impl Positions {
                 last.insert(position.log.clone(), position);
             }
         }
-        let (file, size) = write(&path, &mut last.values().cloned())?;
-        Ok((Positions { path, file, size, shortest: size, memories: HashMap::new() }, last))
+        let mut positions = Positions { path, file: None, size: 0, shortest: 0, memories: HashMap::new() };
+        match positions.rewrite(&mut last.values().cloned()) {
+            // The state folder is missing if the disk had no room for it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            written => unless_disk_is_full(written)?,
+        }
+        Ok((positions, last))
     }
 
     /// Appends positions. Takes an iterator, because all positions together can be large.
+    /// After a failed write, does nothing until [`Positions::rewrite`] succeeds.
     pub fn append(&mut self, mut changed: impl Iterator<Item = Position>) -> io::Result<()> {
-        let (memories, mut file) = (&mut self.memories, BufWriter::new(&self.file));
+        let Some(open) = self.file.take() else { return Ok(()) };
+        let (memories, mut file) = (&mut self.memories, BufWriter::new(open));
         let add = |mut position: Position| {
             if position.has_ended || position.memory == Memory::default() {
                 memories.remove(&position.log);
@@ -86,25 +94,25 @@ impl Positions {
                     (position.memory, position.has_same_memory) = (Memory::default(), true);
                 }
             }
-            // Start a new line, because an earlier call may have failed in the middle of a line.
-            file.write_all(b"\n")?;
             serde_json::to_writer(&mut file, &position)?;
             file.write_all(b"\n")
         };
-        let added = changed.try_for_each(add).and_then(|()| file.flush());
-        self.size = self.file.metadata()?.len();
-        added.inspect_err(|_| self.memories.clear())
+        changed.try_for_each(add)?;
+        let file = file.into_inner()?;
+        self.size = file.metadata()?.len();
+        self.file = Some(file);
+        Ok(())
     }
 
-    /// Returns true if most of the file is outdated.
-    pub fn is_long(&self) -> bool {
-        self.size > 4 * self.shortest + 1024 * 1024
+    /// Returns true if most of the file is outdated, or if a write has failed.
+    pub fn needs_rewrite(&self) -> bool {
+        self.file.is_none() || self.size > 4 * self.shortest + 1024 * 1024
     }
 
     pub fn rewrite(&mut self, all: &mut dyn Iterator<Item = Position>) -> io::Result<()> {
         self.memories.clear();
-        (self.file, self.size) = write(&self.path, all)?;
-        self.shortest = self.size;
+        let (file, size) = write(&self.path, all)?;
+        (self.file, self.size, self.shortest) = (Some(file), size, size);
         Ok(())
     }
 }
@@ -138,12 +146,22 @@ mod tests {
         assert!(known.is_empty());
         positions.append([at("a", 1), at("b", 1)].into_iter()).unwrap();
         positions.append([at("a", 2), Position { has_ended: true, ..at("b", 1) }].into_iter()).unwrap();
-        positions.file.write_all(br#"{"log":"a","offs"#).unwrap();
+        positions.file.as_ref().unwrap().write_all(br#"{"log":"a","offs"#).unwrap();
         let (mut positions, known) = Positions::open(folder.path()).unwrap();
         assert_eq!(known, HashMap::from([("a".to_string(), at("a", 2))]));
         positions.append([at("a", 3)].into_iter()).unwrap();
         positions.rewrite(&mut [at("a", 4)].into_iter()).unwrap();
         assert_eq!(Positions::open(folder.path()).unwrap().1["a"].offset, 4);
+    }
+
+    #[test]
+    fn the_file_needs_a_rewrite_after_a_failed_write() {
+        let folder = tempfile::tempdir().unwrap();
+        let (mut positions, _) = Positions::open(folder.path()).unwrap();
+        assert!(!positions.needs_rewrite());
+        positions.file = Some(OpenOptions::new().write(true).open("/dev/full").unwrap());
+        assert!(positions.append([Position::default()].into_iter()).is_err());
+        assert!(positions.needs_rewrite());
     }
 
     #[test]

@@ -21,7 +21,7 @@ use jiff::{SignedDuration, Timestamp};
 use std::{
     collections::HashMap,
     io::Write,
-    mem::take,
+    mem::{replace, take},
     sync::{Arc, PoisonError, atomic::Ordering},
     time::{Duration, Instant},
 };
@@ -36,6 +36,8 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before the next attempt to store a report in the spool.
 const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Delay between two checks whether the report in memory was sent.
+const SENT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of idle log files that stay open.
 const MAX_OPEN_FILES: usize = 500;
 /// How long a new log waits for the labels of its pod.
@@ -56,6 +58,8 @@ pub struct Reader {
     shared: Arc<AgentState>,
     spool: Spool,
     positions: Positions,
+    /// The last attempt to store positions has failed, and the agent has logged the error.
+    has_warned_about_positions: bool,
     /// Stored positions of logs that the agent has not found again since it started.
     unclaimed_positions: HashMap<String, Position>,
     is_first_start: bool,
@@ -137,6 +141,7 @@ impl Reader {
             shared,
             spool,
             positions,
+            has_warned_about_positions: false,
             unclaimed_positions,
             tails: Vec::new(),
             pipes,
@@ -382,11 +387,17 @@ impl Reader {
         }
     }
 
-    /// Blocks until the report is stored or the agent must stop. The spool fills up while Petrel is
-    /// unreachable.
+    /// Blocks until the report is stored or sent from memory, or until the agent must stop. The
+    /// spool fills up while Petrel is unreachable.
     fn store_with_retries(&mut self) {
-        while self.store() == SpoolOutcome::Deferred && !self.must_stop() {
-            std::thread::sleep(STORE_RETRY_DELAY);
+        loop {
+            let delay = match self.store() {
+                SpoolOutcome::Stored => return,
+                _ if self.must_stop() => return,
+                SpoolOutcome::Deferred => STORE_RETRY_DELAY,
+                SpoolOutcome::InMemory => SENT_CHECK_INTERVAL,
+            };
+            std::thread::sleep(delay);
         }
     }
 
@@ -394,6 +405,9 @@ impl Reader {
     fn store(&mut self) -> SpoolOutcome {
         if self.options.petrel.is_none() {
             print_findings(take(&mut self.report));
+        }
+        if self.spool.has_report_in_memory() {
+            return SpoolOutcome::InMemory;
         }
         while !self.report.findings.is_empty() || !self.report.patterns.is_empty() {
             let excess = split_off_excess(&mut self.report);
@@ -408,6 +422,9 @@ impl Reader {
             }
             self.report = excess;
             self.shared.reported.notify_one();
+            if outcome == SpoolOutcome::InMemory {
+                return outcome;
+            }
         }
         self.store_positions();
         SpoolOutcome::Stored
@@ -425,12 +442,15 @@ impl Reader {
         let pipes = pipes.filter_map(|pipe| take(&mut pipe.has_changed).then(|| pipe.positions()));
         let changed = tails.chain(pipes.flatten()).chain(self.ended.drain(..));
         let mut stored = self.positions.append(changed);
-        if self.positions.is_long() {
+        if self.positions.needs_rewrite() {
             let all =
                 self.tails.iter().map(Tail::position).chain(self.pipes.iter().flat_map(Pipe::positions));
             stored = self.positions.rewrite(&mut all.chain(self.unclaimed_positions.values().cloned()));
         }
-        if let Err(error) = stored {
+        let has_warned = replace(&mut self.has_warned_about_positions, stored.is_err());
+        if let Err(error) = stored
+            && !has_warned
+        {
             tracing::error!(%error, "cannot store how far the logs were read; after a restart, the agent reads some lines again");
         }
     }

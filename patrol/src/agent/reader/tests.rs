@@ -2,7 +2,10 @@
 
 use super::*;
 use crate::{
-    agent::{petrel::Address, tail::BUFFER},
+    agent::{
+        petrel::{self, Address},
+        tail::BUFFER,
+    },
     rule::{LogRule, When},
 };
 use flate2::{Compression, write::GzEncoder};
@@ -10,7 +13,9 @@ use proptest::prelude::*;
 use std::{
     collections::{BTreeMap, HashSet},
     fs::{self, File, OpenOptions},
-    os::unix::fs::FileExt,
+    io::{BufRead, BufReader, Read},
+    net::TcpListener,
+    os::unix::fs::{FileExt, symlink},
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -119,6 +124,58 @@ impl Node {
         let mut found: Vec<usize> = self.found().into_values().collect();
         found.sort_unstable();
         found
+    }
+
+    /// Lets each write to this file of the state folder fail as on a full disk, also for root.
+    fn fill_disk_for(&self, file: &str) -> PathBuf {
+        let path = self.folder.path().join("state").join(file);
+        symlink("/dev/full", &path).unwrap();
+        path
+    }
+
+    fn stored_offset(&self) -> u64 {
+        let text = fs::read_to_string(self.folder.path().join("state/positions")).unwrap();
+        serde_json::from_str::<Position>(text.lines().last().unwrap()).unwrap().offset
+    }
+
+    /// Sends the waiting reports to a server that answers with `status`, until no report is left or
+    /// sending fails. Returns the line numbers that the server has received, in order.
+    fn send(&mut self, status: u16) -> Vec<usize> {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let server = std::thread::spawn(move || {
+            let mut received = Vec::new();
+            loop {
+                let mut stream = BufReader::new(listener.accept().unwrap().0);
+                let head = stream.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty());
+                let lengths = head.filter_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+                let Some(length) = lengths.last() else { return received };
+                let report: Report = serde_json::from_reader(stream.by_ref().take(length)).unwrap();
+                received
+                    .extend(report.findings.iter().map(|finding| finding.per["n"].parse::<usize>().unwrap()));
+                write!(
+                    stream.get_mut(),
+                    "HTTP/1.1 {status} X\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
+                )
+                .unwrap();
+            }
+        });
+        let to = Address { url: format!("http://{address}/"), token: "x".into() };
+        let http = reqwest::Client::builder().no_proxy().build().unwrap();
+        let finished = AgentState { finished: true.into(), ..AgentState::default() };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(petrel::send(&http, &to, &self.reader().spool, &finished));
+        // An empty request stops the server.
+        std::net::TcpStream::connect(address).unwrap().write_all(b"\r\n").unwrap();
+        server.join().unwrap()
+    }
+
+    /// Writes one line, reads it, and tries to store its finding.
+    fn report_line(&mut self) -> SpoolOutcome {
+        self.write(1);
+        (0..2).for_each(|_| self.look());
+        self.reader().store()
     }
 
     /// Reads once as if the time were `now`, then ticks. Returns true if a finding has ended.
@@ -484,4 +541,45 @@ fn a_search_ends_only_one_deleted_log_with_a_large_backlog() {
     let mut found = node.store_and_list();
     found.dedup();
     assert_eq!(found, [1, 2, 3, 4]);
+}
+
+#[test]
+fn findings_are_sent_from_memory_and_in_order_while_the_disk_is_full() {
+    let mut node = Node::new();
+    assert_eq!(node.report_line(), SpoolOutcome::Stored);
+    let offset = node.stored_offset();
+    let full = node.fill_disk_for("reports/new");
+    assert_eq!(node.report_line(), SpoolOutcome::InMemory);
+    assert_eq!(node.reader().store(), SpoolOutcome::InMemory);
+    assert_eq!(node.report_line(), SpoolOutcome::InMemory);
+    assert_eq!(node.send(200), [1, 2], "the memory holds only one report");
+    assert_eq!(node.reader().store(), SpoolOutcome::InMemory);
+    assert_eq!(node.send(503), [3]);
+    assert_eq!(node.reader().store(), SpoolOutcome::InMemory);
+    assert_eq!(node.stored_offset(), offset, "a finding is still unsent");
+    assert_eq!(node.send(200), [3]);
+    assert_eq!(node.reader().store(), SpoolOutcome::Stored);
+    assert!(node.stored_offset() > offset);
+    fs::remove_file(full).unwrap();
+    assert_eq!(node.report_line(), SpoolOutcome::Stored);
+    assert_eq!(node.send(200), [4]);
+}
+
+#[test]
+fn the_agent_starts_on_a_full_disk_and_finds_again_what_it_had_in_memory() {
+    let mut node = Node::new();
+    node.report_line();
+    assert_eq!(node.send(200), [1]);
+    let offset = node.stored_offset();
+    node.fill_disk_for("reports/new");
+    let full = node.fill_disk_for("positions.new");
+    assert_eq!(node.report_line(), SpoolOutcome::InMemory);
+    node.reader = None;
+    assert_eq!(node.report_line(), SpoolOutcome::InMemory);
+    assert_eq!(node.send(200), [2, 3]);
+    assert_eq!(node.reader().store(), SpoolOutcome::Stored);
+    assert!(node.reader().has_warned_about_positions && node.stored_offset() == offset);
+    fs::remove_file(full).unwrap();
+    node.reader().store();
+    assert!(!node.reader().has_warned_about_positions && node.stored_offset() > offset);
 }
