@@ -16,6 +16,9 @@ use std::{
 /// How many bytes at the beginning of a file identify its content.
 const BEGINNING: u64 = 1024;
 
+/// The mode bits of a folder such as `/tmp`.
+const STICKY_AND_WORLD_WRITABLE: u32 = 0o1002;
+
 /// One of the files of a log.
 pub struct LogPart {
     pub path: PathBuf,
@@ -37,8 +40,9 @@ impl LogPart {
     }
 }
 
-/// Returns all files of a log, oldest first.
-pub fn parts(newest: &Path, framing: Framing) -> io::Result<Vec<LogPart>> {
+/// Returns all files of a log, oldest first. `last_owner` counts as the owner of the log while its
+/// newest file is missing, as during a rotation.
+pub fn parts(newest: &Path, framing: Framing, last_owner: Option<u32>) -> io::Result<Vec<LogPart>> {
     let (Some(folder), Some(name)) = (newest.parent(), newest.file_name()) else {
         return Ok(Vec::new());
     };
@@ -63,12 +67,19 @@ pub fn parts(newest: &Path, framing: Framing) -> io::Result<Vec<LogPart>> {
         (Ok(entry), Ok(file)) => is_foreign(&entry, &file),
         _ => false,
     };
-    paths.retain(|path| path == newest || !is_foreign_link(path));
+    // In a folder such as `/tmp`, any user can create a file with the name of a rotated file. Check
+    // the entry and not the target of a link, because only the entry's owner can replace it.
+    let is_public = fs::metadata(folder)?.mode() & STICKY_AND_WORLD_WRITABLE == STICKY_AND_WORLD_WRITABLE;
+    let owner = owner(newest).or(last_owner);
+    let is_forged =
+        |path: &Path| is_public && !fs::symlink_metadata(path).is_ok_and(|entry| Some(entry.uid()) == owner);
+    paths.retain(|path| path == newest || !is_foreign_link(path) && !is_forged(path));
     let is_readable = |path: &&PathBuf| {
         // Skip a compressed copy while the original file exists, because the copy may be
         // incomplete.
+        let is_original = |original: &Path| original.exists() && !is_forged(original);
         let is_complete =
-            || path.extension().is_some_and(|end| end == "gz") && !path.with_extension("").exists();
+            || path.extension().is_some_and(|end| end == "gz") && !is_original(&path.with_extension(""));
         !is_compressed(path) || is_complete()
     };
     let mut parts: Vec<LogPart> =
@@ -90,6 +101,11 @@ pub fn parts(newest: &Path, framing: Framing) -> io::Result<Vec<LogPart>> {
         }
     });
     Ok(parts)
+}
+
+/// Returns the user id of a file's owner, or `None` if the file does not exist.
+pub fn owner(path: &Path) -> Option<u32> {
+    fs::metadata(path).ok().map(|file| file.uid())
 }
 
 /// Returns an id that a file keeps when it is renamed.
@@ -234,6 +250,25 @@ fn fill(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::os::unix::fs::{PermissionsExt, chown};
+
+    #[test]
+    fn in_a_public_folder_only_files_of_the_logs_owner_are_rotated_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        for name in ["app.log", "app.log.1", "app.log.1.gz"] {
+            fs::write(path(name), name).unwrap();
+        }
+        if chown(path("app.log.1"), Some(12_345), None).is_err() {
+            return println!("skipped: only root can change the owner of a file");
+        }
+        for (mode, rotated) in [(0o1777, "app.log.1.gz"), (0o1775, "app.log.1"), (0o777, "app.log.1")] {
+            fs::set_permissions(folder.path(), fs::Permissions::from_mode(mode)).unwrap();
+            let parts = parts(&path("app.log"), Framing::Lines, None).unwrap();
+            let paths: Vec<_> = parts.into_iter().map(|part| part.path).collect();
+            assert_eq!(paths, [path(rotated), path("app.log")], "{mode:o}");
+        }
+    }
 
     #[test]
     fn a_log_with_a_longer_name_is_not_a_rotated_file() {
@@ -241,7 +276,7 @@ mod tests {
         for name in ["access_log", "access_log.1", "access_log_20260101", "access_log_ssl"] {
             fs::write(folder.path().join(name), name).unwrap();
         }
-        let parts = parts(&folder.path().join("access_log"), Framing::Lines).unwrap();
+        let parts = parts(&folder.path().join("access_log"), Framing::Lines, None).unwrap();
         assert!(parts.len() == 3 && parts.iter().all(|part| !part.path.ends_with("access_log_ssl")));
     }
 
@@ -257,6 +292,6 @@ mod tests {
         }
         assert!(FileContent::open(&link).is_err());
         fs::rename(&link, folder.path().join("app.log.1")).unwrap();
-        assert!(parts(&link, Framing::Lines).unwrap().is_empty(), "a rotated link blocks nothing");
+        assert!(parts(&link, Framing::Lines, None).unwrap().is_empty(), "a rotated link blocks nothing");
     }
 }

@@ -1,7 +1,7 @@
 //! Follows one log through all its files. After a rotation, the old file is read to its end first.
 
 use super::{
-    file::{FileContent, FileFingerprint, LogPart, id, parts},
+    file::{FileContent, FileFingerprint, LogPart, id, owner, parts},
     find::DiscoveredLog,
     positions::Position,
 };
@@ -13,6 +13,7 @@ use jiff::Timestamp;
 use std::{
     fs::{self, Metadata},
     io,
+    os::unix::fs::MetadataExt,
     path::PathBuf,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -51,6 +52,8 @@ pub struct Tail {
     /// The path of the newest file.
     pub path: PathBuf,
     framing: Framing,
+    /// The user id of the newest file's owner, when that file last existed.
+    owner: Option<u32>,
     /// The id of the file that is being read.
     file: u64,
     /// The engine has processed all bytes before this offset.
@@ -82,6 +85,7 @@ impl Tail {
             log,
             path: found.path.clone(),
             framing: found.framing,
+            owner: owner(&found.path),
             file: 0,
             offset: 0,
             beginning: FileFingerprint::default(),
@@ -101,9 +105,7 @@ impl Tail {
             tail.beginning = position.beginning;
         } else {
             let part = match begin {
-                StartPosition::Oldest => {
-                    parts(&tail.path, tail.framing).ok().and_then(|parts| parts.into_iter().next())
-                }
+                StartPosition::Oldest => tail.parts().ok().and_then(|parts| parts.into_iter().next()),
                 StartPosition::Newest | StartPosition::End => LogPart::of(&tail.path),
             };
             if let Some(part) = part {
@@ -122,7 +124,9 @@ impl Tail {
         now: Timestamp,
         out: &mut Vec<Finding>,
     ) -> io::Result<Backlog> {
-        let newest = fs::metadata(&self.path).ok().filter(|_| self.copy.is_none());
+        let newest = fs::metadata(&self.path).ok();
+        self.owner = newest.as_ref().map(Metadata::uid).or(self.owner);
+        let newest = newest.filter(|_| self.copy.is_none());
         let is_newest = newest.as_ref().is_some_and(|newest| id(newest) == self.file);
         let is_same = newest.as_ref().is_some_and(|newest| {
             newest.len() == self.size && newest.modified().is_ok_and(|modified| modified == self.modified)
@@ -243,7 +247,7 @@ impl Tail {
     /// Returns true if the log has ended: only compressed files are left.
     /// Returns false if the folder cannot be read.
     pub fn is_gone(&self) -> bool {
-        parts(&self.path, self.framing).is_ok_and(|parts| parts.iter().all(LogPart::is_compressed))
+        self.parts().is_ok_and(|parts| parts.iter().all(LogPart::is_compressed))
     }
 
     /// Reports missing records and ended findings, up to the time `caught_up`.
@@ -272,12 +276,16 @@ impl Tail {
         self.open.is_some()
     }
 
+    fn parts(&self) -> io::Result<Vec<LogPart>> {
+        parts(&self.path, self.framing, self.owner)
+    }
+
     /// Opens the current file, or its copy. Does nothing if both are gone.
     fn open(&mut self, is_newest: bool) -> io::Result<()> {
         if self.open.is_some() {
             return Ok(());
         }
-        let parts = if is_newest { Vec::new() } else { parts(&self.path, self.framing)? };
+        let parts = if is_newest { Vec::new() } else { self.parts()? };
         let same = parts.iter().find(|part| part.id == self.file).map(|part| &part.path);
         if let Some(path) = same.or(is_newest.then_some(&self.path)) {
             self.open = Some(FileContent::open(path)?);
@@ -305,7 +313,7 @@ impl Tail {
     /// After a truncation, continues in the copy that logrotate has made. Without a copy, reads the
     /// truncated file from its start.
     fn recover_from_truncation(&mut self) -> io::Result<()> {
-        let parts = parts(&self.path, self.framing)?;
+        let parts = self.parts()?;
         match self.copy_in(&parts) {
             Some(at) => {
                 self.open = Some(FileContent::open(&parts[at].path)?);
@@ -323,7 +331,7 @@ impl Tail {
 
     /// Returns the file after the current one, if the program already writes to it.
     fn following(&self) -> Option<LogPart> {
-        let parts = parts(&self.path, self.framing).ok()?;
+        let parts = self.parts().ok()?;
         let current = self.copy.unwrap_or(self.file);
         let current = parts.iter().position(|part| part.id == current).or_else(|| self.copy_in(&parts));
         let next = match current {

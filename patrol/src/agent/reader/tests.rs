@@ -15,7 +15,7 @@ use std::{
     fs::{self, File, OpenOptions},
     io::{BufRead, BufReader, Read},
     net::TcpListener,
-    os::unix::fs::{FileExt, symlink},
+    os::unix::fs::{FileExt, PermissionsExt, chown, symlink},
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -582,4 +582,29 @@ fn the_agent_starts_on_a_full_disk_and_finds_again_what_it_had_in_memory() {
     fs::remove_file(full).unwrap();
     node.reader().store();
     assert!(!node.reader().has_warned_about_positions && node.stored_offset() > offset);
+}
+
+#[test]
+fn another_user_cannot_add_lines_to_a_log_in_a_public_folder() {
+    let mut node = Node::new();
+    let folder = node.folder.path().join("public");
+    fs::create_dir(&folder).unwrap();
+    fs::set_permissions(&folder, fs::Permissions::from_mode(0o1777)).unwrap();
+    let (log, rotated, forged) = (folder.join("app.log"), folder.join("app.log.1"), folder.join("app.log.2"));
+    node.follow_files("public/app.log");
+    let mut old = File::create(&log).unwrap();
+    writeln!(old, "needle 1").unwrap();
+    node.look();
+    fs::write(&forged, "needle 666\n").unwrap();
+    File::open(&forged).unwrap().set_modified(SystemTime::now() + Duration::from_hours(24)).unwrap();
+    if chown(&forged, Some(12_345), None).is_err() {
+        return println!("skipped: only root can change the owner of a file");
+    }
+    fs::rename(&log, rotated).unwrap();
+    (0..4).for_each(|_| node.look());
+    // The rotated file still belongs to the log while the newest file is missing.
+    writeln!(old, "needle 2").unwrap();
+    fs::write(&log, "needle 3\n").unwrap();
+    (0..6).for_each(|_| node.look());
+    assert_eq!(node.store_and_list(), [1, 2, 3]);
 }
