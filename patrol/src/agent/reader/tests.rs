@@ -608,3 +608,10 @@ fn another_user_cannot_add_lines_to_a_log_in_a_public_folder() {
     (0..6).for_each(|_| node.look());
     assert_eq!(node.store_and_list(), [1, 2, 3]);
 }
+
+#[test]
+fn the_systemd_unit_lets_the_agent_open_100_000_logs_at_once() {
+    let unit = include_str!("../../../../deploy/petrel-patrol.service");
+    let limit = unit.lines().find_map(|line| line.strip_prefix("LimitNOFILE=")?.parse::<usize>().ok());
+    assert!(limit > Some(100_000 + MAX_OPEN_FILES), "{limit:?}");
+}
