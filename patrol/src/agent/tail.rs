@@ -22,6 +22,12 @@ use std::{
 /// The size of the read buffer. All logs of a thread share one buffer.
 pub const BUFFER: usize = 4 * MAX_RECORD_BYTES;
 
+/// How many buffers to read of one log before the next log has its turn.
+pub const BUFFERS_PER_TURN: usize = 8;
+
+/// A backlog is large if it has more bytes than one turn can read.
+const LARGE_BACKLOG: u64 = (BUFFERS_PER_TURN * BUFFER) as u64;
+
 /// How much of a deleted file the agent still reads, in bytes. All other logs wait meanwhile, and a
 /// sparse or compressed file can have terabytes.
 const MAX_REST_BYTES: u64 = 64 << 20;
@@ -116,7 +122,7 @@ impl Tail {
         tail
     }
 
-    /// Reads at most one buffer of new lines.
+    /// Reads at most one buffer of new lines. Reads nothing if the log must join the queue first.
     pub fn read(
         &mut self,
         engine: &mut Engine,
@@ -145,6 +151,12 @@ impl Tail {
         let Some(content) = &mut self.open else { return Ok(self.advance(following, now)) };
         self.has_failed = false;
         let metadata = content.metadata()?;
+        // Even one buffer of each of a thousand huge files would delay the other logs by seconds.
+        let file_size = metadata.as_ref().map_or(0, Metadata::len);
+        if self.queued_in_round.is_none() && file_size.saturating_sub(self.offset) > LARGE_BACKLOG {
+            (self.size, self.is_done) = (file_size, false);
+            return Ok(Backlog::Unread);
+        }
         let length = content.fill(buffer, self.offset)?;
         // A truncated file can have grown to its old size again, so compare its beginning as well.
         let is_truncated = |metadata: &Metadata| {
@@ -224,9 +236,9 @@ impl Tail {
         self.log.end(now, out);
     }
 
-    /// Returns how much of the current file the last read has left. Too low for a compressed file.
-    pub fn unread_bytes(&self) -> u64 {
-        self.size.saturating_sub(self.offset)
+    /// Returns true if the last read has found a large backlog, and the log is not queued yet.
+    pub fn must_join_queue(&self) -> bool {
+        self.queued_in_round.is_none() && self.size.saturating_sub(self.offset) > LARGE_BACKLOG
     }
 
     /// Returns where to continue after a restart.

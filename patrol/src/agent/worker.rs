@@ -2,7 +2,7 @@
 
 use super::{
     pipe::Pipe,
-    tail::{BUFFER, Backlog, Tail},
+    tail::{BUFFER, BUFFERS_PER_TURN, Backlog, Tail},
 };
 use crate::{
     engine::{CompiledRules, Engine},
@@ -16,10 +16,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How many buffers to read of one log before the next log has its turn.
-const BUFFERS_PER_TURN: usize = 8;
-/// A backlog is large if one turn cannot read it.
-const BYTES_PER_TURN: u64 = (BUFFERS_PER_TURN * BUFFER) as u64;
 /// How long the logs with a large backlog may take turns in one round.
 const BACKLOG_TIME_LIMIT: Duration = Duration::from_millis(50);
 
@@ -149,11 +145,7 @@ impl Worker {
     fn read_turn(&mut self, tail: &mut Tail, now: Timestamp) -> Backlog {
         for _ in 0..BUFFERS_PER_TURN {
             match tail.read(&mut self.engine, &mut self.buffer, now, &mut self.findings) {
-                Ok(Backlog::Unread)
-                    if tail.queued_in_round.is_none() && tail.unread_bytes() > BYTES_PER_TURN =>
-                {
-                    break;
-                }
+                Ok(Backlog::Unread) if tail.must_join_queue() => break,
                 Ok(Backlog::Unread) => {}
                 Ok(Backlog::Empty) => return Backlog::Empty,
                 Err(error) => {

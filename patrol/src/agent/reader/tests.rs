@@ -504,7 +504,7 @@ fn an_ordinary_log_is_read_in_each_round_while_huge_files_take_turns() {
         assert_eq!(node.store_and_list(), Vec::from_iter(1..=round));
         let huge = node.reader().tails.iter().filter(|tail| !tail.path.ends_with("web.log"));
         let buffers = huge.map(|tail| tail.position().offset).sum::<u64>() / BUFFER as u64;
-        assert_eq!(buffers as usize, 10 + 8 * round, "one buffer of each file, then one turn per round");
+        assert_eq!(buffers as usize, 8 * round, "only one turn per round");
     }
 }
 
@@ -517,7 +517,7 @@ fn each_large_file_has_its_turn_and_is_read_to_its_end() {
     for turns in 1..=2 {
         (0..4).for_each(|_| _ = node.reader().read(Backlog::Empty));
         let buffers = node.reader().tails.iter().map(|tail| tail.position().offset / BUFFER as u64);
-        assert_eq!(buffers.collect::<Vec<_>>(), [1 + 8 * turns; 4]);
+        assert_eq!(buffers.collect::<Vec<_>>(), [8 * turns; 4]);
     }
     while node.reader().read(Backlog::Unread) == Backlog::Unread {}
     node.look();
