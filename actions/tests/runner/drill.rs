@@ -159,9 +159,11 @@ async fn a_fault_that_stays_in_paused_pods_ends_as_unknown() {
             let container = &pod["status"]["containerStatuses"][0];
             container["restartCount"].as_u64() > Some(0) || container.to_string().contains("ImagePull")
         };
-        eventually("broken pods in place of an old one", || async {
+        // Wait until the rollout is stuck with five pods. With only four, the paused Deployment
+        // would add a healthy fifth pod, and then remove the faulty one.
+        eventually("two broken pods in place of an old one", || async {
             let (broken, others): (Vec<_>, Vec<_>) = pods(&env).await.into_iter().partition(is_broken);
-            !broken.is_empty() && others.len() < 4
+            broken.len() == 2 && others.len() == 3
         })
         .await;
         let mut paused = env.get("Deployment", "checkout").expect("it");
