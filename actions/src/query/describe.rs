@@ -2,7 +2,7 @@
 
 use super::events;
 use super::question::{Answer, Query, QueryContext, Result, place, reference, scope_of, target, typed};
-use super::table::QueryTable;
+use super::table::{QueryTable, is_quota_usage};
 use crate::cluster::{Cluster, ClusterError, Right, may_read_all};
 use crate::json::items;
 use crate::objects::{
@@ -152,7 +152,8 @@ fn fields(kind: &str, object: &Value, printed: &QueryTable, now: Timestamp) -> V
     let mut add = |label: &str, value: String| {
         if !value.is_empty() && value != "<none>" {
             // Hide secrets, because messages of controllers and programs can contain them.
-            fields.push((label.to_string(), redact(&value).replace('\n', " ")));
+            let shown = if is_quota_usage(kind, &value) { value } else { redact(&value) };
+            fields.push((label.to_string(), shown.replace('\n', " ")));
         }
     };
     let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
@@ -392,5 +393,13 @@ mod tests {
         let container = json!({"state": {"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 5m0s"}}, "lastState": {"terminated": {"reason": "OOMKilled", "exitCode": 137, "finishedAt": "2026-01-01T00:58:00Z"}}});
         let found = container_state(&container, "2026-01-01T01:00:00Z".parse().unwrap());
         assert_eq!(found, "CrashLoopBackOff: back-off 5m0s; last run ended 2m ago: OOMKilled, exit code 137");
+    }
+
+    #[test]
+    fn a_quota_shows_the_number_of_secrets() {
+        let printed =
+            QueryTable { header: vec!["REQUEST".into()], rows: vec![vec!["secrets: 35/50".into()]] };
+        let all = fields("ResourceQuota", &json!({}), &printed, Timestamp::UNIX_EPOCH);
+        assert!(all.contains(&("Request".into(), "secrets: 35/50".into())), "{all:?}");
     }
 }

@@ -26,7 +26,7 @@ impl QueryTable {
         let row = |row: &Value| {
             let namespace = with_namespace.then(|| text(&row["object"]["metadata"]["namespace"]).to_string());
             let cells = columns.iter().map(|(index, column)| match row["cells"][*index].as_str() {
-                Some(usage) if kind == "ResourceQuota" && is_usage(usage) => usage.into(),
+                Some(usage) if is_quota_usage(kind, usage) => usage.into(),
                 _ => cell(column, &row["cells"][*index]),
             });
             namespace.into_iter().chain(cells).collect()
@@ -52,11 +52,12 @@ fn is_shown(kind: &str, column: &Value) -> bool {
 }
 
 /// Returns true for the numbers of a quota, such as `pods: 3/50, secrets: 2/20`.
-fn is_usage(text: &str) -> bool {
-    text.split(", ").all(|one| {
-        let amounts = one.split_once(": ").and_then(|(_, amounts)| amounts.split_once('/'));
-        amounts.is_some_and(|(used, hard)| [used, hard].iter().all(|one| one.parse::<Quantity>().is_ok()))
-    })
+pub fn is_quota_usage(kind: &str, text: &str) -> bool {
+    kind == "ResourceQuota"
+        && text.split(", ").all(|one| {
+            let amounts = one.split_once(": ").and_then(|(_, amounts)| amounts.split_once('/'));
+            amounts.is_some_and(|(used, hard)| [used, hard].iter().all(|one| one.parse::<Quantity>().is_ok()))
+        })
 }
 
 fn cell(column: &Value, cell: &Value) -> String {
