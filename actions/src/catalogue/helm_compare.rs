@@ -209,14 +209,11 @@ fn check_lookups<'a>(
 ) -> Result<()> {
     let is_foreign = |object: &&ObjectRef| object.namespace.as_deref().is_some_and(|own| own != namespace);
     // `helm` itself reads each added object once. Further reads come from `lookup`.
-    let why = match reads {
-        HiddenReads::Everywhere(count) => (count > added.count()).then_some(
-            "the chart reads objects of the cluster with `lookup`; only `lookup = true` in its [[chart]] allows that",
-        ),
-        HiddenReads::InOtherNamespaces(count) => (count > added.filter(is_foreign).count())
-            .then_some("the chart reads another namespace with `lookup`; it may read only that of its release"),
+    let by_helm = match reads {
+        HiddenReads::Everywhere(_) => added.count(),
+        HiddenReads::InOtherNamespaces(_) => added.filter(is_foreign).count(),
     };
-    why.map_or(Ok(()), |why| Err(PlanError::Invalid(why.into())))
+    reads.why_too_many(by_helm).map_or(Ok(()), |why| Err(PlanError::Invalid(why.into())))
 }
 
 /// Fails if the release contains an object twice, because Helm would apply both.

@@ -8,6 +8,7 @@ use crate::policy::{Access, Scope};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
+const AFTER_TIMEOUT: &str = "Petrel may be overloaded, so try again. If that fails too, simplify the chart";
 const ERROR_WITHHELD: &str = "the chart fails only with the real secrets, so its error could reveal one; \
                               see the error with plain Helm and --dry-run=server";
 
@@ -59,14 +60,13 @@ pub async fn render(
     let chart = helm::fetch(context.ledger, &parameters.chart, version).await?;
     let _permit = helm::render_permit(context.person).await.ok_or_else(busy_error)?;
     let rendering = Rendering { context, release, command, chart: &chart, parameters: &parameters };
-    Box::pin(rendering.without_revealing_secrets(before)).await.map_err(|why| {
-        PlanError::Invalid(if why.starts_with(helm::TIMED_OUT) {
-            format!("{why}. Petrel may be overloaded, so try again. If that fails too, simplify the chart")
-        } else {
-            // A chart can quote its values in an error.
-            helm::sanitize_error(&why, &Secrets::of([&before.config, &Value::from(parameters.values)]))
-        })
-    })
+    Box::pin(rendering.without_revealing_secrets(before)).await
+}
+
+/// Returns one of Petrel's own refusals. They contain only the names of values, and hiding copies
+/// of secrets would also hide such names.
+fn refused(why: String) -> PlanError {
+    PlanError::Invalid(helm::sanitize_error(&why, &Secrets::default()))
 }
 
 struct Rendering<'a> {
@@ -78,13 +78,21 @@ struct Rendering<'a> {
 }
 
 impl Rendering<'_> {
-    async fn without_revealing_secrets(&self, before: &Release) -> Result<RenderedChart, String> {
+    async fn without_revealing_secrets(&self, before: &Release) -> Result<RenderedChart> {
         let (context, chart, set) = (self.context, self.chart, &self.parameters.set);
         let file = self.parameters.values.as_deref().unwrap_or_default();
-        let given = helm::read_values(context.cluster, set, file).await?;
-        let kept = helm::protect_secrets(chart, before, &given)?;
-        let refusal =
-            helm::why_not_plain(&given).map(|why| format!("this chart reads the cluster, so {why}"));
+        let failed = |why: String| {
+            // A chart can quote its values in an error.
+            PlanError::Invalid(match why.starts_with(helm::TIMED_OUT) {
+                true => format!("{why}. {AFTER_TIMEOUT}"),
+                false => helm::sanitize_error(&why, &Secrets::of([&before.config, &Value::from(file)])),
+            })
+        };
+        let given = helm::read_values(context.cluster, set, file).await.map_err(failed)?;
+        let kept = helm::protect_secrets(chart, before, &given).map_err(refused)?;
+        let refusal = helm::why_not_plain(&given).map(|why| {
+            format!("this chart may use lookup, and reads or adopts an existing object, so {why}; otherwise use plain Helm")
+        });
         let result = |allowed| match &refusal {
             _ if !chart.may_look_up => LookupResult::Nothing,
             Some(why) => LookupResult::Refusal(why),
@@ -98,20 +106,24 @@ impl Rendering<'_> {
         let error = match self.with(&before.config, &given, &lookups).await {
             Ok(rendered) => {
                 let bytes = before.size_in_bytes() + rendered.release.size_in_bytes();
-                run_cpu_bound(bytes, || helm::check_copies(before, &rendered.release, &kept))?;
+                run_cpu_bound(bytes, || helm::check_copies(before, &rendered.release, &kept))
+                    .map_err(refused)?;
                 return Ok(rendered);
             }
             Err(error) => error,
         };
+        if let Some(why) = lookups.record().refusal.take() {
+            return Err(refused(why));
+        }
         let had_secrets = !kept.is_empty() || lookups.record().has_found;
-        if !had_secrets || error.starts_with(helm::TIMED_OUT) || lookups.record().refusal.is_some() {
-            return Err(error);
+        if !had_secrets || error.starts_with(helm::TIMED_OUT) {
+            return Err(failed(error));
         }
         // An error can quote a secret in a form that masking misses. So show the error of a second
         // rendering, which gets no real secrets.
         let lookups = Lookups::new(self.release, result(LookupResult::WithPlaceholders), &may_read);
         let second = self.with(&helm::with_placeholders(&before.config), &given, &lookups).await;
-        Err(second.err().unwrap_or_else(|| ERROR_WITHHELD.into()))
+        Err(second.err().map_or_else(|| PlanError::Invalid(ERROR_WITHHELD.into()), failed))
     }
 
     async fn with(

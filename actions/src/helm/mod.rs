@@ -29,7 +29,7 @@ pub use health::{health, object_names};
 pub(crate) use lookup::{LookupResult, Lookups, changed_since_lookup, with_placeholders};
 pub(crate) use permit::{Permit, change_permit, waiting_place};
 pub(crate) use proxy::ProxyRules;
-pub(crate) use release::{HistoryEntry, Hook, history, objects, parse_objects};
+pub(crate) use release::{HistoryEntry, Hook, UpgradeBase, history, objects, parse_objects};
 pub use release::{Release, Revision, newest, revisions};
 pub(crate) use run::{
     HiddenReads, RenderedChart, TIMED_OUT, change, normalized, render, render_permit, sanitize_error,

@@ -2,7 +2,7 @@
 //! The proxy's address contains a secret, so that no other program on this machine can use it.
 
 use super::lookup::Lookups;
-use super::release::{Release, are_known};
+use super::release::{Release, UpgradeBase, check_revisions};
 use super::snapshots::{LastContent, ReleaseSnapshots, WriteTarget};
 use crate::cluster::{Cluster, ClusterError, is_denied_by_webhook, may_be_stored};
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -41,6 +41,8 @@ pub type RevisionFilter<'a> = &'a (dyn Fn(&Release) -> bool + Sync);
 pub struct ProxyRules<'a> {
     pub may: CallFilter<'a>,
     pub knows: RevisionFilter<'a>,
+    /// `None` unless `helm` runs an approved upgrade.
+    pub base: Option<UpgradeBase>,
     /// The proxy updates them with each write. `None` if `helm` only reads.
     pub snapshots: Option<&'a ReleaseSnapshots>,
     /// Answers the reads of objects while `helm` renders a chart.
@@ -52,6 +54,7 @@ impl ProxyRules<'_> {
     pub const OFFLINE: Self = ProxyRules {
         may: &|_, _, _| Err(StatusCode::FORBIDDEN),
         knows: &|_| false,
+        base: None,
         snapshots: None,
         lookups: None,
     };
@@ -127,7 +130,7 @@ impl ApiProxy {
     async fn pass(
         &self,
         cluster: &Cluster,
-        ProxyRules { may, knows, snapshots, lookups }: ProxyRules<'_>,
+        ProxyRules { may, knows, base, snapshots, lookups }: ProxyRules<'_>,
         request: Request<Incoming>,
     ) -> Result<Response<Body>, Infallible> {
         let (mut parts, body) = request.into_parts();
@@ -190,7 +193,7 @@ impl ApiProxy {
             None => call.await,
         };
         Ok(match answer {
-            Ok(answer) if is_history && answer.status().is_success() => checked(answer, knows).await,
+            Ok(answer) if is_history && answer.status().is_success() => checked(answer, knows, base).await,
             Ok(answer) if deletes && !answer.status().is_success() => self.remember_refusal(answer).await,
             Ok(mut answer) if is_conditional && answer.status() == StatusCode::CONFLICT => {
                 if let Some((_, target)) = write {
@@ -306,15 +309,18 @@ async fn record_write(
 }
 
 /// Returns the response, or an error if `helm` may not use a revision in it.
-async fn checked(answer: Response<Body>, knows: RevisionFilter<'_>) -> Response<Body> {
+async fn checked(
+    answer: Response<Body>,
+    knows: RevisionFilter<'_>,
+    base: Option<UpgradeBase>,
+) -> Response<Body> {
     let (parts, body) = answer.into_parts();
     let Ok(body) = Limited::new(body, LARGEST_HISTORY).collect().await else {
         return refusal(StatusCode::BAD_GATEWAY, "the history of the release is too large");
     };
     let body = body.to_bytes();
-    if !are_known(&body, knows) {
-        let why = "somebody has replaced a revision since Petrel checked it; request the change again";
-        return refusal(StatusCode::CONFLICT, why);
+    if let Err(why) = check_revisions(&body, knows, base) {
+        return refusal(StatusCode::CONFLICT, &why);
     }
     Response::from_parts(parts, Body::from(body.to_vec()))
 }

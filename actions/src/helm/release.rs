@@ -1,6 +1,6 @@
 //! Reads Helm releases from the cluster. Helm stores each revision in a Secret.
 
-use super::names::SUPERSEDED;
+use super::names::{DEPLOYED, SUPERSEDED};
 use crate::cluster::{Cluster, ClusterError, Result, memory_of};
 use crate::compute::run_cpu_bound;
 use crate::json;
@@ -155,15 +155,13 @@ pub struct HistoryEntry {
 pub async fn history(cluster: &Cluster, release: &ObjectRef) -> Result<Vec<HistoryEntry>> {
     let all = revisions(cluster, release.namespace.as_deref(), Some(&release.name)).await?;
     let read = |revision: Revision| async move {
-        let content = match revision.read(cluster).await {
+        let secret = match revision.secret(cluster).await {
             // Helm deletes the oldest revision during an upgrade.
             Err(ClusterError::NotFound { .. }) => return Ok(None),
-            content => content?,
+            secret => secret?,
         };
-        // Helm uses the number in the content, not the one in the name of the Secret.
-        if content.version != revision.number {
-            return Err(revision.unreadable("it contains another number"));
-        }
+        let content = decode(&secret).map_err(|why| revision.unreadable(&why))?;
+        check_labels(&secret, &content).map_err(|message| ClusterError::Unreadable { message })?;
         Ok(Some(HistoryEntry { revision, digest: content.digest() }))
     };
     let found: Vec<_> = stream::iter(all).map(read).buffered(AT_ONCE).try_collect().await?;
@@ -203,7 +201,7 @@ impl Revision {
     }
 
     async fn secret(&self, cluster: &Cluster) -> Result<Value> {
-        let name = format!("sh.helm.release.v1.{}.v{}", self.release, self.number);
+        let name = secret_name(&self.release, self.number);
         cluster.get(&ObjectRef::new("v1", "Secret", Some(&self.namespace), name)).await
     }
 
@@ -225,6 +223,27 @@ impl Revision {
     /// Returns true if a change of the release is in progress or was interrupted.
     pub fn is_pending(&self) -> bool {
         self.status.starts_with("pending")
+    }
+}
+
+fn secret_name(release: &str, number: u32) -> String {
+    format!("sh.helm.release.v1.{release}.v{number}")
+}
+
+/// Fails unless the name and the labels of a Secret describe its content. Petrel chooses revisions
+/// by their labels, but `helm` also by their names and their content. Both must choose the same.
+fn check_labels(secret: &Value, content: &Release) -> std::result::Result<(), String> {
+    let (name, version) = (text(secret, "/metadata/name"), content.version);
+    let agrees = |revision: Revision| {
+        (revision.number, &revision.status) == (version, &content.info.status)
+            && name == secret_name(&revision.release, version)
+    };
+    match secret["metadata"]["labels"]["owner"] == "helm" && Revision::of(secret).is_some_and(agrees) {
+        true => Ok(()),
+        false => Err(format!(
+            "the name or the labels of Secret {name} differ from the revision in it; check who changed \
+             it, and give it the status and version that helm history shows, or delete it if it is a copy"
+        )),
     }
 }
 
@@ -258,20 +277,35 @@ fn has_plain_names(text: &[u8]) -> Option<bool> {
     Some(hooks.iter().chain([&names]).flat_map(FieldNames::keys).all(is_plain))
 }
 
-/// Returns true if the callback `knows` accepts every Helm revision in a response of the API
-/// server. The response is a Secret or a list of Secrets.
-pub(super) fn are_known(response: &[u8], knows: &dyn Fn(&Release) -> bool) -> bool {
-    let Ok(response) = serde_json::from_slice::<Value>(response) else { return false };
-    let is_known = |secret: &Value| {
-        // `helm rollback` chooses a revision by the name of its Secret, not by the number in it.
-        let name = text(secret, "/metadata/name");
-        decode(secret)
-            .is_ok_and(|release| name.ends_with(&format!(".v{}", release.version)) && knows(&release))
+/// The revisions that an approved upgrade depends on.
+#[derive(Clone, Copy)]
+pub struct UpgradeBase {
+    /// The revision that the upgrade replaces. `helm` removes the fields that only this one has.
+    pub replaced: u32,
+    /// The newest revision before the upgrade.
+    pub newest: u32,
+}
+
+/// Fails unless the callback `knows` accepts every Helm revision in a response of the API server.
+/// The response is a Secret or a list of Secrets. A list must also lead `helm` to the `base`.
+pub(super) fn check_revisions(
+    response: &[u8],
+    knows: &dyn Fn(&Release) -> bool,
+    base: Option<UpgradeBase>,
+) -> std::result::Result<(), String> {
+    const REPLACED: &str =
+        "somebody has replaced a revision since Petrel checked it; request the change again";
+    let response: Value = serde_json::from_slice(response).map_err(|_| REPLACED)?;
+    let check = |secret: &Value| {
+        let content = decode(secret).ok().filter(knows).ok_or(REPLACED)?;
+        check_labels(secret, &content).map(|()| (content.info.status == DEPLOYED, content.version))
     };
-    match response.get("items") {
-        Some(secrets) => json::items(secrets).all(is_known),
-        None => is_known(&response),
-    }
+    let Some(secrets) = response.get("items") else { return check(&response).map(drop) };
+    let all = json::items(secrets).map(check).collect::<std::result::Result<Vec<_>, String>>()?;
+    let Some(UpgradeBase { replaced, newest }) = base else { return Ok(()) };
+    // `helm` replaces the newest deployed revision. Without one, it replaces the newest revision.
+    let chosen = all.into_iter().filter(|(_, number)| *number <= newest).max();
+    if chosen.map_or(newest, |(_, number)| number) == replaced { Ok(()) } else { Err(REPLACED.into()) }
 }
 
 type FieldNames = BTreeMap<String, IgnoredAny>;
@@ -327,7 +361,7 @@ impl Release {
             json!([manifest, events, others])
         };
         let hooks: Vec<Value> = self.hooks.iter().map(hook).collect();
-        hex::encode(Sha256::digest(json!([self.manifest, hooks]).to_string()))
+        hex::encode(Sha256::digest(json!([self.manifest, hooks, self.is_server_side()]).to_string()))
     }
 
     /// Returns true if `helm rollback` created this revision, even if it failed.
@@ -424,7 +458,16 @@ mod tests {
         let mut packed = GzEncoder::new(Vec::new(), Compression::default());
         packed.write_all(text.as_bytes()).unwrap();
         let release = BASE64_STANDARD.encode(BASE64_STANDARD.encode(packed.finish().unwrap()));
-        json!({"metadata": {"name": "sh.helm.release.v1.web.v0"}, "data": {"release": release}})
+        json!({"data": {"release": release}})
+    }
+
+    /// Like [`secret`], with the name and the labels that Helm gives it.
+    fn revision(number: u32, status: &str, manifest: &str) -> Value {
+        let content = json!({"version": number, "info": {"status": status}, "manifest": manifest});
+        let labels = json!({"owner": "helm", "name": "web", "version": number.to_string(), "status": status});
+        let mut secret = secret(&content.to_string());
+        secret["metadata"] = json!({"name": secret_name("web", number), "labels": labels});
+        secret
     }
 
     #[test]
@@ -472,21 +515,58 @@ mod tests {
 
     #[test]
     fn helm_gets_no_answer_with_a_revision_that_people_have_not_approved() {
-        let [approved, other] = [r#"{"manifest": "a"}"#, r#"{"manifest": "b"}"#].map(secret);
+        let [approved, other] = ["a", "b"].map(|manifest| revision(1, DEPLOYED, manifest));
+        let with = |pointer: &str, value: Value| {
+            let mut secret = approved.clone();
+            *secret.pointer_mut(pointer).unwrap() = value;
+            secret
+        };
         let list = |secrets: &[&Value]| json!({"kind": "SecretList", "items": secrets});
         for (response, expected) in [
             (approved.clone(), true),
             (other.clone(), false),
-            (secret(r#"{"manifest": "a", "version": 1}"#), false),
+            (with("/metadata/name", "sh.helm.release.v1.web.v2".into()), false),
+            (with("/metadata/name", "copy.v1".into()), false),
+            (with("/metadata/labels/status", "failed".into()), false),
+            (with("/metadata/labels/version", "2".into()), false),
+            (with("/metadata/labels/version", Value::Null), false),
+            (with("/metadata/labels/owner", Value::Null), false),
             (list(&[]), true),
             (list(&[&approved, &approved]), true),
             (list(&[&approved, &other]), false),
             (list(&[&approved, &json!({"data": {}})]), false),
         ] {
-            let found = are_known(response.to_string().as_bytes(), &|release| release.manifest == "a");
-            assert_eq!(found, expected, "{response}");
+            let found = check_revisions(response.to_string().as_bytes(), &|one| one.manifest == "a", None);
+            assert_eq!(found.is_ok(), expected, "{response}");
         }
-        assert!(!are_known(b"k8s\0", &|_| true));
+        assert!(check_revisions(b"k8s\0", &|_| true, None).is_err());
+    }
+
+    #[test]
+    fn helm_gets_no_history_in_which_it_would_replace_another_revision() {
+        for (statuses, replaced, expected) in [
+            (&[SUPERSEDED, DEPLOYED][..], 2, true),
+            (&[DEPLOYED, "failed"], 1, true),
+            (&["failed", "failed", "pending-upgrade"], 2, true),
+            (&[], 2, true),
+            (&[], 1, false),
+            (&[DEPLOYED, "failed"], 2, false),
+            (&[DEPLOYED, DEPLOYED], 1, false),
+            (&["failed"], 2, false),
+        ] {
+            let items = Vec::from_iter(statuses.iter().zip(1..).map(|(status, at)| revision(at, status, "")));
+            let (list, base) = (json!({"items": items}).to_string(), UpgradeBase { replaced, newest: 2 });
+            let found = check_revisions(list.as_bytes(), &|_| true, Some(base));
+            assert_eq!(found.is_ok(), expected, "{statuses:?} {replaced}");
+        }
+    }
+
+    #[test]
+    fn the_digest_of_a_revision_covers_its_apply_method() {
+        assert_ne!(
+            Release { apply_method: "ssa".into(), ..Release::default() }.digest(),
+            Release::default().digest()
+        );
     }
 
     #[test]

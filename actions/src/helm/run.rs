@@ -72,6 +72,19 @@ pub enum HiddenReads {
     InOtherNamespaces(usize),
 }
 
+impl HiddenReads {
+    /// Explains the refusal if there are more hidden reads than `helm` itself has made.
+    pub fn why_too_many(self, by_helm: usize) -> Option<&'static str> {
+        match self {
+            HiddenReads::Everywhere(count) => (count > by_helm).then_some(
+                "the chart reads objects of the cluster with `lookup`; only `lookup = true` in its [[chart]] allows that",
+            ),
+            HiddenReads::InOtherNamespaces(count) => (count > by_helm)
+                .then_some("the chart reads another namespace with `lookup`; it may read only that of its release"),
+        }
+    }
+}
+
 /// Waits for a person's permit to call [`render`] or [`normalized`]. Dropping the result releases
 /// the permit. Returns `None` after a timeout.
 pub async fn render_permit(person: &Person) -> Option<impl Sized> {
@@ -111,7 +124,8 @@ pub async fn render(
         _ => Err(StatusCode::FORBIDDEN),
     };
     // Any revision is acceptable, because the chart gets nothing from it.
-    let rules = ProxyRules { may: &may, knows: &|_| true, snapshots: None, lookups: Some(lookups) };
+    let rules =
+        ProxyRules { may: &may, knows: &|_| true, base: None, snapshots: None, lookups: Some(lookups) };
     let options =
         ["--values", &values_path, "--dry-run=server", "--output", "json", "--skip-schema-validation"]
             .map(String::from);
@@ -121,7 +135,16 @@ pub async fn render(
     if let Some(why) = &lookups.record().refusal {
         return Err(why.clone());
     }
-    let rendered = Release::parse(&printed?);
+    let hidden_reads = match chart.may_look_up {
+        true => HiddenReads::InOtherNamespaces(lookups.record().hidden),
+        false => HiddenReads::Everywhere(lookups.record().hidden),
+    };
+    // `helm` makes its own reads after the templates, so the reads of a failed template are lookups.
+    let with_cause = |error: String| match hidden_reads.why_too_many(0) {
+        Some(why) if error.contains("/templates/") => format!("{why}. Then it fails: {error}"),
+        _ => error,
+    };
+    let rendered = Release::parse(&printed.map_err(with_cause)?);
     let mut rendered = rendered.map_err(|why| format!("cannot read the rendered release: {why}"))?;
     check_values(cluster, &rendered).await?;
     rendered.definitions = String::from_utf8_lossy(&definitions).into_owned();
@@ -129,12 +152,7 @@ pub async fn render(
     check_places(&release)?;
     let mut stored = approved(&release);
     check_sizes(&stored)?;
-    let record = lookups.record();
-    stored["lookups"] = json!(record.versions);
-    let hidden_reads = match chart.may_look_up {
-        true => HiddenReads::InOtherNamespaces(record.hidden),
-        false => HiddenReads::Everywhere(record.hidden),
-    };
+    stored["lookups"] = json!(lookups.record().versions);
     Ok(RenderedChart { chart: stored, hidden_reads: Some(hidden_reads), release })
 }
 

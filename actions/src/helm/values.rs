@@ -17,6 +17,7 @@ const LARGEST_VALUES: usize = 8 << 20;
 /// Tells people what [`may_become_template`] finds.
 const TEMPLATE_SYNTAX: &str = r"{{, \, !!, !<, %TAG, <no value> or a { at the end";
 
+const WRITE_AGAIN: &str = "write these values below the command again";
 /// The characters that a plain text can have after its first one, apart from letters and digits.
 const PLAIN_PUNCTUATION: &str = "-_./:@+=?&~";
 
@@ -29,7 +30,10 @@ pub async fn read_values(
     if set.is_empty() && file.is_empty() {
         return Ok(json!({}));
     }
-    given_values(cluster, &set_options(set.iter()), file).await.map_err(without_values)
+    // Apply the nulls first. Otherwise `a[0]=null` could hide `a[00]=x` from the checks, although
+    // `values_for_helm` repeats `a[00]=x`.
+    let options = [set_options(set, is_null), set_options(set, |value| !is_null(value))].concat();
+    given_values(cluster, &options, file).await.map_err(without_values)
 }
 
 /// Returns the options and the file that give a chart the stored values and those of the request.
@@ -46,11 +50,17 @@ pub fn values_for_helm(
         .ok_or("the values are too large or too deeply nested")?;
     // Repeat `--set`, because `helm` reads the numbers in a file as floats, and prints 20270104 as
     // `2.0270104e+07`. A repeated `null` would also remove the chart's default.
-    Ok((set_options(set.iter().filter(|(_, value)| !value.eq_ignore_ascii_case("null"))), file))
+    Ok((set_options(set, |value| !is_null(value)), file))
 }
 
-fn set_options<'a>(set: impl Iterator<Item = (&'a String, &'a String)>) -> Vec<String> {
-    set.flat_map(|(name, value)| ["--set".to_string(), format!("{name}={value}")]).collect()
+/// Returns the options `--set` for the values that pass a test.
+fn set_options(set: &BTreeMap<String, String>, test: impl Fn(&str) -> bool) -> Vec<String> {
+    let chosen = set.iter().filter(|(_, value)| test(value));
+    chosen.flat_map(|(name, value)| ["--set".to_string(), format!("{name}={value}")]).collect()
+}
+
+fn is_null(value: &str) -> bool {
+    value.eq_ignore_ascii_case("null")
 }
 
 /// Merges values like `helm upgrade --reset-then-reuse-values`. A given null removes a stored value.
@@ -100,6 +110,13 @@ pub fn protect_secrets(chart: &HelmChart, before: &Release, given: &Value) -> Re
         (None, _) => "an uploaded chart could read the stored secrets".into(),
         (name, _) if name != before.chart.metadata["name"].as_str() => {
             "another chart could read the stored secrets".into()
+        }
+        (_, Some(why)) if chart.may_look_up => {
+            return Err(format!(
+                "the chart gets stored secrets, so {why}. If the chart calls lookup, use plain Helm. \
+                 If not, {WRITE_AGAIN}: {}",
+                kept.join(", ")
+            ));
         }
         (_, Some(why)) => format!("the chart gets stored secrets, so {why}"),
         (_, None) => return Ok(kept),
@@ -167,7 +184,7 @@ fn find_text(values: &Value, test: impl Fn(&str) -> bool + Copy) -> Option<Strin
 }
 
 fn write_again(why: &str, names: &[String]) -> String {
-    format!("{why}; write these values below the command again: {}", names.join(", "))
+    format!("{why}; {WRITE_AGAIN}: {}", names.join(", "))
 }
 
 /// Returns the names of the secrets that an upgrade keeps, such as `database.password`.

@@ -36,6 +36,13 @@ pub(super) struct HelmStep<'a> {
     pub deletes: &'a [ObjectRef],
 }
 
+/// Returns `None` unless the step is an upgrade. Its undo names the revision that it replaces.
+fn upgrade_base(step: &HelmStep<'_>, undo: &[Step]) -> Option<helm::UpgradeBase> {
+    let Some(Step::Helm { command: rollback, .. }) = undo.first() else { return None };
+    let replaced = rollback.get(1)?.parse().ok()?;
+    (step.arguments[0] == "upgrade").then_some(helm::UpgradeBase { replaced, newest: step.revision })
+}
+
 /// The result of [`Attempt::read_with_retries`].
 pub(super) enum ReadOutcome<T> {
     Read(T),
@@ -277,8 +284,9 @@ impl Attempt<'_> {
         };
         let accepts =
             |content: &Release| is_approved_revision(&self.plan().steps, &self.plan().undo, content);
+        let base = upgrade_base(step, &self.plan().undo);
         let rules =
-            ProxyRules { may: &authorize, knows: &accepts, snapshots: Some(snapshots), lookups: None };
+            ProxyRules { may: &authorize, knows: &accepts, base, snapshots: Some(snapshots), lookups: None };
         let ended = helm::change(as_requester, rules, release, arguments, chart, &step.key).await;
         match (snapshots.why_stopped(), ended) {
             (Some(why), _) => HelmExit::Stopped(why),

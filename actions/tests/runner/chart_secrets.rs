@@ -141,9 +141,24 @@ async fn a_chart_gets_no_values_of_a_revision_that_petrel_has_not_checked() {
         secret["metadata"]["labels"]["status"] = status.into();
         helm.env.practice.apply(secret);
     }
-    let steal = helm.upload("2.0.0", r#"{{ fail (.Values.password | default "abc" | b32enc) }}"#).await;
+    let steal = helm.upload("2.0.0", "{{ fail (b32enc .Values.password) }}").await;
     let why = refused(upgrade(&helm.env, &steal, "").await);
-    assert!(why.contains("MFRGG===") && !why.contains(ENCODED), "{why}");
+    assert!(
+        why.contains("the labels of Secret sh.helm.release.v1.web.v2 differ") && !why.contains(ENCODED),
+        "{why}"
+    );
+}
+
+#[tokio::test]
+async fn a_null_cannot_hide_a_template_from_the_checks() {
+    let Some(helm) = Helm::new("chart_secrets_null").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    serve(&helm, &LEVEL.replace("info", "{{ tpl (toJson .Values.list) . | quote }}")).await(false);
+    install(&helm, &format!("password: {SECRET}")).await;
+    let set = json!({"list[00]": "x{{ b32enc .Values.password }}", "list[0]": "null"});
+    let why =
+        refused(submit(&helm.env, "helm-upgrade", "ann", json!({"chart": "repo/web", "set": set})).await);
+    assert!(why.contains("list must be one word"), "{why}");
 }
 
 #[tokio::test]
@@ -187,6 +202,30 @@ async fn values_cannot_uncover_an_object_from_lookup() {
     for (image, expected) in [("wrong", "wrong image for"), ("'? x'", "image must be one word")] {
         let why = refused(request_install(&helm, &format!("image: {image}")).await);
         assert!(why.contains(expected) && !why.contains(ENCODED), "{why}");
+    }
+}
+
+#[tokio::test]
+async fn a_chart_that_fails_without_lookup_names_the_setting() {
+    let Some(helm) = Helm::new("chart_secrets_setting").await else { return };
+    set_password(&helm, SECRET);
+    let demands = r#"{{ if not (lookup "v1" "Secret" "shop" "db") }}{{ fail "no password" }}{{ end }}"#;
+    serve(&helm, demands).await(false);
+    let why = refused(request_install(&helm, "").await);
+    assert!(why.contains("lookup = true") && why.ends_with("no password"), "{why}");
+}
+
+#[tokio::test]
+async fn a_refusal_names_the_stored_secrets_and_advice_that_works() {
+    let Some(helm) = Helm::new("chart_secrets_names").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let allow = serve(&helm, LEVEL).await;
+    allow(false);
+    install(&helm, "postgresql: {password: postgresql}").await;
+    for lookup in [false, true] {
+        allow(lookup);
+        let why = refused(upgrade(&helm.env, "repo/web", "image: 25%").await);
+        assert!(why.ends_with("again: postgresql.password") && why.contains("plain Helm") == lookup, "{why}");
     }
 }
 

@@ -149,7 +149,9 @@ impl Helm {
             self.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision")
         });
         web["data"] = other["data"].take();
+        let status = web["metadata"]["labels"]["status"].as_str().expect("a status").to_string();
         self.env.practice.apply(web);
+        self.mark(1, &status);
     }
 
     /// Changes the stored manifest of a revision of the release `web`.

@@ -105,12 +105,8 @@ async fn the_repetition_of_a_failed_upgrade_checks_the_pods_of_a_workload_withou
 
 /// Gives the two revisions of `web` the states that a failed upgrade leaves.
 fn mark_upgrade_as_failed(helm: &Helm) {
-    for (number, status) in [(1, "deployed"), (2, "failed")] {
-        let name = format!("sh.helm.release.v1.web.v{number}");
-        let mut revision = helm.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision");
-        revision["metadata"]["labels"]["status"] = status.into();
-        helm.env.practice.apply(revision);
-    }
+    helm.mark(1, "deployed");
+    helm.mark(2, "failed");
 }
 
 #[tokio::test]
