@@ -148,33 +148,11 @@ async fn ask_for_reason(
 
 /// Returns the card that says why the command `canonical` has no plan.
 fn no_plan_card(app: &App, target: &Target, canonical: &str, why: String) -> Card {
-    let (title, text) = title_and_text(why);
     Card {
         guard: Access::describe(target).into(),
-        text: Some(text),
+        text: Some("Nothing was changed.".into()),
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
         footer: Some(literal(canonical)),
-        ..Card::titled(Tone::Bad, title)
-    }
-}
-
-/// Puts a long reason into the text, because chats cut a long title and so lose the advice.
-fn title_and_text(why: String) -> (String, String) {
-    const LONGEST_TITLE: usize = 200;
-    if why.chars().count() <= LONGEST_TITLE {
-        return (why, "Nothing was changed.".into());
-    }
-    ("Cannot plan this change".into(), format!("Nothing was changed: {}", why.replace('\n', " ")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_reason_is_not_the_title() {
-        assert_eq!(title_and_text("no chart".into()).0, "no chart");
-        let (title, text) = title_and_text(format!("{}; try this", "long ".repeat(50)));
-        assert!(title == "Cannot plan this change" && text.ends_with("; try this"), "{text}");
+        ..Card::titled(Tone::Bad, why)
     }
 }

@@ -157,6 +157,11 @@ fn describe(
     if let Some(link) = card.link.as_deref().map(address).filter(|link| !is_linkable(link)) {
         description.add(|left| if length(&link) <= left { link } else { String::new() });
     }
+    // The title of an error can be long, and end with advice. So repeat a title that does not fit.
+    let title = quoted(&card.title);
+    if card.tone == Tone::Bad && length(&line(&title, usize::MAX)) > TITLE {
+        description.add(|left| line(&title, left.min(TEXT)));
+    }
     if let Some(text) = &card.text {
         *cut |= description.is_full();
         description.add(|left| fitted(markdown, text, left.min(TEXT), cut));

@@ -227,3 +227,11 @@ fn a_command_that_is_too_long_for_a_button_is_shown_as_text() {
     let description = message["embeds"][0]["description"].as_str().unwrap();
     assert!(description.contains(&format!("{command} --why")), "{description}");
 }
+
+#[test]
+fn the_end_of_a_long_error_stays_visible() {
+    let card = Card::titled(Tone::Bad, format!("{}so type `approve 1f`", "long ".repeat(60)));
+    let message = message(&card, &str::to_string);
+    let description = message["embeds"][0]["description"].as_str().expect("a description");
+    assert!(description.ends_with("so type “approve 1f”"), "{description}");
+}
