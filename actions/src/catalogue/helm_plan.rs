@@ -249,9 +249,7 @@ async fn upgrade(
     let before = &installed.content;
     // Petrel passes the stored values itself. `helm` chooses the revision whose values it reuses
     // by other rules, and could choose one that Petrel has not checked.
-    let mut arguments = vec!["upgrade".to_string()];
-    arguments.extend(force_conflicts_flag(before));
-    arguments.push("--reset-values".into());
+    let arguments = with_method(&["upgrade", "--reset-values"], ApplyMethod::of(before));
     let RenderedChart { release: after, chart, hidden_reads } =
         render(context, release, &arguments, before).await?;
     let (from, to) = (before.chart_name(), after.chart_name());
@@ -262,8 +260,8 @@ async fn upgrade(
         chart,
         after: Some(after),
         hidden_reads,
-        apply_method: if before.is_server_side() { ApplyMethod::ServerSide } else { ApplyMethod::ClientSide },
-        undo_arguments: Some(rollback_arguments(installed.number, before)),
+        apply_method: ApplyMethod::of(before),
+        undo_arguments: Some(rollback_arguments(installed.number, ApplyMethod::of(before))),
     })
 }
 
@@ -297,15 +295,16 @@ async fn rollback(
     };
     let to = entry.revision.number;
     let after = read_revision(context, entry).await?;
-    let is_server_side = installed.content.is_server_side() && after.is_server_side();
+    // A dry run cannot predict a switch to server-side apply, which changes the owners of fields.
+    let method = ApplyMethod::of(if after.is_server_side() { &installed.content } else { &after });
     Ok(ReleaseChange {
         summary: format!("roll back release {} to revision {to} ({})", release.name, after.chart_name()),
-        arguments: rollback_arguments(to, &after),
+        arguments: rollback_arguments(to, method),
         chart: Value::Null,
         after: Some(after),
         hidden_reads: None,
-        apply_method: if is_server_side { ApplyMethod::ServerSide } else { ApplyMethod::ClientSide },
-        undo_arguments: Some(rollback_arguments(installed.number, &installed.content)),
+        apply_method: method,
+        undo_arguments: Some(rollback_arguments(installed.number, ApplyMethod::of(&installed.content))),
     })
 }
 
@@ -331,17 +330,18 @@ fn uninstall(release: &ObjectRef, installed: &Installed, skips_hooks: bool) -> R
     }
 }
 
-fn rollback_arguments(revision: u32, content: &Release) -> Vec<String> {
-    let mut arguments = vec!["rollback".to_string(), revision.to_string()];
-    arguments.extend(force_conflicts_flag(content));
-    arguments
+fn rollback_arguments(revision: u32, method: ApplyMethod) -> Vec<String> {
+    with_method(&["rollback", &revision.to_string()], method)
 }
 
-/// Returns `--force-conflicts` for releases with server-side apply.
-/// Without this flag, Helm would fail if another tool has changed a field.
-/// Overwriting such changes is correct, because people have approved the new values.
-fn force_conflicts_flag(content: &Release) -> Option<String> {
-    content.is_server_side().then(|| "--force-conflicts".to_string())
+/// Adds the method that the plan assumes. `helm` would otherwise read it from a stored revision.
+fn with_method(arguments: &[&str], method: ApplyMethod) -> Vec<String> {
+    let flags: &[&str] = match method {
+        // Overwrite the fields that other tools have changed, because people have approved that.
+        ApplyMethod::ServerSide => &["--server-side=true", "--force-conflicts"],
+        ApplyMethod::ClientSide => &["--server-side=false"],
+    };
+    arguments.iter().chain(flags).map(ToString::to_string).collect()
 }
 
 #[cfg(test)]

@@ -35,6 +35,13 @@ pub enum ApplyMethod {
     ClientSide,
 }
 
+impl ApplyMethod {
+    /// Returns the method with which `helm` has applied a revision.
+    pub fn of(revision: &Release) -> ApplyMethod {
+        if revision.is_server_side() { ApplyMethod::ServerSide } else { ApplyMethod::ClientSide }
+    }
+}
+
 /// Manifests by the object that they describe.
 pub type Objects = BTreeMap<ObjectRef, Value>;
 

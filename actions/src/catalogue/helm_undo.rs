@@ -54,7 +54,7 @@ pub async fn predict_undo(
     stored_manifests: &Objects,
     command: UndoneCommand<'_>,
 ) -> Result<Vec<ObjectChange>> {
-    let method = if stored.is_server_side() { ApplyMethod::ServerSide } else { ApplyMethod::ClientSide };
+    let method = ApplyMethod::of(stored);
     let mut pairs = pair_manifests(command.manifests, stored_manifests);
     // Skip deletions, because an undo can delete only objects that the command creates. Also skip
     // objects for which the undo repeats the call of the command.

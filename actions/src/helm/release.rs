@@ -62,6 +62,8 @@ pub struct Revision {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Release {
+    pub name: String,
+    pub namespace: String,
     /// The number of the revision.
     pub version: u32,
     pub info: Info,
@@ -236,6 +238,7 @@ fn check_labels(secret: &Value, content: &Release) -> std::result::Result<(), St
     let (name, version) = (text(secret, "/metadata/name"), content.version);
     let agrees = |revision: Revision| {
         (revision.number, &revision.status) == (version, &content.info.status)
+            && (&revision.namespace, &revision.release) == (&content.namespace, &content.name)
             && name == secret_name(&revision.release, version)
     };
     match secret["metadata"]["labels"]["owner"] == "helm" && Revision::of(secret).is_some_and(agrees) {
@@ -268,13 +271,13 @@ fn unpack(secret: &Value) -> Option<Vec<u8>> {
     Some(text)
 }
 
-/// Returns false if a field name has capital letters.
-/// Helm ignores the case, so it would also read a second manifest from `Manifest`.
+/// Returns false if a field name has other letters than `a` to `z`. Helm ignores the case, so it
+/// would also read a second manifest from `Manifest`, and a second status from `ſtatus`.
 fn has_plain_names(text: &[u8]) -> Option<bool> {
     let names = serde_json::from_slice::<FieldNames>(text).ok()?;
-    let hooks = serde_json::from_slice::<HookNames>(text).ok()?.hooks;
+    let InnerNames { info, hooks } = serde_json::from_slice(text).ok()?;
     let is_plain = |name: &String| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
-    Some(hooks.iter().chain([&names]).flat_map(FieldNames::keys).all(is_plain))
+    Some(hooks.iter().chain([&names, &info]).flat_map(FieldNames::keys).all(is_plain))
 }
 
 /// The revisions that an approved upgrade depends on.
@@ -312,7 +315,8 @@ type FieldNames = BTreeMap<String, IgnoredAny>;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct HookNames {
+struct InnerNames {
+    info: FieldNames,
     hooks: Vec<FieldNames>,
 }
 
@@ -361,7 +365,7 @@ impl Release {
             json!([manifest, events, others])
         };
         let hooks: Vec<Value> = self.hooks.iter().map(hook).collect();
-        hex::encode(Sha256::digest(json!([self.manifest, hooks, self.is_server_side()]).to_string()))
+        hex::encode(Sha256::digest(json!([self.manifest, hooks]).to_string()))
     }
 
     /// Returns true if `helm rollback` created this revision, even if it failed.
@@ -463,10 +467,11 @@ mod tests {
 
     /// Like [`secret`], with the name and the labels that Helm gives it.
     fn revision(number: u32, status: &str, manifest: &str) -> Value {
-        let content = json!({"version": number, "info": {"status": status}, "manifest": manifest});
+        let content =
+            json!({"name": "web", "version": number, "info": {"status": status}, "manifest": manifest});
         let labels = json!({"owner": "helm", "name": "web", "version": number.to_string(), "status": status});
         let mut secret = secret(&content.to_string());
-        secret["metadata"] = json!({"name": secret_name("web", number), "labels": labels});
+        secret["metadata"] = json!({"name": secret_name("web", number), "namespace": "", "labels": labels});
         secret
     }
 
@@ -516,6 +521,8 @@ mod tests {
     #[test]
     fn helm_gets_no_answer_with_a_revision_that_people_have_not_approved() {
         let [approved, other] = ["a", "b"].map(|manifest| revision(1, DEPLOYED, manifest));
+        let of_other_release =
+            secret(r#"{"name": "db", "version": 1, "info": {"status": "deployed"}, "manifest": "a"}"#);
         let with = |pointer: &str, value: Value| {
             let mut secret = approved.clone();
             *secret.pointer_mut(pointer).unwrap() = value;
@@ -526,6 +533,8 @@ mod tests {
             (approved.clone(), true),
             (other.clone(), false),
             (with("/metadata/name", "sh.helm.release.v1.web.v2".into()), false),
+            (with("/metadata/namespace", "other".into()), false),
+            (with("/data", of_other_release["data"].clone()), false),
             (with("/metadata/name", "copy.v1".into()), false),
             (with("/metadata/labels/status", "failed".into()), false),
             (with("/metadata/labels/version", "2".into()), false),
@@ -562,20 +571,13 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_of_a_revision_covers_its_apply_method() {
-        assert_ne!(
-            Release { apply_method: "ssa".into(), ..Release::default() }.digest(),
-            Release::default().digest()
-        );
-    }
-
-    #[test]
     fn a_release_that_helm_would_read_in_another_way_is_refused() {
         let read = |text: &str| decode(&secret(text));
         assert_eq!(read(r#"{"manifest": "a", "apply_method": "ssa"}"#).unwrap().manifest, "a");
         for text in [
             r#"{"manifest": "a", "Manifest": "b"}"#,
             r#"{"manifest": "a", "manifest": "b"}"#,
+            r#"{"info": {"status": "failed", "ſtatus": "deployed"}}"#,
             r#"{"hooks": [{"manifest": "a", "MANIFEST": "b"}]}"#,
         ] {
             assert!(read(text).is_err(), "{text}");

@@ -151,6 +151,7 @@ impl Helm {
         web["data"] = other["data"].take();
         let status = web["metadata"]["labels"]["status"].as_str().expect("a status").to_string();
         self.env.practice.apply(web);
+        self.forge_field(1, "/name", |_| "web".into());
         self.mark(1, &status);
     }
 
@@ -336,6 +337,23 @@ async fn a_rollback_whose_manifests_somebody_has_replaced_needs_another_approval
     let _runner = helm.env.runner("w2").await;
     helm.env.end(id).await;
     assert_eq!(helm.env.view(id).await.request.revision, 2, "people see the new plan");
+}
+
+#[tokio::test]
+async fn a_rollback_uses_the_apply_method_that_its_plan_assumes() {
+    let Some(helm) = Helm::new("release_method").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let [first, second] = [LEVEL.into(), LEVEL.replace("info", "debug, LOGIN: required")];
+    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", &first).await)).await;
+    helm.succeeds(&format!("helm-upgrade web {}", helm.upload("2.0.0", &second).await)).await;
+    helm.forge_field(2, "/apply_method", |_| "csa".into());
+    helm.forge_manifest(2, |manifest| manifest.replace("LOGIN", "OTHER"));
+    let id = helm.env.ask("helm-rollback web --to 1").await;
+    helm.env.ends(id, RequestState::Succeeded).await;
+    let diff = helm.env.view(id).await.request.plan.diff.clone();
+    assert!(!diff.contains("-  LOGIN"), "{diff}");
+    let live = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("the object");
+    assert_eq!(live["data"], serde_json::json!({"LEVEL": "info", "LOGIN": "required"}));
 }
 
 #[tokio::test]
