@@ -116,14 +116,26 @@ pub async fn revisions(
     namespace: Option<&str>,
     release: Option<&str>,
 ) -> Result<Vec<Revision>> {
+    Ok(newest_first(&list_secrets(cluster, namespace, release).await?))
+}
+
+/// Returns the metadata of the Secrets in which Helm stores one or all releases.
+async fn list_secrets(
+    cluster: &Cluster,
+    namespace: Option<&str>,
+    release: Option<&str>,
+) -> Result<Vec<Value>> {
     let release = release.map(|name| format!(",name={name}")).unwrap_or_default();
-    let secrets = cluster
+    cluster
         .list_metadata("v1", "Secret", namespace, &format!("owner=helm{release}"), MAX_REVISIONS)
         .await
-        .map_err(|error| explain_missing_right(error, namespace, cluster.user().is_some()))?;
+        .map_err(|error| explain_missing_right(error, namespace, cluster.user().is_some()))
+}
+
+fn newest_first(secrets: &[Value]) -> Vec<Revision> {
     let mut all: Vec<Revision> = secrets.iter().filter_map(Revision::of).collect();
     all.sort_by(|a, b| (&a.namespace, &a.release, b.number).cmp(&(&b.namespace, &b.release, a.number)));
-    Ok(all)
+    all
 }
 
 /// Replaces the cluster's refusal to list Secrets with a text that says what to do.
@@ -155,7 +167,10 @@ pub struct HistoryEntry {
 /// Returns the revisions of a release with the digests of their content, the newest first.
 /// Does not return the content, because a long history would need too much memory.
 pub async fn history(cluster: &Cluster, release: &ObjectRef) -> Result<Vec<HistoryEntry>> {
-    let all = revisions(cluster, release.namespace.as_deref(), Some(&release.name)).await?;
+    let secrets = list_secrets(cluster, release.namespace.as_deref(), Some(&release.name)).await?;
+    if let Some(secret) = secrets.iter().find(|secret| revision_with_name(secret).is_none()) {
+        return Err(ClusterError::Unreadable { message: wrong_labels(secret) });
+    }
     let read = |revision: Revision| async move {
         let secret = match revision.secret(cluster).await {
             // Helm deletes the oldest revision during an upgrade.
@@ -166,7 +181,8 @@ pub async fn history(cluster: &Cluster, release: &ObjectRef) -> Result<Vec<Histo
         check_labels(&secret, &content).map_err(|message| ClusterError::Unreadable { message })?;
         Ok(Some(HistoryEntry { revision, digest: content.digest() }))
     };
-    let found: Vec<_> = stream::iter(all).map(read).buffered(AT_ONCE).try_collect().await?;
+    let found: Vec<_> =
+        stream::iter(newest_first(&secrets)).map(read).buffered(AT_ONCE).try_collect().await?;
     Ok(found.into_iter().flatten().collect())
 }
 
@@ -235,19 +251,29 @@ fn secret_name(release: &str, number: u32) -> String {
 /// Fails unless the name and the labels of a Secret describe its content. Petrel chooses revisions
 /// by their labels, but `helm` also by their names and their content. Both must choose the same.
 fn check_labels(secret: &Value, content: &Release) -> std::result::Result<(), String> {
-    let (name, version) = (text(secret, "/metadata/name"), content.version);
     let agrees = |revision: Revision| {
-        (revision.number, &revision.status) == (version, &content.info.status)
+        (revision.number, &revision.status) == (content.version, &content.info.status)
             && (&revision.namespace, &revision.release) == (&content.namespace, &content.name)
-            && name == secret_name(&revision.release, version)
     };
-    match secret["metadata"]["labels"]["owner"] == "helm" && Revision::of(secret).is_some_and(agrees) {
-        true => Ok(()),
-        false => Err(format!(
-            "the name or the labels of Secret {name} differ from the revision in it; check who changed \
-             it, and give it the status and version that helm history shows, or delete it if it is a copy"
-        )),
+    let is_of_helm = secret["metadata"]["labels"]["owner"] == "helm";
+    if is_of_helm && revision_with_name(secret).is_some_and(agrees) {
+        Ok(())
+    } else {
+        Err(wrong_labels(secret))
     }
+}
+
+/// Returns the revision in the labels of a Secret, or `None` if the Secret has another name.
+fn revision_with_name(secret: &Value) -> Option<Revision> {
+    Revision::of(secret).filter(|one| secret["metadata"]["name"] == secret_name(&one.release, one.number))
+}
+
+fn wrong_labels(secret: &Value) -> String {
+    format!(
+        "the name or the labels of Secret {} differ from the revision in it; check who changed it, \
+         and give it the status and version that helm history shows, or delete it if it is a copy",
+        text(secret, "/metadata/name")
+    )
 }
 
 /// Decodes a release from a Secret. The error says what is wrong, and quotes nothing.

@@ -357,6 +357,20 @@ async fn a_rollback_uses_the_apply_method_that_its_plan_assumes() {
 }
 
 #[tokio::test]
+async fn a_copy_of_a_revision_is_refused_before_people_vote() {
+    let Some(helm) = Helm::new("release_copy").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", LEVEL).await)).await;
+    let mut copy =
+        helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v1").unwrap();
+    let labels = copy["metadata"]["labels"].take();
+    copy["metadata"] = serde_json::json!({"name": "backup", "namespace": NAMESPACE, "labels": labels});
+    helm.env.practice.apply(copy);
+    let refused = helm.env.refused("helm-uninstall web").await;
+    assert!(refused.contains("Secret backup differ from the revision"), "{refused}");
+}
+
+#[tokio::test]
 async fn the_plan_for_a_release_does_not_fit_a_new_installation_of_it() {
     let Some(helm) = Helm::new("release_reinstalled").await else { return };
     let _runner = helm.env.runner("w1").await;
