@@ -11,6 +11,7 @@
 mod chart;
 mod fetch;
 mod health;
+mod history;
 mod lookup;
 pub(crate) mod names;
 mod permit;
@@ -26,10 +27,11 @@ mod values;
 pub(crate) use chart::{contains, has_definitions, release as approved_release, removed_by_uninstall};
 pub(crate) use fetch::{FetchError, HelmChart, fetch};
 pub use health::{health, object_names};
+pub(crate) use history::{HistoryEntry, UpgradeBase, history};
 pub(crate) use lookup::{LookupResult, Lookups, changed_since_lookup, with_placeholders};
 pub(crate) use permit::{Permit, change_permit, waiting_place};
 pub(crate) use proxy::ProxyRules;
-pub(crate) use release::{HistoryEntry, Hook, UpgradeBase, history, objects, parse_objects};
+pub(crate) use release::{Hook, objects, parse_objects};
 pub use release::{Release, Revision, newest, revisions};
 pub(crate) use run::{
     HiddenReads, RenderedChart, TIMED_OUT, change, normalized, render, render_permit, sanitize_error,

@@ -1,8 +1,9 @@
 //! A local proxy through which `helm` reaches the API server.
 //! The proxy's address contains a secret, so that no other program on this machine can use it.
 
+use super::history::{UpgradeBase, check_revisions};
 use super::lookup::Lookups;
-use super::release::{Release, UpgradeBase, check_revisions};
+use super::release::Release;
 use super::snapshots::{LastContent, ReleaseSnapshots, WriteTarget};
 use crate::cluster::{Cluster, ClusterError, is_denied_by_webhook, may_be_stored};
 use futures::{StreamExt, stream::FuturesUnordered};

@@ -1,6 +1,6 @@
 //! Reads Helm releases from the cluster. Helm stores each revision in a Secret.
 
-use super::names::{DEPLOYED, SUPERSEDED};
+use super::names::SUPERSEDED;
 use crate::cluster::{Cluster, ClusterError, Result, memory_of};
 use crate::compute::run_cpu_bound;
 use crate::json;
@@ -9,7 +9,6 @@ use crate::yaml::{MAX_ALIASED, MAX_ANCHORED, expanded_size, parse_problem, witho
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use flate2::read::GzDecoder;
-use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use ledger::ObjectRef;
 use serde::de::IgnoredAny;
@@ -38,8 +37,6 @@ const MAX_MANIFEST_MEMORY: usize = 40 << 20;
 const MAX_DOCUMENTS: usize = 10_000;
 /// Maximum number of revisions in a list. Helm keeps ten of each release.
 const MAX_REVISIONS: u32 = 10_000;
-/// How many revisions are read at the same time.
-const AT_ONCE: usize = 8;
 /// The chart annotation that identifies the step which has applied the chart.
 pub(super) const STEP: &str = "petrel.dev/step";
 /// The default deletion policy of hooks. `helm` deletes the old object before it creates a new one.
@@ -120,7 +117,7 @@ pub async fn revisions(
 }
 
 /// Returns the metadata of the Secrets in which Helm stores one or all releases.
-async fn list_secrets(
+pub(super) async fn list_secrets(
     cluster: &Cluster,
     namespace: Option<&str>,
     release: Option<&str>,
@@ -132,7 +129,7 @@ async fn list_secrets(
         .map_err(|error| explain_missing_right(error, namespace, cluster.user().is_some()))
 }
 
-fn newest_first(secrets: &[Value]) -> Vec<Revision> {
+pub(super) fn newest_first(secrets: &[Value]) -> Vec<Revision> {
     let mut all: Vec<Revision> = secrets.iter().filter_map(Revision::of).collect();
     all.sort_by(|a, b| (&a.namespace, &a.release, b.number).cmp(&(&b.namespace, &b.release, a.number)));
     all
@@ -156,34 +153,6 @@ fn explain_missing_right(error: ClusterError, namespace: Option<&str>, impersona
     let message =
         format!("{who} may not list Secrets in {place}, where Helm keeps its releases. {advice}{narrower}");
     ClusterError::Forbidden { message }
-}
-
-/// A revision of a release, with the digest of its content.
-pub struct HistoryEntry {
-    pub revision: Revision,
-    pub digest: String,
-}
-
-/// Returns the revisions of a release with the digests of their content, the newest first.
-/// Does not return the content, because a long history would need too much memory.
-pub async fn history(cluster: &Cluster, release: &ObjectRef) -> Result<Vec<HistoryEntry>> {
-    let secrets = list_secrets(cluster, release.namespace.as_deref(), Some(&release.name)).await?;
-    if let Some(secret) = secrets.iter().find(|secret| revision_with_name(secret).is_none()) {
-        return Err(ClusterError::Unreadable { message: wrong_labels(secret) });
-    }
-    let read = |revision: Revision| async move {
-        let secret = match revision.secret(cluster).await {
-            // Helm deletes the oldest revision during an upgrade.
-            Err(ClusterError::NotFound { .. }) => return Ok(None),
-            secret => secret?,
-        };
-        let content = decode(&secret).map_err(|why| revision.unreadable(&why))?;
-        check_labels(&secret, &content).map_err(|message| ClusterError::Unreadable { message })?;
-        Ok(Some(HistoryEntry { revision, digest: content.digest() }))
-    };
-    let found: Vec<_> =
-        stream::iter(newest_first(&secrets)).map(read).buffered(AT_ONCE).try_collect().await?;
-    Ok(found.into_iter().flatten().collect())
 }
 
 pub async fn newest(cluster: &Cluster, release: &ObjectRef) -> Result<Option<Revision>> {
@@ -218,12 +187,12 @@ impl Revision {
             .map_err(|why| self.unreadable(&why))
     }
 
-    async fn secret(&self, cluster: &Cluster) -> Result<Value> {
+    pub(super) async fn secret(&self, cluster: &Cluster) -> Result<Value> {
         let name = secret_name(&self.release, self.number);
         cluster.get(&ObjectRef::new("v1", "Secret", Some(&self.namespace), name)).await
     }
 
-    fn unreadable(&self, why: &str) -> ClusterError {
+    pub(super) fn unreadable(&self, why: &str) -> ClusterError {
         let Revision { number, release, .. } = self;
         let advice = match self.status == SUPERSEDED {
             true => "delete the Secret of this old revision if nobody needs it",
@@ -244,40 +213,12 @@ impl Revision {
     }
 }
 
-fn secret_name(release: &str, number: u32) -> String {
+pub(super) fn secret_name(release: &str, number: u32) -> String {
     format!("sh.helm.release.v1.{release}.v{number}")
 }
 
-/// Fails unless the name and the labels of a Secret describe its content. Petrel chooses revisions
-/// by their labels, but `helm` also by their names and their content. Both must choose the same.
-fn check_labels(secret: &Value, content: &Release) -> std::result::Result<(), String> {
-    let agrees = |revision: Revision| {
-        (revision.number, &revision.status) == (content.version, &content.info.status)
-            && (&revision.namespace, &revision.release) == (&content.namespace, &content.name)
-    };
-    let is_of_helm = secret["metadata"]["labels"]["owner"] == "helm";
-    if is_of_helm && revision_with_name(secret).is_some_and(agrees) {
-        Ok(())
-    } else {
-        Err(wrong_labels(secret))
-    }
-}
-
-/// Returns the revision in the labels of a Secret, or `None` if the Secret has another name.
-fn revision_with_name(secret: &Value) -> Option<Revision> {
-    Revision::of(secret).filter(|one| secret["metadata"]["name"] == secret_name(&one.release, one.number))
-}
-
-fn wrong_labels(secret: &Value) -> String {
-    format!(
-        "the name or the labels of Secret {} differ from the revision in it; check who changed it, \
-         and give it the status and version that helm history shows, or delete it if it is a copy",
-        text(secret, "/metadata/name")
-    )
-}
-
 /// Decodes a release from a Secret. The error says what is wrong, and quotes nothing.
-fn decode(secret: &Value) -> std::result::Result<Release, String> {
+pub(super) fn decode(secret: &Value) -> std::result::Result<Release, String> {
     let text = unpack(secret).ok_or("it is damaged")?;
     run_cpu_bound(text.len(), || {
         let release = Release::parse(&text)?;
@@ -304,37 +245,6 @@ fn has_plain_names(text: &[u8]) -> Option<bool> {
     let InnerNames { info, hooks } = serde_json::from_slice(text).ok()?;
     let is_plain = |name: &String| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
     Some(hooks.iter().chain([&names, &info]).flat_map(FieldNames::keys).all(is_plain))
-}
-
-/// The revisions that an approved upgrade depends on.
-#[derive(Clone, Copy)]
-pub struct UpgradeBase {
-    /// The revision that the upgrade replaces. `helm` removes the fields that only this one has.
-    pub replaced: u32,
-    /// The newest revision before the upgrade.
-    pub newest: u32,
-}
-
-/// Fails unless the callback `knows` accepts every Helm revision in a response of the API server.
-/// The response is a Secret or a list of Secrets. A list must also lead `helm` to the `base`.
-pub(super) fn check_revisions(
-    response: &[u8],
-    knows: &dyn Fn(&Release) -> bool,
-    base: Option<UpgradeBase>,
-) -> std::result::Result<(), String> {
-    const REPLACED: &str =
-        "somebody has replaced a revision since Petrel checked it; request the change again";
-    let response: Value = serde_json::from_slice(response).map_err(|_| REPLACED)?;
-    let check = |secret: &Value| {
-        let content = decode(secret).ok().filter(knows).ok_or(REPLACED)?;
-        check_labels(secret, &content).map(|()| (content.info.status == DEPLOYED, content.version))
-    };
-    let Some(secrets) = response.get("items") else { return check(&response).map(drop) };
-    let all = json::items(secrets).map(check).collect::<std::result::Result<Vec<_>, String>>()?;
-    let Some(UpgradeBase { replaced, newest }) = base else { return Ok(()) };
-    // `helm` replaces the newest deployed revision. Without one, it replaces the newest revision.
-    let chosen = all.into_iter().filter(|(_, number)| *number <= newest).max();
-    if chosen.map_or(newest, |(_, number)| number) == replaced { Ok(()) } else { Err(REPLACED.into()) }
 }
 
 type FieldNames = BTreeMap<String, IgnoredAny>;
@@ -478,27 +388,17 @@ pub(super) async fn with_namespace(
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use flate2::{Compression, write::GzEncoder};
     use std::io::Write;
 
     /// Returns the Secret in which Helm stores a revision with this content.
-    fn secret(text: &str) -> Value {
+    pub fn secret(text: &str) -> Value {
         let mut packed = GzEncoder::new(Vec::new(), Compression::default());
         packed.write_all(text.as_bytes()).unwrap();
         let release = BASE64_STANDARD.encode(BASE64_STANDARD.encode(packed.finish().unwrap()));
         json!({"data": {"release": release}})
-    }
-
-    /// Like [`secret`], with the name and the labels that Helm gives it.
-    fn revision(number: u32, status: &str, manifest: &str) -> Value {
-        let content =
-            json!({"name": "web", "version": number, "info": {"status": status}, "manifest": manifest});
-        let labels = json!({"owner": "helm", "name": "web", "version": number.to_string(), "status": status});
-        let mut secret = secret(&content.to_string());
-        secret["metadata"] = json!({"name": secret_name("web", number), "namespace": "", "labels": labels});
-        secret
     }
 
     #[test]
@@ -542,58 +442,6 @@ mod tests {
         let own = said(refusal, Some("shop"), true);
         assert!(own.contains("Your Kubernetes user may not list Secrets in the namespace shop"), "{own}");
         assert!(said("the credentials are wrong", None, false).ends_with("the credentials are wrong"));
-    }
-
-    #[test]
-    fn helm_gets_no_answer_with_a_revision_that_people_have_not_approved() {
-        let [approved, other] = ["a", "b"].map(|manifest| revision(1, DEPLOYED, manifest));
-        let of_other_release =
-            secret(r#"{"name": "db", "version": 1, "info": {"status": "deployed"}, "manifest": "a"}"#);
-        let with = |pointer: &str, value: Value| {
-            let mut secret = approved.clone();
-            *secret.pointer_mut(pointer).unwrap() = value;
-            secret
-        };
-        let list = |secrets: &[&Value]| json!({"kind": "SecretList", "items": secrets});
-        for (response, expected) in [
-            (approved.clone(), true),
-            (other.clone(), false),
-            (with("/metadata/name", "sh.helm.release.v1.web.v2".into()), false),
-            (with("/metadata/namespace", "other".into()), false),
-            (with("/data", of_other_release["data"].clone()), false),
-            (with("/metadata/name", "copy.v1".into()), false),
-            (with("/metadata/labels/status", "failed".into()), false),
-            (with("/metadata/labels/version", "2".into()), false),
-            (with("/metadata/labels/version", Value::Null), false),
-            (with("/metadata/labels/owner", Value::Null), false),
-            (list(&[]), true),
-            (list(&[&approved, &approved]), true),
-            (list(&[&approved, &other]), false),
-            (list(&[&approved, &json!({"data": {}})]), false),
-        ] {
-            let found = check_revisions(response.to_string().as_bytes(), &|one| one.manifest == "a", None);
-            assert_eq!(found.is_ok(), expected, "{response}");
-        }
-        assert!(check_revisions(b"k8s\0", &|_| true, None).is_err());
-    }
-
-    #[test]
-    fn helm_gets_no_history_in_which_it_would_replace_another_revision() {
-        for (statuses, replaced, expected) in [
-            (&[SUPERSEDED, DEPLOYED][..], 2, true),
-            (&[DEPLOYED, "failed"], 1, true),
-            (&["failed", "failed", "pending-upgrade"], 2, true),
-            (&[], 2, true),
-            (&[], 1, false),
-            (&[DEPLOYED, "failed"], 2, false),
-            (&[DEPLOYED, DEPLOYED], 1, false),
-            (&["failed"], 2, false),
-        ] {
-            let items = Vec::from_iter(statuses.iter().zip(1..).map(|(status, at)| revision(at, status, "")));
-            let (list, base) = (json!({"items": items}).to_string(), UpgradeBase { replaced, newest: 2 });
-            let found = check_revisions(list.as_bytes(), &|_| true, Some(base));
-            assert_eq!(found.is_ok(), expected, "{statuses:?} {replaced}");
-        }
     }
 
     #[test]

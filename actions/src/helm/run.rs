@@ -139,7 +139,7 @@ pub async fn render(
         true => HiddenReads::InOtherNamespaces(lookups.record().hidden),
         false => HiddenReads::Everywhere(lookups.record().hidden),
     };
-    // `helm` makes its own reads after the templates, so the reads of a failed template are lookups.
+    // `helm` makes its own reads after the templates. So if a template fails, all were lookups.
     let with_cause = |error: String| match hidden_reads.why_too_many(0) {
         Some(why) if error.contains("/templates/") => format!("{why}. Then it fails: {error}"),
         _ => error,

@@ -63,7 +63,7 @@ fn is_null(value: &str) -> bool {
     value.eq_ignore_ascii_case("null")
 }
 
-/// Merges values like `helm upgrade --reset-then-reuse-values`. A given null removes a stored value.
+/// Merges values like `helm upgrade --reset-then-reuse-values`. A null removes a stored value.
 fn merged(stored: &Value, given: &Value) -> Value {
     let (Some(stored), Some(given)) = (stored.as_object(), given.as_object()) else { return given.clone() };
     let mut all = stored.clone();
