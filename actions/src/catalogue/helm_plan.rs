@@ -8,7 +8,7 @@ use super::helm_predict::{ApplyMethod, HelmOperation};
 use super::helm_render::{busy_error, render};
 use super::prelude::*;
 use crate::cluster::memory_of;
-use crate::helm::names::{DEPLOYED, NO_HOOKS, SUPERSEDED, UNINSTALLING};
+use crate::helm::names::{CLIENT_SIDE, DEPLOYED, NO_HOOKS, SUPERSEDED, UNINSTALLING};
 use crate::helm::{self, HiddenReads, HistoryEntry, Release, RenderedChart};
 use crate::objects::Secrets;
 use ledger::{Flow, UndoWhen};
@@ -339,7 +339,7 @@ fn with_method(arguments: &[&str], method: ApplyMethod) -> Vec<String> {
     let flags: &[&str] = match method {
         // Overwrite the fields that other tools have changed, because people have approved that.
         ApplyMethod::ServerSide => &["--server-side=true", "--force-conflicts"],
-        ApplyMethod::ClientSide => &["--server-side=false"],
+        ApplyMethod::ClientSide => &[CLIENT_SIDE],
     };
     arguments.iter().chain(flags).map(ToString::to_string).collect()
 }

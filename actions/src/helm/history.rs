@@ -41,35 +41,66 @@ pub async fn history(cluster: &Cluster, release: &ObjectRef) -> Result<Vec<Histo
     Ok(found.into_iter().flatten().collect())
 }
 
-/// The revisions that an approved upgrade depends on.
+/// The revisions that an approved command starts from. `helm` chooses them before its first write.
 #[derive(Clone, Copy)]
-pub struct UpgradeBase {
-    /// The revision that the upgrade replaces. `helm` removes the fields that only this one has.
-    pub replaced: u32,
-    /// The newest revision before the upgrade.
+pub struct PlannedBase {
+    /// The newest revision. A rollback replaces it, and an uninstall runs its hooks.
     pub newest: u32,
+    /// `None` unless the command is an upgrade.
+    pub upgraded: Option<UpgradedRevision>,
 }
 
-/// Fails unless the callback `knows` accepts every Helm revision in a response of the API server.
-/// The response is a Secret or a list of Secrets. A list must also lead `helm` to the `base`.
+/// The revision that an upgrade replaces. Its manifest and its apply method both decide which
+/// fields `helm` removes.
+#[derive(Clone, Copy, PartialEq)]
+pub struct UpgradedRevision {
+    pub number: u32,
+    pub is_server_side: bool,
+}
+
+/// The parts of a listed revision by which `helm` chooses it.
+struct ListedRevision {
+    is_deployed: bool,
+    revision: UpgradedRevision,
+}
+
+impl PlannedBase {
+    /// Returns true if `helm` chooses the planned revisions from a list. `is_whole` is false if
+    /// `helm` has asked only for deployed revisions.
+    fn follows_from(&self, list: &[ListedRevision], is_whole: bool) -> bool {
+        if is_whole && list.iter().map(|one| one.revision.number).max() != Some(self.newest) {
+            return false;
+        }
+        // An upgrade replaces the newest deployed revision. Without one, it replaces the newest.
+        let chosen = list.iter().max_by_key(|one| (one.is_deployed, one.revision.number));
+        self.upgraded.is_none_or(|planned| match chosen {
+            Some(chosen) => chosen.revision == planned,
+            None => planned.number == self.newest,
+        })
+    }
+}
+
+/// Fails unless the callback `knows` accepts every Helm revision in the API server's response for
+/// `path`. The response is a Secret or a list of Secrets. A list must also lead `helm` to `base`.
 pub(super) fn check_revisions(
+    path: &str,
     response: &[u8],
     knows: &dyn Fn(&Release) -> bool,
-    base: Option<UpgradeBase>,
+    base: Option<PlannedBase>,
 ) -> std::result::Result<(), String> {
     const REPLACED: &str =
         "somebody has replaced a revision since Petrel checked it; request the change again";
     let response: Value = serde_json::from_slice(response).map_err(|_| REPLACED)?;
     let check = |secret: &Value| {
         let content = decode(secret).ok().filter(knows).ok_or(REPLACED)?;
-        check_labels(secret, &content).map(|()| (content.info.status == DEPLOYED, content.version))
+        check_labels(secret, &content)?;
+        let revision = UpgradedRevision { number: content.version, is_server_side: content.is_server_side() };
+        Ok(ListedRevision { is_deployed: content.info.status == DEPLOYED, revision })
     };
     let Some(secrets) = response.get("items") else { return check(&response).map(drop) };
-    let all = json::items(secrets).map(check).collect::<std::result::Result<Vec<_>, String>>()?;
-    let Some(UpgradeBase { replaced, newest }) = base else { return Ok(()) };
-    // `helm` replaces the newest deployed revision. Without one, it replaces the newest revision.
-    let chosen = all.into_iter().filter(|(_, number)| *number <= newest).max();
-    if chosen.map_or(newest, |(_, number)| number) == replaced { Ok(()) } else { Err(REPLACED.into()) }
+    let list = json::items(secrets).map(check).collect::<std::result::Result<Vec<_>, String>>()?;
+    let is_whole = !path.contains("status%3D");
+    if base.is_none_or(|base| base.follows_from(&list, is_whole)) { Ok(()) } else { Err(REPLACED.into()) }
 }
 
 /// Fails unless the name and the labels of a Secret describe its content. Petrel chooses revisions
@@ -143,28 +174,35 @@ mod tests {
             (list(&[&approved, &other]), false),
             (list(&[&approved, &json!({"data": {}})]), false),
         ] {
-            let found = check_revisions(response.to_string().as_bytes(), &|one| one.manifest == "a", None);
+            let found =
+                check_revisions("", response.to_string().as_bytes(), &|one| one.manifest == "a", None);
             assert_eq!(found.is_ok(), expected, "{response}");
         }
-        assert!(check_revisions(b"k8s\0", &|_| true, None).is_err());
+        assert!(check_revisions("", b"k8s\0", &|_| true, None).is_err());
     }
 
     #[test]
-    fn helm_gets_no_history_in_which_it_would_replace_another_revision() {
-        for (statuses, replaced, expected) in [
-            (&[SUPERSEDED, DEPLOYED][..], 2, true),
-            (&[DEPLOYED, "failed"], 1, true),
-            (&["failed", "failed", "pending-upgrade"], 2, true),
-            (&[], 2, true),
-            (&[], 1, false),
-            (&[DEPLOYED, "failed"], 2, false),
-            (&[DEPLOYED, DEPLOYED], 1, false),
-            (&["failed"], 2, false),
+    fn helm_gets_no_history_in_which_it_would_start_from_another_revision() {
+        const ONLY_DEPLOYED: &str = "status%3Ddeployed";
+        let upgrade = |number, is_server_side| Some(UpgradedRevision { number, is_server_side });
+        for (path, statuses, upgraded, expected) in [
+            ("", &[SUPERSEDED, DEPLOYED][..], None, true),
+            ("", &[SUPERSEDED], None, false),
+            ("", &[SUPERSEDED, SUPERSEDED, DEPLOYED], None, false),
+            ("", &[SUPERSEDED, DEPLOYED], upgrade(2, false), true),
+            ("", &[SUPERSEDED, DEPLOYED], upgrade(2, true), false),
+            ("", &[DEPLOYED, "failed"], upgrade(1, false), true),
+            ("", &[DEPLOYED, "failed"], upgrade(2, false), false),
+            ("", &[DEPLOYED, DEPLOYED], upgrade(1, false), false),
+            ("", &["failed", "failed"], upgrade(2, false), true),
+            (ONLY_DEPLOYED, &[DEPLOYED], upgrade(1, false), true),
+            (ONLY_DEPLOYED, &[], upgrade(2, false), true),
+            (ONLY_DEPLOYED, &[], upgrade(1, false), false),
         ] {
             let items = Vec::from_iter(statuses.iter().zip(1..).map(|(status, at)| revision(at, status, "")));
-            let (list, base) = (json!({"items": items}).to_string(), UpgradeBase { replaced, newest: 2 });
-            let found = check_revisions(list.as_bytes(), &|_| true, Some(base));
-            assert_eq!(found.is_ok(), expected, "{statuses:?} {replaced}");
+            let (list, base) = (json!({"items": items}).to_string(), PlannedBase { newest: 2, upgraded });
+            let found = check_revisions(path, list.as_bytes(), &|_| true, Some(base));
+            assert_eq!(found.is_ok(), expected, "{path} {statuses:?}");
         }
     }
 }

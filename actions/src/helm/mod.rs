@@ -27,7 +27,7 @@ mod values;
 pub(crate) use chart::{contains, has_definitions, release as approved_release, removed_by_uninstall};
 pub(crate) use fetch::{FetchError, HelmChart, fetch};
 pub use health::{health, object_names};
-pub(crate) use history::{HistoryEntry, UpgradeBase, history};
+pub(crate) use history::{HistoryEntry, PlannedBase, UpgradedRevision, history};
 pub(crate) use lookup::{LookupResult, Lookups, changed_since_lookup, with_placeholders};
 pub(crate) use permit::{Permit, change_permit, waiting_place};
 pub(crate) use proxy::ProxyRules;

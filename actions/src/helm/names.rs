@@ -21,3 +21,5 @@ pub const UNINSTALLED: &str = "uninstalled";
 
 /// The option with which `helm uninstall` runs no hooks.
 pub const NO_HOOKS: &str = "--no-hooks";
+/// The option that makes `helm` compute patches itself, instead of using server-side apply.
+pub const CLIENT_SIDE: &str = "--server-side=false";

@@ -1,7 +1,7 @@
 //! A local proxy through which `helm` reaches the API server.
 //! The proxy's address contains a secret, so that no other program on this machine can use it.
 
-use super::history::{UpgradeBase, check_revisions};
+use super::history::{PlannedBase, check_revisions};
 use super::lookup::Lookups;
 use super::release::Release;
 use super::snapshots::{LastContent, ReleaseSnapshots, WriteTarget};
@@ -42,8 +42,8 @@ pub type RevisionFilter<'a> = &'a (dyn Fn(&Release) -> bool + Sync);
 pub struct ProxyRules<'a> {
     pub may: CallFilter<'a>,
     pub knows: RevisionFilter<'a>,
-    /// `None` unless `helm` runs an approved upgrade.
-    pub base: Option<UpgradeBase>,
+    /// `None` unless `helm` changes a release that exists.
+    pub base: Option<PlannedBase>,
     /// The proxy updates them with each write. `None` if `helm` only reads.
     pub snapshots: Option<&'a ReleaseSnapshots>,
     /// Answers the reads of objects while `helm` renders a chart.
@@ -70,6 +70,8 @@ pub struct ApiProxy {
     discovery: Mutex<HashMap<PathAndMediaType, Response<Bytes>>>,
     /// True after a write that could define kinds. The proxy then stops using `discovery`.
     may_have_new_kinds: AtomicBool,
+    /// True after the first write. From then on, `helm` itself changes the history.
+    has_written: AtomicBool,
 }
 
 type PathAndMediaType = (String, Option<HeaderValue>);
@@ -82,6 +84,7 @@ impl ApiProxy {
             refused_deletion: OnceLock::new(),
             discovery: Mutex::default(),
             may_have_new_kinds: false.into(),
+            has_written: false.into(),
         })
     }
 
@@ -173,6 +176,8 @@ impl ApiProxy {
                 Err(status) => refusal(status, "Petrel does not show this object to the chart"),
             });
         }
+        let has_written = self.has_written.fetch_or(parts.method != Method::GET, Relaxed);
+        let base = base.filter(|_| !has_written);
         let is_history = parts.method == Method::GET
             && (path.contains("owner%3Dhelm") || path.contains("/secrets/sh.helm.release."));
         if is_history || write.is_some() {
@@ -194,7 +199,9 @@ impl ApiProxy {
             None => call.await,
         };
         Ok(match answer {
-            Ok(answer) if is_history && answer.status().is_success() => checked(answer, knows, base).await,
+            Ok(answer) if is_history && answer.status().is_success() => {
+                checked(path, answer, knows, base).await
+            }
             Ok(answer) if deletes && !answer.status().is_success() => self.remember_refusal(answer).await,
             Ok(mut answer) if is_conditional && answer.status() == StatusCode::CONFLICT => {
                 if let Some((_, target)) = write {
@@ -311,16 +318,17 @@ async fn record_write(
 
 /// Returns the response, or an error if `helm` may not use a revision in it.
 async fn checked(
+    path: &str,
     answer: Response<Body>,
     knows: RevisionFilter<'_>,
-    base: Option<UpgradeBase>,
+    base: Option<PlannedBase>,
 ) -> Response<Body> {
     let (parts, body) = answer.into_parts();
     let Ok(body) = Limited::new(body, LARGEST_HISTORY).collect().await else {
         return refusal(StatusCode::BAD_GATEWAY, "the history of the release is too large");
     };
     let body = body.to_bytes();
-    if let Err(why) = check_revisions(&body, knows, base) {
+    if let Err(why) = check_revisions(path, &body, knows, base) {
         return refusal(StatusCode::CONFLICT, &why);
     }
     Response::from_parts(parts, Body::from(body.to_vec()))

@@ -9,8 +9,8 @@ use super::helm_history::{
 };
 use super::messages;
 use crate::cluster::{Cluster, ClusterError};
-use crate::helm::names::{NO_HOOKS, UNINSTALLED, UNINSTALLING};
-use crate::helm::{self, ProxyRules, Release, ReleaseSnapshots};
+use crate::helm::names::{CLIENT_SIDE, NO_HOOKS, UNINSTALLED, UNINSTALLING};
+use crate::helm::{self, PlannedBase, ProxyRules, Release, ReleaseSnapshots, UpgradedRevision};
 use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, StepResult, backoff};
 use crate::runner::lease::{Exit, Result};
@@ -36,11 +36,18 @@ pub(super) struct HelmStep<'a> {
     pub deletes: &'a [ObjectRef],
 }
 
-/// Returns `None` unless the step is an upgrade. Its undo names the revision that it replaces.
-fn upgrade_base(step: &HelmStep<'_>, undo: &[Step]) -> Option<helm::UpgradeBase> {
-    let Some(Step::Helm { command: rollback, .. }) = undo.first() else { return None };
-    let replaced = rollback.get(1)?.parse().ok()?;
-    (step.arguments[0] == "upgrade").then_some(helm::UpgradeBase { replaced, newest: step.revision })
+/// Returns `None` for an installation.
+fn planned_base(step: &HelmStep<'_>, undo: &[Step]) -> Option<PlannedBase> {
+    let upgraded = match undo.first() {
+        // The undo of an upgrade names the revision that the upgrade replaces.
+        Some(Step::Helm { command: rollback, .. }) if step.arguments[0] == "upgrade" => {
+            let is_server_side = step.arguments.iter().all(|argument| argument != CLIENT_SIDE);
+            let number = rollback.get(1).and_then(|number| number.parse().ok());
+            number.map(|number| UpgradedRevision { number, is_server_side })
+        }
+        _ => None,
+    };
+    (step.revision > 0).then_some(PlannedBase { newest: step.revision, upgraded })
 }
 
 /// The result of [`Attempt::read_with_retries`].
@@ -284,7 +291,7 @@ impl Attempt<'_> {
         };
         let accepts =
             |content: &Release| is_approved_revision(&self.plan().steps, &self.plan().undo, content);
-        let base = upgrade_base(step, &self.plan().undo);
+        let base = planned_base(step, &self.plan().undo);
         let rules =
             ProxyRules { may: &authorize, knows: &accepts, base, snapshots: Some(snapshots), lookups: None };
         let ended = helm::change(as_requester, rules, release, arguments, chart, &step.key).await;
@@ -342,6 +349,7 @@ impl Attempt<'_> {
             too_late,
             has_started,
             is_undo: !is_act,
+            has_reported_success: matches!(exit, Some(HelmExit::Succeeded)),
             is_stopped: matches!(exit, Some(HelmExit::Stopped(_))),
             has_definitions: has_started && helm::has_definitions(step.chart),
         })

@@ -40,6 +40,8 @@ pub(super) struct HelmFacts {
     /// True if this worker or an earlier one may have started `helm`.
     pub has_started: bool,
     pub is_undo: bool,
+    /// True if `helm` has ended without an error.
+    pub has_reported_success: bool,
     /// True if Petrel has refused writes of `helm`, because of somebody else's change.
     pub is_stopped: bool,
     /// True if `helm` may already have installed the chart's CustomResourceDefinitions.
@@ -112,7 +114,8 @@ fn result_if_not_applied(facts: HelmFacts) -> Option<StepResult> {
     if facts.has_definitions {
         return Some(StepResult::Unknown(why + DEFINITIONS_NOTE));
     }
-    Some(if facts.is_stopped { StepResult::Unknown(why) } else { StepResult::Failed(why) })
+    let may_have_written = facts.is_stopped || facts.has_reported_success;
+    Some(if may_have_written { StepResult::Unknown(why) } else { StepResult::Failed(why) })
 }
 
 fn partly_uninstalled(why: &str) -> StepResult {
@@ -290,5 +293,12 @@ mod tests {
             let facts = HelmFacts { last_error: Some("no".into()), is_stopped: true, ..HelmFacts::default() };
             assert_eq!(result_from_history("web", history, facts), Some(StepResult::Unknown("no".into())));
         }
+    }
+
+    #[test]
+    fn a_success_that_the_history_does_not_show_is_unknown() {
+        let facts =
+            HelmFacts { last_error: Some("why".into()), has_reported_success: true, ..HelmFacts::default() };
+        assert!(matches!(result_if_not_applied(facts), Some(StepResult::Unknown(_))));
     }
 }
