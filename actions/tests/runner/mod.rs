@@ -38,6 +38,7 @@ mod release;
 mod release_failure;
 mod release_fixes;
 mod release_late;
+mod release_race;
 mod rollback;
 mod rollout;
 mod rotate;
