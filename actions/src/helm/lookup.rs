@@ -37,7 +37,7 @@ pub fn with_placeholders(value: &Value) -> Value {
 pub enum LookupResult<'a> {
     /// No object. The source of the chart does not allow `lookup`.
     Nothing,
-    /// This error.
+    /// No object, and the whole rendering fails with this message.
     Refusal(&'a str),
     WithPlaceholders,
     Object,
