@@ -212,10 +212,18 @@ mod tests {
             "env[0].name=DB_PASSWORD,env[0].value=hunter2",
             "passwords.ann=hunter2",
             "token.value=hunter2",
+            "args={a,password=hunter2}",
         ] {
             let refused = typed(secret).unwrap_err();
             assert!(refused.contains("below the command") && !refused.contains("hunter2"), "{refused}");
         }
+    }
+
+    #[test]
+    fn a_typed_list_is_one_value() {
+        let (_, parameters) = typed(&UPGRADE, "helm-upgrade web shop/web --set a={x,y=z},b={},c=1").unwrap();
+        assert_eq!(parameters["set"], json!({"a": "{x,y=z}", "b": "{}", "c": "1"}));
+        assert!(typed(&UPGRADE, "helm-upgrade web shop/web --set a={x,b=1").is_err());
     }
 
     #[test]

@@ -174,8 +174,11 @@ impl Parameter {
             _ if self.place == ParameterPosition::File => None,
             Kind::Switch => matches.get_flag(self.name).then_some(Value::Bool(true)),
             Kind::KeyValue(..) => {
-                let pairs = matches.get_many::<String>(self.name)?;
-                Some(pairs.map(|pair| Value::from(pair.as_str())).collect())
+                let words = matches.get_many::<String>(self.name)?.map(String::as_str);
+                Some(match self.place {
+                    ParameterPosition::Option => rejoin_lists(words).into(),
+                    _ => words.collect(),
+                })
             }
             _ => matches.get_one::<String>(self.name).map(|word| word.as_str().into()),
         }
@@ -235,7 +238,9 @@ impl Parameter {
             Value::Array(pairs) => {
                 pairs.iter().map(|pair| split(pair.as_str().unwrap_or_default())).collect::<Result<_, _>>()?
             }
-            Value::String(pairs) => pairs.split(',').map(split).collect::<Result<_, _>>()?,
+            Value::String(pairs) => {
+                rejoin_lists(pairs.split(',')).iter().map(|pair| split(pair)).collect::<Result<_, _>>()?
+            }
             other => return Err(wrong(&other.to_string())),
         };
         let mut read = Map::new();
@@ -339,6 +344,23 @@ impl Kind {
             Kind::KeyValue(key, value) => format!("{key}={value}").to_uppercase(),
         }
     }
+}
+
+/// Returns the pairs of a text that was split at commas. A list in braces, as in `hosts={a,b}`,
+/// becomes one pair again.
+fn rejoin_lists<'a>(parts: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let (mut pairs, mut is_in_list) = (Vec::<String>::new(), false);
+    for part in parts {
+        match pairs.last_mut().filter(|_| is_in_list) {
+            Some(list) => list.extend([",", part]),
+            None => {
+                is_in_list = part.split_once('=').is_some_and(|(_, value)| value.starts_with('{'));
+                pairs.push(part.into());
+            }
+        }
+        is_in_list &= !part.contains('}');
+    }
+    pairs
 }
 
 fn digits(text: &str) -> Option<u32> {

@@ -35,6 +35,8 @@ impl Drop for Docker {
         // Stop the daemon with SIGTERM, so that it also stops its containers.
         let _ = Command::new("kill").arg(self.daemon.id().to_string()).status();
         let _ = self.daemon.wait();
+        // The daemon leaves this mount behind, and `cargo clean` would then fail.
+        let _ = Command::new("umount").arg(self.kept.join("run/netns/default")).output();
     }
 }
 
