@@ -6,6 +6,7 @@
 
 use super::names::{HOOK_ANNOTATION, RESOURCE_POLICY_ANNOTATION};
 use super::release::{ChartInfo, Hook, Release, STEP};
+use super::stored::check_stored;
 use crate::compute::run_cpu_bound;
 use crate::json::for_yaml;
 use crate::objects::configured;
@@ -14,7 +15,6 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use flate2::{Compression, write::GzEncoder};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::io::Write;
 
 /// Maximum size of all manifests of a release in bytes, both as rendered and as JSON.
@@ -306,19 +306,25 @@ fn is_self_contained(schema: &Value) -> bool {
     }
 }
 
-/// Returns true if a revision consists only of manifests in this chart, which comes from a plan.
-pub fn contains(chart: &Value, revision: &Release) -> bool {
-    let approved: BTreeSet<&str> = documents(chart["manifests"].as_str().unwrap_or_default()).collect();
-    let hooks = revision.hooks.iter().map(|hook| hook.manifest.as_str());
-    let mut all = hooks.chain([revision.manifest.as_str()]).flat_map(documents);
-    all.all(|document| approved.contains(document))
+/// Returns true if a revision has exactly the objects and hooks of a chart from a plan.
+pub fn is_revision_of(chart: &Value, revision: &Release) -> bool {
+    fn content(release: &Release) -> (Vec<&str>, Vec<(Vec<&str>, Value)>) {
+        let mut objects: Vec<&str> = documents(&release.manifest).collect();
+        // `helm` sorts the objects by their kind again.
+        objects.sort_unstable();
+        let hooks = release.hooks.iter().map(|hook| (documents(&hook.manifest).collect(), hook.settings()));
+        (objects, hooks.collect())
+    }
+    // Without `check_stored`, a comment could hide another object.
+    check_stored(revision).is_ok()
+        && release(chart).is_some_and(|approved| content(&approved) == content(revision))
 }
 
 /// Splits manifests that [`manifests`] has written. Helm adds a comment to each.
 fn documents(manifests: &str) -> impl Iterator<Item = &str> {
-    let documents = manifests.split("---\n").map(|document| {
+    let documents = manifests.strip_prefix("---\n").unwrap_or(manifests).split("\n---\n").map(|document| {
         let text = document.strip_prefix("# Source: ").and_then(|text| text.split_once('\n'));
-        text.map_or(document, |(_, text)| text).trim()
+        text.map_or(document, |(_, text)| text).trim_ascii_end()
     });
     documents.filter(|document| !document.is_empty())
 }
@@ -418,6 +424,34 @@ mod tests {
             let hooks = vec![Hook { manifest, events, ..Hook::default() }];
             let checked = check_places(&Release { hooks, ..Release::default() });
             assert_eq!(checked.is_ok(), is_accepted, "{annotation}");
+        }
+    }
+
+    #[test]
+    fn a_revision_of_a_chart_has_all_its_objects_and_hooks_in_their_roles() {
+        let document = |kind: &str| format!("{:#}", json!({"kind": kind}));
+        let [job, map, pod] = ["Job", "ConfigMap", "Pod"].map(document);
+        let hook = |manifest: String| Hook { manifest, events: vec!["test".into()], ..Hook::default() };
+        let (manifest, hooks) = (format!("---\n{pod}\n---\n{map}\n"), vec![hook(format!("---\n{job}\n"))]);
+        let chart = approved(&Release { manifest, hooks, ..Release::default() });
+        let manifest = format!("---\n# Source: a\n{map}\n---\n# Source: a\n{pod}\n");
+        let stored = Release { manifest, hooks: vec![hook(job.clone())], ..Release::default() };
+        assert!(is_revision_of(&chart, &stored));
+        let forgeries: [&dyn Fn(&mut Release); 9] = [
+            &|one| one.manifest = format!("---\n{map}\n"),
+            &|one| one.manifest += &format!("---\n{job}\n"),
+            &|one| one.manifest = format!("---\n{map}---\n{pod}\n"),
+            &|one| one.manifest = one.manifest.replace("Source: a", "Source: a\rkind: Secret"),
+            &|one| one.hooks.clear(),
+            &|one| one.hooks.push(hook(map.clone())),
+            &|one| one.hooks[0].events = vec!["pre-delete".into()],
+            &|one| one.hooks[0].delete_policies = vec!["hook-succeeded".into()],
+            &|one| one.hooks[0].weight = 1,
+        ];
+        for forge in forgeries {
+            let mut forged = stored.clone();
+            forge(&mut forged);
+            assert!(!is_revision_of(&chart, &forged), "{forged:?}");
         }
     }
 

@@ -24,7 +24,7 @@ mod source;
 mod stored;
 mod values;
 
-pub(crate) use chart::{contains, has_definitions, release as approved_release, removed_by_uninstall};
+pub(crate) use chart::{has_definitions, is_revision_of, release as approved_release, removed_by_uninstall};
 pub(crate) use fetch::{FetchError, HelmChart, fetch};
 pub use health::{health, object_names};
 pub(crate) use history::{HistoryEntry, PlannedBase, UpgradedRevision, history};

@@ -105,6 +105,22 @@ pub struct Hook {
     pub events: Vec<String>,
     /// When `helm` deletes the objects: `hook-succeeded` or others.
     pub delete_policies: Vec<String>,
+    /// When `helm` prints the logs of the hook's pods.
+    pub output_log_policies: Vec<String>,
+    /// `helm` runs hooks in the order of their weights, and then of their names.
+    pub weight: i64,
+    pub name: String,
+    pub kind: String,
+}
+
+impl Hook {
+    /// Returns everything that decides how `helm` runs the hook, apart from its manifest.
+    pub(super) fn settings(&self) -> Value {
+        let Hook { manifest: _, events, delete_policies, output_log_policies, weight, name, kind } = self;
+        // `helm` stores the default policy when it runs a hook.
+        let deletion = if delete_policies.is_empty() { json!([REPLACES]) } else { json!(delete_policies) };
+        json!([events, deletion, output_log_policies, weight, name, kind])
+    }
 }
 
 /// Returns the revisions of one or all releases, the newest first, without their content.
@@ -294,13 +310,8 @@ impl Release {
     /// Returns a hash of what `helm` applies or deletes because of this revision.
     /// Ignores what Helm itself changes later, such as the status.
     pub fn digest(&self) -> String {
-        let hook = |Hook { manifest, events, delete_policies }: &Hook| {
-            // Leave the default deletion policy out of the digest, because Helm adds it when it
-            // runs a hook.
-            let others: Vec<&String> = delete_policies.iter().filter(|policy| *policy != REPLACES).collect();
-            json!([manifest, events, others])
-        };
-        let hooks: Vec<Value> = self.hooks.iter().map(hook).collect();
+        let hooks: Vec<Value> =
+            self.hooks.iter().map(|hook| json!([hook.manifest, hook.settings()])).collect();
         hex::encode(Sha256::digest(json!([self.manifest, hooks]).to_string()))
     }
 

@@ -1,7 +1,7 @@
 //! Remembers the objects of a release as `helm` found or wrote them. Any other content is somebody
 //! else's change, which `helm` would overwrite without asking (G7).
 
-use super::names::{UNINSTALLED, UNINSTALLING};
+use super::names::{DEPLOYED, UNINSTALLED, UNINSTALLING};
 use super::release::{Revision, newest};
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
@@ -148,6 +148,18 @@ impl ReleaseSnapshots {
 
     pub fn has_unanswered_writes(&self) -> bool {
         self.unanswered_writes.load(Relaxed) > 0
+    }
+
+    /// Returns true if the API server has confirmed a write of the revision by `helm`.
+    pub fn has_written_revision(&self) -> bool {
+        self.revision_secret.get().is_some() || self.first_status.get().is_some()
+    }
+
+    /// Returns true if `helm` has marked its revision as deployed, or if its last write of that
+    /// revision had no clear response.
+    pub fn may_have_deployed(&self) -> bool {
+        let written = self.revision_secret.get().as_ref().and_then(Revision::of);
+        self.has_written_revision() && written.is_none_or(|written| written.status == DEPLOYED)
     }
 
     /// Returns why Petrel has stopped forwarding the writes of `helm`, if it has.

@@ -171,6 +171,9 @@ pub(super) struct StepOutcome {
     /// The objects of a release that existed, but have no signature because a write got no answer.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unconfirmed_objects: Vec<String>,
+    /// True if `helm` has written its revision, so it may also have changed objects.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub has_revision: bool,
     /// The number of replicas after the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i64>,

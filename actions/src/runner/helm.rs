@@ -9,7 +9,7 @@ use super::helm_history::{
 };
 use super::messages;
 use crate::cluster::{Cluster, ClusterError};
-use crate::helm::names::{CLIENT_SIDE, NO_HOOKS, UNINSTALLED, UNINSTALLING};
+use crate::helm::names::{CLIENT_SIDE, DEPLOYED, NO_HOOKS, UNINSTALLED, UNINSTALLING};
 use crate::helm::{self, PlannedBase, ProxyRules, Release, ReleaseSnapshots, UpgradedRevision};
 use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, StepResult, backoff};
@@ -85,6 +85,7 @@ impl Attempt<'_> {
         if let Some(snapshots) = snapshots.filter(|_| step.phase == Phase::Act) {
             outcome.release_signatures = self.sign_release(&snapshots);
             outcome.unconfirmed_objects = unconfirmed_objects(&snapshots);
+            outcome.has_revision = snapshots.has_written_revision();
         }
         self.store_result(step.phase, step.index, &result, outcome).await?;
         Ok(result)
@@ -168,7 +169,8 @@ impl Attempt<'_> {
                 }
             };
             let facts = self.helm_facts(step, newest.as_ref(), exit.as_ref()).await?;
-            let history = self.step_in_history(step, newest.as_ref(), facts.has_started);
+            let own_run = snapshots.as_ref().filter(|_| exit.is_some());
+            let history = self.step_in_history(step, newest.as_ref(), facts.has_started, own_run);
             let (has_begun, has_definitions) = (facts.is_partly_uninstalled, facts.has_definitions);
             if let Some(result) = result_from_history(&step.release.name, history, facts) {
                 return Ok(result);
@@ -320,16 +322,16 @@ impl Attempt<'_> {
         });
         let uninstalls = is_uninstall(step.arguments);
         let (is_act, now) = (step.phase == Phase::Act, Timestamp::now());
+        let has_started = exit.is_some() || self.is_left_over(step.phase, step.index);
         // `helm uninstall` creates no revision, so only the status of the newest revision shows
         // that the uninstall has begun.
         let is_partly_uninstalled =
-            uninstalls && newest.is_some_and(|newest| newest.revision.status == UNINSTALLING);
+            uninstalls && has_started && newest.is_some_and(|newest| newest.revision.status == UNINSTALLING);
         // An uninstall that has begun continues in a freeze, like every run after its first change.
         let too_late = match is_partly_uninstalled {
             true => (is_act && self.is_grace_period_over(now)).then(|| messages::EXPIRED.into()),
             false => self.why_must_not_repeat(step.phase).await?,
         };
-        let has_started = exit.is_some() || self.is_left_over(step.phase, step.index);
         let has_delete_hooks = match newest {
             Some(newest) => newest
                 .content
@@ -355,17 +357,30 @@ impl Attempt<'_> {
         })
     }
 
-    /// Like [`find_in_history`], with the additional rules for undo steps.
+    /// Like [`find_in_history`], with the additional rules for undo steps and forged revisions.
+    /// `own_run` is `None` if this worker has not run `helm` yet.
     fn step_in_history(
         &self,
         step: &HelmStep<'_>,
         newest: Option<&NewestRevision>,
         has_started: bool,
+        own_run: Option<&ReleaseSnapshots>,
     ) -> StepInHistory {
+        let is_approved = |content| is_approved_revision(&self.plan().steps, &self.plan().undo, content);
         // After a crash, the plan is not made again, so look for a new installation here (G3).
         if let (Phase::Act, Some(newest), Some(planned)) = (step.phase, newest, &self.plan().target.uid)
             && newest.revision.number == step.revision
             && newest.revision.uid != *planned
+        {
+            return StepInHistory::ChangedByOthers;
+        }
+        // Anybody who may write Secrets can add a revision without changing any object.
+        // Only after a crash must Petrel rely on its content.
+        let may_be_own =
+            |content| own_run.map_or_else(|| is_approved(content), ReleaseSnapshots::may_have_deployed);
+        if let Some(NewestRevision { revision, content }) = newest
+            && revision.number > step.revision
+            && (!has_started || revision.status == DEPLOYED && !may_be_own(content))
         {
             return StepInHistory::ChangedByOthers;
         }
@@ -381,14 +396,10 @@ impl Attempt<'_> {
             Some(newest) if newest.revision.status == UNINSTALLING && !is_uninstall(step.arguments) => {
                 StepInHistory::ChangedByOthers
             }
-            // Somebody's rollback proves nothing if this run's `helm` may have continued after it.
-            Some(newest) if newest.revision.number > step.revision && !has_started && !self.has_acted() => {
-                StepInHistory::ChangedByOthers
-            }
             // Either the change never began, or somebody has deleted its revision.
             Some(newest) if newest.revision.number < step.revision => {
-                let is_as_planned = newest.revision.number + 1 == step.revision
-                    && is_approved_revision(&self.plan().steps, &self.plan().undo, &newest.content);
+                let is_as_planned =
+                    newest.revision.number + 1 == step.revision && is_approved(&newest.content);
                 match is_as_planned && !self.has_helm_written() {
                     true => StepInHistory::Done,
                     false => StepInHistory::ChangedByOthers,

@@ -91,10 +91,11 @@ impl Attempt<'_> {
         signatures.collect()
     }
 
-    /// Returns true if the run's change has succeeded, or is known to have changed an object.
+    /// Returns true if the run's change has succeeded, or has written a revision or an object.
     pub fn has_helm_written(&self) -> bool {
         let outcome = self.record(Phase::Act, 0).and_then(StepOutcome::of).unwrap_or_default();
         self.has_acted()
+            || outcome.has_revision
             || outcome.release_signatures.values().any(|one| one.before.as_ref() != Some(&one.after))
     }
 

@@ -122,24 +122,20 @@ fn partly_uninstalled(why: &str) -> StepResult {
     StepResult::Unknown(format!("partly uninstalled: {why}"))
 }
 
-/// Returns true if a Helm revision matches the approved plan: it is in the approved history, or has
-/// the content of the approved chart.
+/// Returns true if a Helm revision has the content that the plan expects under its number. It is
+/// either in the approved history, or the result of the change or of its undo.
 pub(super) fn is_approved_revision(steps: &[Step], undo: &[Step], content: &Release) -> bool {
-    let Some(Step::Helm { history, chart, .. }) = steps.first() else { return false };
-    let digest = content.digest();
-    let is_restored = |number: u32| {
-        let rollback = ["rollback".to_string(), number.to_string()];
-        let mut all = steps.iter().chain(undo);
-        all.any(|step| matches!(step, Step::Helm { command, .. } if command.starts_with(&rollback)))
-    };
-    match history.iter().find(|(number, _)| *number == content.version) {
-        Some((_, approved)) => *approved == digest,
-        // Also accept the new revision that a rollback of the plan creates.
-        None => {
-            helm::contains(chart, content)
-                || history.iter().any(|(number, approved)| *approved == digest && is_restored(*number))
+    steps.iter().chain(undo).any(|step| {
+        let Step::Helm { revision, command, chart, history, .. } = step else { return false };
+        let is_copy_of = |wanted: &str| {
+            history.iter().any(|(number, digest)| number.to_string() == wanted && *digest == content.digest())
+        };
+        match command.as_slice() {
+            _ if content.version != revision + 1 => is_copy_of(&content.version.to_string()),
+            [command, restored, ..] if command == "rollback" => is_copy_of(restored),
+            _ => helm::is_revision_of(chart, content),
         }
-    }
+    })
 }
 
 /// Returns the newest revision of a release with its content. Helm may change the history during
@@ -226,29 +222,33 @@ mod tests {
             serde_json::from_value(json!({"version": number, "manifest": manifest})).unwrap()
         };
         let history = vec![(3, content(3, "new").digest()), (2, content(2, "old").digest())];
-        let step = |chart: Value| Step::Helm {
+        let step = |revision: u32, command: &str, chart: Value| Step::Helm {
             release: ObjectRef::new("helm.sh/v4", "HelmRelease", Some("shop"), "checkout"),
-            revision: 3,
-            command: vec!["rollback".into(), "2".into()],
+            revision,
+            command: command.split(' ').map(String::from).collect(),
             chart,
             objects: Vec::new(),
             deletes: Vec::new(),
             history: history.clone(),
         };
-        let made = "---\n# Source: web/templates/all.yaml\n{\n  \"kind\": \"Job\"\n}\n";
-        let chart = json!({"manifests": "---\n{\n  \"kind\": \"Job\"\n}\n---\n{}\n"});
-        for (chart, content, expected) in [
-            (Value::Null, content(2, "old"), true),
-            (Value::Null, content(2, "new"), false),
-            (Value::Null, content(3, "another"), false),
-            (Value::Null, content(4, "old"), true),
-            (Value::Null, content(4, "new"), false),
-            (Value::Null, content(4, made), false),
-            (chart.clone(), content(4, made), true),
-            (chart.clone(), content(4, &made.replace("Job", "Pod")), false),
-            (chart, content(3, made), false),
+        let made = "---\n{}\n";
+        let upgrade = step(3, "upgrade", json!({"manifests": made, "hooks": [], "definitions": ""}));
+        let (rollback, undo) = (step(3, "rollback 2", Value::Null), [step(4, "rollback 3", Value::Null)]);
+        for (step, content, expected) in [
+            (&rollback, content(2, "old"), true),
+            (&rollback, content(2, "new"), false),
+            (&rollback, content(4, "old"), true),
+            (&rollback, content(4, "new"), false),
+            (&rollback, content(5, "new"), true),
+            (&rollback, content(5, "old"), false),
+            (&rollback, content(6, "new"), false),
+            (&upgrade, content(3, made), false),
+            (&upgrade, content(4, made), true),
+            (&upgrade, content(4, "new"), false),
+            (&upgrade, content(5, made), false),
         ] {
-            assert_eq!(is_approved_revision(&[step(chart)], &[], &content), expected, "{content:?}");
+            let found = is_approved_revision(std::slice::from_ref(step), &undo, &content);
+            assert_eq!(found, expected, "{content:?}");
         }
     }
 

@@ -171,13 +171,36 @@ impl Helm {
 
     /// Changes a text field of a stored revision of the release `web`.
     pub fn forge_field(&self, number: u32, pointer: &str, forge: impl FnOnce(&str) -> String) {
+        self.forge(number, |release| {
+            let field = release.pointer_mut(pointer).expect("a field");
+            *field = forge(field.as_str().expect("a text")).into();
+        });
+    }
+
+    /// Stores a copy of revision 1 as revision 3, as `helm rollback` does. Changes no object.
+    pub fn forge_rollback(&self) {
+        let mut third = self
+            .env
+            .practice
+            .get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v1")
+            .expect("a revision");
+        let mut labels = third["metadata"]["labels"].take();
+        labels["version"] = "3".into();
+        third["metadata"] = serde_json::json!({"name": "sh.helm.release.v1.web.v3", "namespace": NAMESPACE, "labels": labels});
+        self.env.practice.apply(third);
+        self.forge(3, |release| release["version"] = 3.into());
+        self.forge_field(3, "/info/description", |_| "Rollback to 1".into());
+        self.mark(3, "deployed");
+    }
+
+    /// Changes the content of a stored revision of the release `web`.
+    pub fn forge(&self, number: u32, forge: impl FnOnce(&mut Value)) {
         let name = format!("sh.helm.release.v1.web.v{number}");
         let mut secret = self.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision");
         let inner = BASE64_STANDARD.decode(secret["data"]["release"].as_str().expect("a text"));
         let packed = BASE64_STANDARD.decode(inner.expect("base64")).expect("base64");
         let mut release: Value = serde_json::from_reader(GzDecoder::new(packed.as_slice())).expect("JSON");
-        let field = release.pointer_mut(pointer).expect("a field");
-        *field = forge(field.as_str().expect("a text")).into();
+        forge(&mut release);
         let mut packed = GzEncoder::new(Vec::new(), Compression::default());
         serde_json::to_writer(&mut packed, &release).expect("JSON");
         let inner = BASE64_STANDARD.encode(packed.finish().expect("gzip"));

@@ -51,26 +51,13 @@ async fn interfere_with_upgrade(name: &str, patch: serde_json::Value, why: &str,
 }
 
 /// Installs the template `old`, and starts an upgrade to `new` while all nodes are cordoned.
-async fn stalled_upgrade(helm: &Helm, old: &str, new: &str) -> RequestId {
+pub async fn stalled_upgrade(helm: &Helm, old: &str, new: &str) -> RequestId {
     helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", old).await)).await;
     cordon_all(&helm.env, true).await;
     let id = helm.env.ask(&format!("helm-upgrade web {}", helm.upload("2.0.0", new).await)).await;
     let progress = async || helm.env.view(id).await.run?.progress.filter(|line| line.contains("pod"));
     eventually("the verification", progress).await;
     id
-}
-
-/// Stores revision 3, as a `helm rollback` by somebody else would.
-fn add_rollback_to_history(helm: &Helm) {
-    let mut third =
-        helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v1").unwrap();
-    let mut labels = third["metadata"]["labels"].take();
-    labels["version"] = "3".into();
-    third["metadata"] =
-        json!({"name": "sh.helm.release.v1.web.v3", "namespace": NAMESPACE, "labels": labels});
-    helm.env.practice.apply(third);
-    helm.forge_field(3, "/info/description", |_| "Rollback to 1".into());
-    helm.mark(3, "deployed");
 }
 
 fn with_annotations(annotations: &str) -> String {
@@ -119,7 +106,7 @@ async fn an_upgrade_fails_if_somebody_adds_a_newer_revision() {
     let Some(helm) = Helm::new("release_rolled_back").await else { return };
     let _runner = helm.env.runner("w1").await;
     let id = stalled_upgrade(&helm, WORKLOAD, &with_annotations("checksum: b")).await;
-    add_rollback_to_history(&helm);
+    helm.forge_rollback();
     cordon_all(&helm.env, false).await;
     let note = helm.env.ends(id, RequestState::Failed).await;
     assert!(note.contains("somebody else has changed release web"), "{note}");
@@ -147,7 +134,7 @@ async fn upgrade_until_hook(helm: &Helm, event: &str) -> RequestId {
 }
 
 /// Like [`upgrade_until_hook`], from the template `old` to `new`.
-async fn change_until_hook(helm: &Helm, event: &str, old: &str, new: &str) -> RequestId {
+pub async fn change_until_hook(helm: &Helm, event: &str, old: &str, new: &str) -> RequestId {
     let hook =
         HOOK.replace("pre-upgrade", event).replace("{name: app,", "{name: app, command: [sleep, infinity],");
     helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", &format!("{old}{hook}")).await)).await;
@@ -157,7 +144,7 @@ async fn change_until_hook(helm: &Helm, event: &str, old: &str, new: &str) -> Re
     id
 }
 
-async fn end_hook(helm: &Helm, condition: &str) {
+pub async fn end_hook(helm: &Helm, condition: &str) {
     let jobs: Api<Job> = Api::namespaced(helm.env.client().await, NAMESPACE);
     let status = json!({"status": {"conditions": [{"type": condition, "status": "True"}]}});
     jobs.patch_status("migrate", &PatchParams::default(), &Patch::Merge(status)).await.expect("patched");
@@ -375,7 +362,7 @@ async fn an_upgrade_does_not_continue_after_a_rollback_by_somebody_else_during_i
     let Some(helm) = Helm::new("release_plain_rollback").await else { return };
     let _runner = helm.env.runner("w1").await;
     let id = upgrade_until_hook(&helm, "pre-upgrade").await;
-    add_rollback_to_history(&helm);
+    helm.forge_rollback();
     end_hook(&helm, "Complete").await;
     let note = helm.env.ends(id, RequestState::Failed).await;
     assert_eq!(helm.env.image("web"), "shop/app:1", "{note}");
