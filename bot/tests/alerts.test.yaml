@@ -47,6 +47,21 @@ tests:
         eval_time: 14m
         exp_samples: [{value: 5}]
 
+  - name: a short outage of the database resolves no alert about queues or the audit log
+    interval: 1m
+    input_series:
+      - {series: petrel_unsealed_entry_age_seconds, values: &interrupted 900x20 stale _x2 900x10}
+      - {series: petrel_checkpoint_overdue_seconds, values: *interrupted}
+      - {series: petrel_audit_stream_delay_seconds, values: *interrupted}
+      - {series: petrel_forged_rows, values: *interrupted}
+      - {series: petrel_late_commands, values: *interrupted}
+      - {series: petrel_late_runs, values: *interrupted}
+      - {series: petrel_late_cards, values: *interrupted}
+      - {series: petrel_late_events, values: *interrupted}
+    promql_expr_test:
+      - {expr: &others 'count(ALERTS{alertstate="firing", alertname!="PetrelDown"})', eval_time: 23m, exp_samples: [{value: 8}]}
+      - {expr: *others, eval_time: 25m, exp_samples: [{value: 8}]}
+
   - name: every goal is met
     interval: 1m
     input_series:

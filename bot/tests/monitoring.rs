@@ -47,6 +47,18 @@ fn the_dashboard_and_the_alerts_use_metrics_that_exist() {
 }
 
 #[test]
+fn each_alert_remembers_the_gauges_that_vanish_without_the_database() {
+    let metrics = Metrics::default();
+    let (with, without) = (metrics.text(&Gauges::default()), metrics.text_without_database());
+    let vanishing = &names(&with) - &names(&without);
+    assert!(vanishing.contains("petrel_forged_rows"), "{vanishing:?}");
+    for rule in include_str!("../../deploy/chart/files/alerts.yaml").split("- alert: ").skip(1) {
+        let (expression, _) = rule.split_once("labels:").expect("a severity");
+        assert!(names(expression).is_disjoint(&vanishing) || expression.contains("_over_time("), "{rule}");
+    }
+}
+
+#[test]
 fn the_dashboard_shows_unwatchable_clusters_and_failed_checkpoints() {
     let shown = names(include_str!("../../deploy/chart/files/dashboard.json"));
     for metric in ["petrel_unwatchable_clusters", "petrel_checkpoint_failures_total"] {

@@ -247,7 +247,7 @@ groups:
           description: "The new version has errors, so the old one stays in force. A pod that restarts now does not start again. `petrel check` says what to correct."
 
       - alert: PetrelAuditLogNotSealed
-        expr: min(petrel_unsealed_entry_age_seconds) > 300
+        expr: last_over_time(min(petrel_unsealed_entry_age_seconds)[5m:30s]) > 300
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -264,7 +264,7 @@ groups:
 
       # Each replica counts only its own checkpoints, and only one replica needs to write them.
       - alert: PetrelCheckpointOverdue
-        expr: min(petrel_checkpoint_overdue_seconds) > 600
+        expr: last_over_time(min(petrel_checkpoint_overdue_seconds)[5m:30s]) > 600
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -272,7 +272,7 @@ groups:
           description: "No replica writes checkpoints, so nobody would notice if the newest entries were deleted. If Petrel's log shows no error, another database session may hold the row `checkpoint` of the table `lease`. In that case, change the database's passwords and end that session."
 
       - alert: PetrelAuditLogNotSent
-        expr: min(petrel_audit_stream_delay_seconds) > 300
+        expr: last_over_time(min(petrel_audit_stream_delay_seconds)[5m:30s]) > 300
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -295,7 +295,7 @@ groups:
           description: "Petrel repeats the interrupted work. Its log has a line with \"panicked at\": please report it."
 
       - alert: PetrelForgedRows
-        expr: max(petrel_forged_rows) > 0
+        expr: last_over_time(max(petrel_forged_rows)[5m:30s]) > 0
         labels: {severity: critical}
         annotations:
           summary: Somebody writes to Petrel's database
