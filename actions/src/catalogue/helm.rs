@@ -171,8 +171,15 @@ fn child_mut<'v>(parent: &'v mut Value, part: &str) -> &'v mut Value {
     }
 }
 
-/// Converts a text to a boolean or an integer if it is one. Returns other texts as strings.
+/// Converts a text to a list, a boolean or an integer if it is one. Returns other texts as strings.
 fn typed_value(text: &str) -> Value {
+    match text.strip_prefix('{').and_then(|list| list.strip_suffix('}')) {
+        Some(list) => list.split(',').map(scalar).collect(),
+        None => scalar(text),
+    }
+}
+
+fn scalar(text: &str) -> Value {
     let typed = text.parse::<Value>().ok();
     typed.filter(|typed| typed.is_boolean() || typed.is_i64()).unwrap_or_else(|| Value::from(text))
 }
@@ -213,6 +220,8 @@ mod tests {
             "passwords.ann=hunter2",
             "token.value=hunter2",
             "args={a,password=hunter2}",
+            "args={--password,hunter2}",
+            "command={mysql,-phunter2}",
         ] {
             let refused = typed(secret).unwrap_err();
             assert!(refused.contains("below the command") && !refused.contains("hunter2"), "{refused}");
