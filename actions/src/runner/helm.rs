@@ -291,8 +291,7 @@ impl Attempt<'_> {
             Ok(()) => guard.authorize(method, path, body),
             Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
         };
-        let accepts =
-            |content: &Release| is_approved_revision(&self.plan().steps, &self.plan().undo, content);
+        let accepts = |content: &Release| self.is_approved(content);
         let base = planned_base(step, &self.plan().undo);
         let rules =
             ProxyRules { may: &authorize, knows: &accepts, base, snapshots: Some(snapshots), lookups: None };
@@ -366,22 +365,7 @@ impl Attempt<'_> {
         has_started: bool,
         own_run: Option<&ReleaseSnapshots>,
     ) -> StepInHistory {
-        let is_approved = |content| is_approved_revision(&self.plan().steps, &self.plan().undo, content);
-        // After a crash, the plan is not made again, so look for a new installation here (G3).
-        if let (Phase::Act, Some(newest), Some(planned)) = (step.phase, newest, &self.plan().target.uid)
-            && newest.revision.number == step.revision
-            && newest.revision.uid != *planned
-        {
-            return StepInHistory::ChangedByOthers;
-        }
-        // Anybody who may write Secrets can add a revision without changing any object.
-        // Only after a crash must Petrel rely on its content.
-        let may_be_own =
-            |content| own_run.map_or_else(|| is_approved(content), ReleaseSnapshots::may_have_deployed);
-        if let Some(NewestRevision { revision, content }) = newest
-            && revision.number > step.revision
-            && (!has_started || revision.status == DEPLOYED && !may_be_own(content))
-        {
+        if self.is_history_of_others(step, newest, has_started, own_run) {
             return StepInHistory::ChangedByOthers;
         }
         match newest.filter(|_| step.phase == Phase::Undo) {
@@ -399,7 +383,7 @@ impl Attempt<'_> {
             // Either the change never began, or somebody has deleted its revision.
             Some(newest) if newest.revision.number < step.revision => {
                 let is_as_planned =
-                    newest.revision.number + 1 == step.revision && is_approved(&newest.content);
+                    newest.revision.number + 1 == step.revision && self.is_approved(&newest.content);
                 match is_as_planned && !self.has_helm_written() {
                     true => StepInHistory::Done,
                     false => StepInHistory::ChangedByOthers,
@@ -410,6 +394,37 @@ impl Attempt<'_> {
             }
             _ => find_in_history(step.arguments, &step.key, step.revision, newest),
         }
+    }
+
+    /// Returns true if the history contradicts what Petrel knows about the `helm` of a step.
+    /// Anybody who may write Secrets can add or delete a revision without changing any object.
+    fn is_history_of_others(
+        &self,
+        step: &HelmStep<'_>,
+        newest: Option<&NewestRevision>,
+        has_started: bool,
+        own_run: Option<&ReleaseSnapshots>,
+    ) -> bool {
+        let (is_act, uninstalls) = (step.phase == Phase::Act, is_uninstall(step.arguments));
+        let has_written = own_run.is_some_and(ReleaseSnapshots::has_written_revision);
+        let Some(NewestRevision { revision, content }) = newest else {
+            return if uninstalls { is_act && !has_started } else { has_written };
+        };
+        if revision.number > step.revision {
+            // Only after a crash must Petrel rely on the content of a revision.
+            let may_be_own =
+                own_run.map_or_else(|| self.is_approved(content), ReleaseSnapshots::may_have_deployed);
+            return !has_started || revision.status == DEPLOYED && !may_be_own;
+        }
+        // After a crash, the plan is not made again, so look for a new installation here (G3).
+        let is_reinstalled =
+            is_act && self.plan().target.uid.as_ref().is_some_and(|uid| *uid != revision.uid);
+        let shows_uninstall = uninstalls && [UNINSTALLING, UNINSTALLED].contains(&revision.status.as_str());
+        is_reinstalled || has_written && !shows_uninstall
+    }
+
+    fn is_approved(&self, content: &Release) -> bool {
+        is_approved_revision(&self.plan().steps, &self.plan().undo, content)
     }
 
     /// Returns true if the first step of this run has created this revision.

@@ -155,3 +155,23 @@ metadata:
     let id = helm.env.ask(&format!("helm-install web {chart} --set image=crash")).await;
     helm.env.ends(id, RequestState::RolledBack).await;
 }
+
+#[tokio::test]
+async fn a_hidden_revision_does_not_make_a_failed_rollback_look_without_effect() {
+    let Some(helm) = Helm::new("release_race_effect").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let hook = HOOK
+        .replace("pre-upgrade", "post-rollback")
+        .replace("{name: app,", "{name: app, command: [sleep, infinity],");
+    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", &format!("{LEVEL}{hook}")).await))
+        .await;
+    let second = helm.upload("2.0.0", &LEVEL.replace("info", "debug")).await;
+    helm.succeeds(&format!("helm-upgrade web {second}")).await;
+    let id = helm.env.ask("helm-rollback web --to 1").await;
+    eventually("the Job of the hook", async || helm.env.get("Job", "migrate").is_some()).await;
+    assert!(helm.env.practice.delete("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v3"));
+    end_hook(&helm, "Failed").await;
+    let note = helm.env.end(id).await.1;
+    assert!(note.contains("Not undone: somebody else has changed release web"), "{note}");
+    assert_eq!(helm.env.ledger.gauges().await.unwrap().unverified_changes, [id], "{note}");
+}
