@@ -55,9 +55,12 @@ pub fn has_definitions(chart: &Value) -> bool {
 }
 
 /// Returns the release that an approved chart creates.
-/// Returns `None` for plans from before Petrel stored the hooks of a chart.
+/// Returns `None` for plans of earlier versions of Petrel, which lack details of the hooks.
 pub fn release(chart: &Value) -> Option<Release> {
     let hooks: Vec<Hook> = serde_json::from_value(chart["hooks"].clone()).ok()?;
+    if hooks.iter().any(|hook| hook.kind.is_empty()) {
+        return None;
+    }
     let manifests = chart["manifests"].as_str()?;
     // The text of the manifests ends with the hooks, so cut them off.
     let end = manifests.len().checked_sub(hooks.iter().map(|hook| hook.manifest.len()).sum())?;
@@ -431,7 +434,12 @@ mod tests {
     fn a_revision_of_a_chart_has_all_its_objects_and_hooks_in_their_roles() {
         let document = |kind: &str| format!("{:#}", json!({"kind": kind}));
         let [job, map, pod] = ["Job", "ConfigMap", "Pod"].map(document);
-        let hook = |manifest: String| Hook { manifest, events: vec!["test".into()], ..Hook::default() };
+        let hook = |manifest: String| Hook {
+            manifest,
+            kind: "Job".into(),
+            events: vec!["test".into()],
+            ..Hook::default()
+        };
         let (manifest, hooks) = (format!("---\n{pod}\n---\n{map}\n"), vec![hook(format!("---\n{job}\n"))]);
         let chart = approved(&Release { manifest, hooks, ..Release::default() });
         let manifest = format!("---\n# Source: a\n{map}\n---\n# Source: a\n{pod}\n");
@@ -453,6 +461,13 @@ mod tests {
             forge(&mut forged);
             assert!(!is_revision_of(&chart, &forged), "{forged:?}");
         }
+    }
+
+    #[test]
+    fn a_stored_chart_without_the_details_of_its_hooks_is_not_reused() {
+        let chart = |hook: Value| json!({"manifests": "", "definitions": "", "hooks": [hook]});
+        assert!(release(&chart(json!({"events": ["test"], "kind": "Job"}))).is_some());
+        assert!(release(&chart(json!({"events": ["test"]}))).is_none());
     }
 
     #[test]
