@@ -195,7 +195,7 @@ impl Planner<'_> {
     }
 
     async fn is_true(&mut self, formula: &Formula) -> Result<bool> {
-        let value = self.scope.value(formula).await?;
+        let value = self.scope.open(formula).await?;
         let invalid = || PlanError::Invalid(format!("the condition {formula} must return a boolean"));
         value.as_bool().ok_or_else(invalid)
     }
@@ -344,7 +344,7 @@ impl Planner<'_> {
 
     pub async fn seconds(&mut self, time: &Formula) -> Result<u32> {
         let seconds =
-            self.scope.value(time).await?.as_f64().filter(|seconds| (1.0..=MAX_STEP_S).contains(seconds));
+            self.scope.open(time).await?.as_f64().filter(|seconds| (1.0..=MAX_STEP_S).contains(seconds));
         let wrong = || PlanError::Invalid(format!("{time} must be a duration between 1s and 183d"));
         seconds.map(|seconds| seconds as u32).ok_or_else(wrong)
     }

@@ -38,10 +38,6 @@ impl<'a> VariableScope<'a> {
         self.names.insert(name.to_string(), to);
     }
 
-    pub async fn value(&mut self, formula: &Formula) -> Result<Value> {
-        self.known(formula).await.map(|known| known.value)
-    }
-
     /// Evaluates a formula whose result is public, such as a command's arguments.
     /// Fails if the value contains a secret.
     pub async fn open(&mut self, formula: &Formula) -> Result<Value> {
@@ -100,9 +96,9 @@ impl<'a> VariableScope<'a> {
         }
     }
 
-    /// Evaluates a formula to a text. Fails if the text is missing or empty.
+    /// Evaluates a formula to a text. Fails if the text is missing, empty or secret.
     pub async fn text(&mut self, formula: &Formula) -> Result<String> {
-        match self.value(formula).await? {
+        match self.open(formula).await? {
             Value::String(text) if !text.is_empty() => Ok(text),
             Value::Null => Err(PlanError::Invalid(no_value(formula))),
             _ => Err(PlanError::Invalid(format!("{formula} is not a text"))),

@@ -99,7 +99,7 @@ impl Planner<'_> {
         for (path, new) in fields {
             let mut keys = Vec::new();
             for key in split_path(path).1 {
-                keys.push(self.scope.value(key).await?);
+                keys.push(self.scope.open(key).await?);
             }
             if keys.is_empty() {
                 return Err(PlanError::Invalid(format!("{path} is not a field")));

@@ -273,9 +273,15 @@ async fn a_copy_of_a_secret_stays_hidden() {
 
     let pod = call("object", [value("Pod"), value(environment.pods("web").await.remove(0))]);
     let command = Formula::List(vec![value("login"), at("copy")]);
-    let said =
-        refused(&environment, &with(vec![step("exec", [pod, command])]), "copy-it deploy/checkout").await;
-    assert!(said.contains("contains a secret"), "{said}");
+    let secret_key = Formula::Field(Box::new(at("it.metadata.annotations")), Box::new(at("copy")));
+    for public in [
+        step("exec", [pod, command]),
+        step("delete", [call("object", [value("ConfigMap"), at("copy")])]),
+        Statement::Set(vec![(secret_key, value("a"))]),
+    ] {
+        let said = refused(&environment, &with(vec![public]), "copy-it deploy/checkout").await;
+        assert!(said.contains("contains a secret") && !said.contains("hunter2"), "{said}");
+    }
 }
 
 #[tokio::test]
