@@ -111,14 +111,18 @@ impl Action for Helm {
         }
         let parameters: ChartParameters = read_parameters(parameters).map_err(|error| error.to_string())?;
         for (name, value) in &parameters.set {
-            let field = name.rsplit('.').next().unwrap_or_default();
-            if is_secret_field(field) || hide(value) != *value {
+            let field = unescaped(name.rsplit('.').next().unwrap_or_default());
+            if is_secret_field(&field) || [value, &unescaped(value)].iter().any(|text| hide(text) != **text) {
                 let why = format!("set: '{name}' seems to be a secret; write it as YAML below the command");
                 return Err(ArgumentError::at(name, why));
             }
             if name.contains(',') || !is_single_value(value) {
                 let why = "set: a comma would set another value; write lists as YAML below the command";
                 return Err(why.into());
+            }
+            if !has_small_indexes(name) {
+                let why = "set: an index must be from 0 to 255; write longer lists as YAML below the command";
+                return Err(ArgumentError::at(name, why.into()));
             }
         }
         let values = nested_values(&parameters.set);
@@ -146,12 +150,23 @@ fn nested_values(pairs: &BTreeMap<String, String>) -> Value {
     let mut all = json!({});
     for (name, value) in pairs {
         let mut place = &mut all;
-        for part in name.split(['.', '[']).take(MAX_NAME_PARTS) {
+        for part in unescaped(name).split(['.', '[']).take(MAX_NAME_PARTS) {
             place = child_mut(place, part);
         }
-        *place = typed_value(value);
+        *place = typed_value(&unescaped(value));
     }
     all
+}
+
+/// Removes backslashes, because `helm` reads `pass\word` as `password`.
+fn unescaped(text: &str) -> String {
+    text.replace('\\', "")
+}
+
+/// Returns true if [`child_mut`] understands each index in a name such as `env[0].name`.
+fn has_small_indexes(name: &str) -> bool {
+    let is_index = |rest: &str| rest.split_once(']').is_some_and(|(index, _)| index.parse::<u8>().is_ok());
+    name.split('[').skip(1).all(is_index)
 }
 
 /// Returns the list item (`0]`) or the field (`name`) that `part` names, and creates it if needed.
@@ -222,6 +237,9 @@ mod tests {
             "args={a,password=hunter2}",
             "args={--password,hunter2}",
             "command={mysql,-phunter2}",
+            "args[255]=--password,args[256]=hunter2",
+            r"'args={--pass\word,hunter2}'",
+            r"'pass\word=hunter2'",
         ] {
             let refused = typed(secret).unwrap_err();
             assert!(refused.contains("below the command") && !refused.contains("hunter2"), "{refused}");
