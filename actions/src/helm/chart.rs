@@ -318,7 +318,7 @@ pub fn is_revision_of(chart: &Value, revision: &Release) -> bool {
         let hooks = release.hooks.iter().map(|hook| (documents(&hook.manifest).collect(), hook.settings()));
         (objects, hooks.collect())
     }
-    // Without `check_stored`, a comment could hide another object.
+    // `documents` drops the line `# Source:`. `check_stored` ensures that it hides no YAML.
     check_stored(revision).is_ok()
         && release(chart).is_some_and(|approved| content(&approved) == content(revision))
 }

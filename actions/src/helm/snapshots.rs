@@ -156,7 +156,7 @@ impl ReleaseSnapshots {
     }
 
     /// Returns true if `helm` has marked its revision as deployed, or if its last write of that
-    /// revision had no clear response.
+    /// revision had no clear response. Always false before a confirmed write.
     pub fn may_have_deployed(&self) -> bool {
         let written = self.revision_secret.get().as_ref().and_then(Revision::of);
         self.has_written_revision() && written.is_none_or(|written| written.status == DEPLOYED)

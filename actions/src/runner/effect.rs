@@ -173,7 +173,7 @@ pub(super) struct StepOutcome {
     pub unconfirmed_objects: Vec<String>,
     /// True if `helm` has written its revision, so it may also have changed objects.
     #[serde(skip_serializing_if = "Not::not")]
-    pub has_revision: bool,
+    pub has_written_revision: bool,
     /// The number of replicas after the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i64>,

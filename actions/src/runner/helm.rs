@@ -85,7 +85,7 @@ impl Attempt<'_> {
         if let Some(snapshots) = snapshots.filter(|_| step.phase == Phase::Act) {
             outcome.release_signatures = self.sign_release(&snapshots);
             outcome.unconfirmed_objects = unconfirmed_objects(&snapshots);
-            outcome.has_revision = snapshots.has_written_revision();
+            outcome.has_written_revision = snapshots.has_written_revision();
         }
         self.store_result(step.phase, step.index, &result, outcome).await?;
         Ok(result)
@@ -169,8 +169,8 @@ impl Attempt<'_> {
                 }
             };
             let facts = self.helm_facts(step, newest.as_ref(), exit.as_ref()).await?;
-            let own_run = snapshots.as_ref().filter(|_| exit.is_some());
-            let history = self.step_in_history(step, newest.as_ref(), facts.has_started, own_run);
+            let after_helm = snapshots.as_ref().filter(|_| exit.is_some());
+            let history = self.step_in_history(step, newest.as_ref(), facts.has_started, after_helm);
             let (has_begun, has_definitions) = (facts.is_partly_uninstalled, facts.has_definitions);
             if let Some(result) = result_from_history(&step.release.name, history, facts) {
                 return Ok(result);
@@ -345,7 +345,7 @@ impl Attempt<'_> {
         Ok(HelmFacts {
             last_error,
             has_unconfirmed_hooks: runs_hooks && has_started && exit.is_none(),
-            has_uninstall_failed: uninstalls && is_act && matches!(exit, Some(HelmExit::Failed(_))),
+            has_uninstall_failed: uninstalls && matches!(exit, Some(HelmExit::Failed(_))),
             is_partly_uninstalled,
             too_late,
             has_started,
@@ -357,15 +357,15 @@ impl Attempt<'_> {
     }
 
     /// Like [`find_in_history`], with the additional rules for undo steps and forged revisions.
-    /// `own_run` is `None` if this worker has not run `helm` yet.
+    /// `after_helm` is `None` if this worker has not run `helm` yet.
     fn step_in_history(
         &self,
         step: &HelmStep<'_>,
         newest: Option<&NewestRevision>,
         has_started: bool,
-        own_run: Option<&ReleaseSnapshots>,
+        after_helm: Option<&ReleaseSnapshots>,
     ) -> StepInHistory {
-        if self.is_history_of_others(step, newest, has_started, own_run) {
+        if self.is_changed_by_others(step, newest, has_started, after_helm) {
             return StepInHistory::ChangedByOthers;
         }
         match newest.filter(|_| step.phase == Phase::Undo) {
@@ -396,31 +396,33 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns true if the history contradicts what Petrel knows about the `helm` of a step.
+    /// Returns true if this step's call of `helm` cannot explain the history.
     /// Anybody who may write Secrets can add or delete a revision without changing any object.
-    fn is_history_of_others(
+    fn is_changed_by_others(
         &self,
         step: &HelmStep<'_>,
         newest: Option<&NewestRevision>,
         has_started: bool,
-        own_run: Option<&ReleaseSnapshots>,
+        after_helm: Option<&ReleaseSnapshots>,
     ) -> bool {
         let (is_act, uninstalls) = (step.phase == Phase::Act, is_uninstall(step.arguments));
-        let has_written = own_run.is_some_and(ReleaseSnapshots::has_written_revision);
+        let has_written = after_helm.is_some_and(ReleaseSnapshots::has_written_revision);
         let Some(NewestRevision { revision, content }) = newest else {
+            // The history is gone. Either the uninstall has not begun, or `helm` had a revision.
             return if uninstalls { is_act && !has_started } else { has_written };
         };
         if revision.number > step.revision {
-            // Only after a crash must Petrel rely on the content of a revision.
+            // After a crash there are no snapshots, so compare the content with the plan.
             let may_be_own =
-                own_run.map_or_else(|| self.is_approved(content), ReleaseSnapshots::may_have_deployed);
-            return !has_started || revision.status == DEPLOYED && !may_be_own;
+                after_helm.map_or_else(|| self.is_approved(content), ReleaseSnapshots::may_have_deployed);
+            return !has_started || (revision.status == DEPLOYED && !may_be_own);
         }
         // After a crash, the plan is not made again, so look for a new installation here (G3).
         let is_reinstalled =
             is_act && self.plan().target.uid.as_ref().is_some_and(|uid| *uid != revision.uid);
         let shows_uninstall = uninstalls && [UNINSTALLING, UNINSTALLED].contains(&revision.status.as_str());
-        is_reinstalled || has_written && !shows_uninstall
+        let has_lost_write = has_written && !shows_uninstall;
+        is_reinstalled || has_lost_write
     }
 
     fn is_approved(&self, content: &Release) -> bool {

@@ -95,7 +95,7 @@ impl Attempt<'_> {
     pub fn has_helm_written(&self) -> bool {
         let outcome = self.record(Phase::Act, 0).and_then(StepOutcome::of).unwrap_or_default();
         self.has_acted()
-            || outcome.has_revision
+            || outcome.has_written_revision
             || outcome.release_signatures.values().any(|one| one.before.as_ref() != Some(&one.after))
     }
 

@@ -29,9 +29,9 @@ pub(super) enum StepInHistory {
 pub(super) struct HelmFacts {
     /// Why the last call of `helm` did not complete the step. `None` before the first call.
     pub last_error: Option<String>,
-    /// True if the step is an uninstall in the plan, and `helm` has reported an error.
+    /// True if the step is an uninstall, and `helm` has reported an error.
     pub has_uninstall_failed: bool,
-    /// True if an uninstall has begun, and has not ended.
+    /// True if this step may have started `helm`, and the release is `uninstalling`.
     pub is_partly_uninstalled: bool,
     /// True if the step is an uninstall with hooks, and an earlier worker may have run them.
     pub has_unconfirmed_hooks: bool,
@@ -130,8 +130,11 @@ pub(super) fn is_approved_revision(steps: &[Step], undo: &[Step], content: &Rele
         let is_copy_of = |wanted: &str| {
             history.iter().any(|(number, digest)| number.to_string() == wanted && *digest == content.digest())
         };
+        if content.version != revision + 1 {
+            // This step does not create that revision, so it must be in the approved history.
+            return is_copy_of(&content.version.to_string());
+        }
         match command.as_slice() {
-            _ if content.version != revision + 1 => is_copy_of(&content.version.to_string()),
             [command, restored, ..] if command == "rollback" => is_copy_of(restored),
             _ => helm::is_revision_of(chart, content),
         }

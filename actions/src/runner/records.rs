@@ -53,11 +53,11 @@ impl Attempt<'_> {
                 (StepState::Failed, StepOutcome { is_denied: true, ..StepOutcome::because(why) })
             }
             StepResult::Unknown(why) => {
-                let StepOutcome { release_signatures, unconfirmed_objects, has_revision, .. } = done;
+                let StepOutcome { release_signatures, unconfirmed_objects, has_written_revision, .. } = done;
                 let unknown = StepOutcome::because(why);
                 (
                     StepState::Unknown,
-                    StepOutcome { release_signatures, unconfirmed_objects, has_revision, ..unknown },
+                    StepOutcome { release_signatures, unconfirmed_objects, has_written_revision, ..unknown },
                 )
             }
             StepResult::Conflict(_) | StepResult::Cancelled(_) => return Ok(()),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// Returns the messages of a stream, and calls `start` for a new one after `idle_timeout` without
-/// a message. Errors do not count as messages, because a watch can fail for ever with a resource
-/// version that the API server no longer accepts.
+/// a message. Errors are passed on, but do not reset the timeout. A watch can fail for ever with a
+/// resource version that the API server no longer accepts.
 pub(super) fn restart_if_idle<T: Send + 'static, E: Send + 'static>(
     start: impl Fn() -> BoxStream<'static, Result<T, E>> + Send + 'static,
     idle_timeout: Duration,

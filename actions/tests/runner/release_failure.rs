@@ -355,10 +355,7 @@ async fn a_change_that_loses_its_cluster_is_unknown() {
 async fn an_uninstall_that_fails_halfway_says_so() {
     let Some(helm) = Helm::new("release_halfway").await else { return };
     let _runner = helm.env.runner("w1").await;
-    let hook = HOOK
-        .replace("pre-upgrade", "post-delete")
-        .replace("spec: {template:", "spec: {backoffLimit: 0, template:")
-        .replace("{name: app,", r#"{name: app, command: [sh, "-c", "exit 1"],"#);
+    let hook = failing_delete_hook();
     helm.env.practice.apply(broken_webhook("DELETE", "configmaps"));
     for (version, template, is_gone) in
         [("1.0.0", format!("{WORKLOAD}{hook}"), true), ("1.0.1", LEVEL.to_string(), false)]
@@ -370,6 +367,22 @@ async fn an_uninstall_that_fails_halfway_says_so() {
         assert!(is_gone || note.contains("gate.example.com"), "{note}");
         assert_eq!(helm.history().await.is_empty(), is_gone, "{note}");
     }
+}
+
+#[tokio::test]
+async fn the_undo_of_an_installation_reports_a_failed_hook() {
+    let Some(helm) = Helm::new("release_undo_hook").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", &format!("{WORKLOAD}{}", failing_delete_hook())).await;
+    let id = helm.env.ask(&format!("helm-install web {chart} --set image=crash")).await;
+    let note = helm.env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("partly uninstalled: "), "{note}");
+}
+
+fn failing_delete_hook() -> String {
+    HOOK.replace("pre-upgrade", "post-delete")
+        .replace("spec: {template:", "spec: {backoffLimit: 0, template:")
+        .replace("{name: app,", r#"{name: app, command: [sh, "-c", "exit 1"],"#)
 }
 
 /// The Helm change takes longer than Petrel's timeout for an unresponsive cluster.

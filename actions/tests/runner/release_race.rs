@@ -157,7 +157,7 @@ metadata:
 }
 
 #[tokio::test]
-async fn a_hidden_revision_does_not_make_a_failed_rollback_look_without_effect() {
+async fn a_failed_rollback_raises_an_alert_even_if_its_revision_is_deleted() {
     let Some(helm) = Helm::new("release_race_effect").await else { return };
     let _runner = helm.env.runner("w1").await;
     let hook = HOOK
