@@ -35,9 +35,9 @@ pub(super) fn with_backoff(messages: BoxStream<'static, WatchResult>) -> BoxStre
     messages.boxed()
 }
 
-/// Returns true if an event proves that the watch works. `Init` precedes each attempt to list
+/// Returns true if an event proves that a call has succeeded. `Init` precedes each attempt to list
 /// objects, and a list can still fail at its next page after `InitApply`.
-pub(super) fn proves_success(event: &watcher::Event<DynamicObject>) -> bool {
+fn proves_success(event: &watcher::Event<DynamicObject>) -> bool {
     !matches!(event, watcher::Event::Init | watcher::Event::InitApply(_))
 }
 

@@ -10,6 +10,7 @@ mod configuration;
 mod detect;
 mod facts;
 mod feed;
+mod health;
 mod idle;
 mod inventory;
 mod list_turn;
@@ -25,9 +26,10 @@ pub use problem::{ObjectProblem, ProblemKey, ProblemKind};
 pub use tracker::ProblemChange;
 
 use crate::{cluster::*, objects::controller, owner};
-use backoff::{MAX_PAUSE, is_refused, proves_success, with_backoff};
+use backoff::with_backoff;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
+use health::WatchHealth;
 use idle::restart_if_idle;
 use inventory::Inventory;
 use jiff::Timestamp;
@@ -39,7 +41,6 @@ use list_turn::{LONGEST_TURN, list_in_turns};
 use object::{LONGEST_NAME, WatchedObject, unwrapped};
 use problem::{ObjectKey, ObjectKind};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
@@ -74,8 +75,6 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Pages of ConfigMaps are smaller, because each ConfigMap can have a megabyte.
 const PAGE: u32 = 250;
 const PAGE_OF_CONFIG_MAPS: u32 = 50;
-/// The inventory is outdated while a list takes longer than this.
-const LONG_LIST: Duration = Duration::from_mins(2);
 /// A watch lists its objects again after this long without a change. The short time applies to the
 /// kinds that show problems. Other kinds change rarely, and their lists can be large.
 const SHORT_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
@@ -123,24 +122,6 @@ pub struct WatchUpdate {
     pub events: Vec<ClusterEvent>,
 }
 
-/// The times of the first and the last error in a series of errors of one watch.
-#[derive(Clone, Copy)]
-struct WatchFailure {
-    first: Instant,
-    last: Instant,
-    /// True if the last error says that the cluster lacks the kind, or Petrel may not watch it.
-    is_refusal: bool,
-}
-
-impl WatchFailure {
-    /// Returns true if the watch may still be failing. A recovered watch stays silent until an
-    /// object changes, so Petrel assumes recovery once the backoff has passed without a new error.
-    fn lasts(self, now: Instant) -> bool {
-        let backoff = self.last.duration_since(self.first) * 2 + Duration::from_secs(5);
-        now.duration_since(self.last) < backoff.min(MAX_PAUSE)
-    }
-}
-
 /// Watches a cluster. Drop the watcher to stop it.
 pub struct Watcher {
     cluster: String,
@@ -154,10 +135,7 @@ pub struct Watcher {
     tracker: Tracker,
     inventory: Inventory,
     feed: Feed,
-    /// Resources whose watch has failed, and has returned nothing since.
-    failing: BTreeMap<&'static str, WatchFailure>,
-    /// When the current list of each resource began to wait for its turn.
-    listing: BTreeMap<&'static str, Instant>,
+    health: WatchHealth,
 }
 
 impl Watcher {
@@ -207,8 +185,7 @@ impl Watcher {
             tracker,
             inventory: Inventory::resume(cluster.name(), keys, digests),
             feed: Feed::default(),
-            failing: BTreeMap::new(),
-            listing: BTreeMap::new(),
+            health: WatchHealth::default(),
         })
     }
 
@@ -243,15 +220,9 @@ impl Watcher {
     /// loading or its watch fails.
     pub fn missing(&self) -> Option<Vec<String>> {
         let now = Instant::now();
-        // A refusal also lasts while the next list waits for its turn.
-        let refused = self.failing.iter().filter(|(resource, failure)| {
-            failure.is_refusal && (failure.lasts(now) || self.listing.contains_key(*resource))
-        });
-        let refused: Vec<String> = refused.map(|(resource, _)| resource.to_string()).collect();
+        let refused = self.health.refused(now);
         let is_known = |kind: &BuiltInKind| {
-            let fails = self.failing.get(kind.plural).is_some_and(|failure| failure.lasts(now));
-            let is_late = self.listing.get(kind.plural).is_some_and(|began| began.elapsed() > LONG_LIST);
-            (self.inventory.complete.contains(kind.kind) && !fails && !is_late)
+            (self.inventory.complete.contains(kind.kind) && self.health.is_current(kind.plural, now))
                 || refused.iter().any(|resource| resource == kind.plural)
         };
         kinds().all(is_known).then_some(refused)
@@ -264,38 +235,23 @@ impl Watcher {
         };
         let is_listed = matches!(message, Ok(watcher::Event::InitDone) | Err(_));
         self.has_events |= is_listed && watched == WatchedKind::Events;
-        match message {
-            Ok(watcher::Event::Init) => {
-                self.listing.insert(what, Instant::now());
-                // Forget a refusal that has already ended, so that this list does not extend it.
-                if let Some(failure) = self.failing.get_mut(what) {
-                    failure.is_refusal &= failure.lasts(Instant::now());
+        match &message {
+            Ok(event) => {
+                if self.health.see_event(what, event, Instant::now()) {
+                    tracing::info!(cluster = self.cluster, what, "a watch that had failed works again");
                 }
             }
-            Ok(watcher::Event::InitApply(_)) => {}
-            _ => drop(self.listing.remove(what)),
-        }
-        if what == "pods" {
-            self.tracker.awaits_pods = self.listing.contains_key(what);
-        }
-        let event = match message {
-            Ok(event) => event,
             Err(watcher::Error::WatchError(status)) if status.code == 410 => {
                 tracing::debug!(cluster = self.cluster, what, "a watch has expired; listing again");
-                return Vec::new();
+                self.health.see_expiry(what);
             }
             Err(error) => {
                 if watched == WatchedKind::Events {
                     self.tracker.extend_warnings(now);
                 }
-                let last = Instant::now();
-                let earlier = self.failing.get(what).copied();
-                let series = earlier.filter(|failure| last.duration_since(failure.last) < MAX_PAUSE);
-                let first = series.map_or(last, |failure| failure.first);
-                self.failing.insert(what, WatchFailure { first, last, is_refusal: is_refused(&error) });
                 // The stream retries automatically, with backoff. Log only the first failure.
-                if series.is_none() {
-                    let error = crate::cluster::error_chain(&error);
+                if self.health.see_error(what, error, Instant::now()) {
+                    let error = crate::cluster::error_chain(error);
                     tracing::warn!(
                         cluster = self.cluster,
                         what,
@@ -303,12 +259,12 @@ impl Watcher {
                         "cannot watch a kind of object in the cluster; retrying"
                     );
                 }
-                return Vec::new();
             }
-        };
-        if proves_success(&event) && self.failing.remove(what).is_some() {
-            tracing::info!(cluster = self.cluster, what, "a watch that had failed works again");
         }
+        if what == "pods" {
+            self.tracker.awaits_pods = self.health.is_listing(what);
+        }
+        let Ok(event) = message else { return Vec::new() };
         match watched {
             WatchedKind::Objects(kind) => self.handle_object(kind, event, now),
             WatchedKind::Events => self.handle_event(event, now),

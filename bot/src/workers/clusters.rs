@@ -5,7 +5,7 @@ use crate::{app::App, config::Config, interfaces::metrics::cluster_label};
 use actions::cluster::Cluster;
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
-use ledger::Ticker;
+use ledger::{Ticker, WatchedCluster};
 use std::time::{Duration, Instant};
 use std::{collections::HashMap, sync::Arc};
 
@@ -79,7 +79,7 @@ pub async fn report_unreachable(app: App) {
         let Some(watched) = app.stop.run_until_cancelled(app.ledger.watched_clusters()).await else { return };
         // Other alerts cover a database or a cluster that does not answer.
         let mut stale = watched.unwrap_or_default();
-        stale.retain(|one| Timestamp::now().duration_since(one.at) > STALE_AFTER);
+        stale.retain(|one| misses_problems(one, Timestamp::now()));
         let answering = clusters.iter().zip(answers).filter(|(_, answer)| answer.is_ok());
         answered_at.extend(answering.map(|(cluster, _)| (cluster.name().into(), Instant::now())));
         answered_at.retain(|_, at| at.elapsed() < SHORT_OUTAGE);
@@ -88,5 +88,27 @@ pub async fn report_unreachable(app: App) {
             !rights.is_empty() || (is_stale && answered_at.contains_key(cluster.name()))
         });
         app.metrics.unwatchable_clusters.set(labels().zip(unwatchable));
+    }
+}
+
+/// Returns true if the inventory is old, or lacks the kinds that show problems. A proxy can refuse
+/// their watches although Petrel has the rights.
+fn misses_problems(watched: &WatchedCluster, now: Timestamp) -> bool {
+    let is_refused = watched.missing.iter().any(|resource| ["pods", "nodes"].contains(&resource.as_str()));
+    is_refused || now.duration_since(watched.at) > STALE_AFTER
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_that_refuses_the_watch_of_pods_is_unwatchable() {
+        let at = Timestamp::UNIX_EPOCH;
+        let without =
+            |resource: &str| WatchedCluster { cluster: "prod".into(), at, missing: vec![resource.into()] };
+        assert!(misses_problems(&without("pods"), at));
+        assert!(!misses_problems(&without("ingresses"), at));
+        assert!(misses_problems(&without("ingresses"), at + STALE_AFTER * 2));
     }
 }
