@@ -308,8 +308,8 @@ impl Planner<'_> {
         };
         let (target, namespace) = match self.scope.bound(target).await? {
             Binding::Object(_, object) => (format!("{}/{}", object.kind, object.name), object.namespace),
-            Binding::Value(MaskedValue { value: Value::String(target), .. }) => {
-                (target, self.scope.context.target.namespace.clone())
+            Binding::Value(MaskedValue { value: Value::String(_), .. }) => {
+                (self.scope.text(target).await?, self.scope.context.target.namespace.clone())
             }
             _ => return invalid(format!("{name}(…): {target} is not a target")),
         };

@@ -83,7 +83,13 @@ impl<'a> VariableScope<'a> {
         let mut reads = BTreeSet::new();
         folded.reads(&mut reads);
         if reads.iter().any(Read::is_answer) {
-            return Ok(Binding::Later(folded));
+            // Later steps copy this formula, and could no longer tell which parts to hide.
+            return match self.fold_to_show(formula).await {
+                Ok(shown) if shown == folded => Ok(Binding::Later(folded)),
+                _ => Err(PlanError::Invalid(format!(
+                    "{formula} contains a secret and the result of a step; write it in the step that needs it"
+                ))),
+            };
         }
         self.known(formula).await.map(Binding::Value)
     }
@@ -270,6 +276,13 @@ impl<'a> VariableScope<'a> {
         match resolved.fold(&|name| self.masked_meaning(name)) {
             Ok(redacted) if redacted == address => {}
             _ => return Err(PlanError::Invalid(format!("\"{template}\" would contain a secret"))),
+        }
+        let mut reads = BTreeSet::new();
+        address.reads(&mut reads);
+        if reads.iter().any(|read| matches!(read, Read::Object(_))) {
+            return Err(PlanError::Invalid(format!(
+                "\"{template}\" uses now(…), so it could contain a secret"
+            )));
         }
         // Check the address again, because a parameter can be `..`.
         if let Formula::Value(Value::String(known)) = &address {

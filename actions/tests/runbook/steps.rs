@@ -278,8 +278,11 @@ async fn a_copy_of_a_secret_stays_hidden() {
         step("exec", [pod, command]),
         step("delete", [call("object", [value("ConfigMap"), at("copy")])]),
         Statement::Set(vec![(secret_key, value("a"))]),
+        step("restart", [op(value("deploy/"), Plus, at("copy"))]),
+        Statement::Let("both".into(), Formula::List(vec![at("answer"), at("copy")])),
     ] {
-        let said = refused(&environment, &with(vec![public]), "copy-it deploy/checkout").await;
+        let steps = vec![bound("answer", step("script", [value(json!(["true"]))])), public];
+        let said = refused(&environment, &with(steps), "copy-it deploy/checkout").await;
         assert!(said.contains("contains a secret") && !said.contains("hunter2"), "{said}");
     }
 }

@@ -115,6 +115,15 @@ async fn an_address_that_leaves_its_path_is_refused_in_the_plan() {
 }
 
 #[tokio::test]
+async fn an_address_cannot_contain_a_value_that_the_run_reads_from_an_object() {
+    let part = Statement::Let("part".into(), op(at("task.id"), Plus, now("it.metadata.name")));
+    let steps = vec![bound("task", http("POST", "es/_start")), part, http("POST", "es/$part/_flush")];
+    let env = environment("outside_now", "http://127.0.0.1:1", runbook("mix-it", "Deployment", steps)).await;
+    let why = env.refused("mix-it deploy/checkout").await;
+    assert!(why.contains("could contain a secret"), "{why}");
+}
+
+#[tokio::test]
 async fn an_error_of_a_service_does_not_show_petrels_credentials() {
     let stand_in = StandIn::start(|_| (503, "swordfish is wrong".into())).await;
     let file = tempfile::NamedTempFile::new().unwrap();
