@@ -111,8 +111,9 @@ impl Action for Helm {
         }
         let parameters: ChartParameters = read_parameters(parameters).map_err(|error| error.to_string())?;
         for (name, value) in &parameters.set {
-            let field = unescaped(name.rsplit('.').next().unwrap_or_default());
-            if is_secret_field(&field) || [value, &unescaped(value)].iter().any(|text| hide(text) != **text) {
+            let field = name_parts(name).pop().unwrap_or_default();
+            let texts = [value.clone(), unescaped(value)];
+            if is_secret_field(&field) || texts.iter().any(|text| hide(text) != *text) {
                 let why = format!("set: '{name}' seems to be a secret; write it as YAML below the command");
                 return Err(ArgumentError::at(name, why));
             }
@@ -150,12 +151,26 @@ fn nested_values(pairs: &BTreeMap<String, String>) -> Value {
     let mut all = json!({});
     for (name, value) in pairs {
         let mut place = &mut all;
-        for part in unescaped(name).split(['.', '[']).take(MAX_NAME_PARTS) {
+        for part in name_parts(name).iter().take(MAX_NAME_PARTS) {
             place = child_mut(place, part);
         }
         *place = typed_value(&unescaped(value));
     }
     all
+}
+
+/// Splits `env[0].name` into `env`, `0]` and `name`. An escaped dot stays in its part.
+fn name_parts(name: &str) -> Vec<String> {
+    let (mut parts, mut part, mut chars) = (Vec::new(), String::new(), name.chars());
+    while let Some(next) = chars.next() {
+        match next {
+            '\\' => part.extend(chars.next()),
+            '.' | '[' => parts.push(std::mem::take(&mut part)),
+            other => part.push(other),
+        }
+    }
+    parts.push(part);
+    parts
 }
 
 /// Removes backslashes, because `helm` reads `pass\word` as `password`.
@@ -228,6 +243,7 @@ mod tests {
         assert_eq!((named.kind.as_str(), named.name.as_str()), (RELEASE, "checkout"));
         assert_eq!(parameters["set"], json!({"image.tag": "1.5", "replicas": "3"}));
         assert!(typed("auth.enabled=true,env[0].name=COLOUR,env[0].value=red,secret.name=web").is_ok());
+        assert!(typed("tolerations[0].key=gpu,ingress.tls[0].secretName=web").is_ok());
         for secret in [
             "db.password=hunter2",
             "url=postgres://app:hunter2@db",
@@ -240,6 +256,7 @@ mod tests {
             "args[255]=--password,args[256]=hunter2",
             r"'args={--pass\word,hunter2}'",
             r"'pass\word=hunter2'",
+            r"'aws\.access\.key=hunter2'",
         ] {
             let refused = typed(secret).unwrap_err();
             assert!(refused.contains("below the command") && !refused.contains("hunter2"), "{refused}");
