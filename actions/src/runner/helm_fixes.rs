@@ -181,7 +181,7 @@ impl Attempt<'_> {
 
     /// Returns an object as `helm` would write it, with defaults and the changes of webhooks.
     /// Returns `None` if the manifest is null, or the API server refuses it.
-    async fn dry_run_of(&self, object: &ObjectRef, manifest: &Value) -> Result<Option<Value>> {
+    pub async fn dry_run_of(&self, object: &ObjectRef, manifest: &Value) -> Result<Option<Value>> {
         let (Ok(cluster), false) = (self.cluster_as_requester(), manifest.is_null()) else { return Ok(None) };
         match cluster.try_helm_apply(object, &with_release_metadata(manifest, &self.plan().target)).await {
             Err(error) if is_transient(&error) && !is_refusal(&error) => Err(error),

@@ -65,7 +65,11 @@ impl Attempt<'_> {
                     "somebody else has changed the pod template of {name}"
                 ))));
             }
-            if has_previous_values(&manifests.new, &manifests.old, &seen) {
+            let is_previous = |object: &Value| has_previous_values(&manifests.new, &manifests.old, object);
+            // A webhook can turn the new values into the previous ones, such as an image's mirror.
+            if is_previous(&seen)
+                && !self.dry_run_of(&object, &manifests.new).await?.as_ref().is_some_and(is_previous)
+            {
                 return Ok(Some(Reverted(format!(
                     "somebody else has restored the previous values of {name}"
                 ))));

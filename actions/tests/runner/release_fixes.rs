@@ -102,6 +102,20 @@ async fn an_upgrade_fails_if_somebody_reverts_or_deletes_its_config_map() {
 }
 
 #[tokio::test]
+async fn a_webhook_that_restores_the_previous_image_does_not_fail_an_upgrade() {
+    let Some(helm) = Helm::new("release_mirror").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart} --set image=mirror/app:1")).await;
+    helm.env.practice.mutate_writes(|object| {
+        if let Some(image) = object.pointer_mut("/spec/template/spec/containers/0/image") {
+            *image = "mirror/app:1".into();
+        }
+    });
+    helm.succeeds(&format!("helm-upgrade web {chart} --set image=app:1")).await;
+}
+
+#[tokio::test]
 async fn an_upgrade_fails_if_somebody_adds_a_newer_revision() {
     let Some(helm) = Helm::new("release_rolled_back").await else { return };
     let _runner = helm.env.runner("w1").await;
