@@ -5,6 +5,7 @@ use super::error::{ClusterError, Result};
 use super::registry::Cluster;
 use super::{answer, path};
 use crate::json::items;
+use crate::objects::redact;
 use crate::secret::hide;
 use futures::StreamExt;
 use kube::client::Connection;
@@ -43,7 +44,7 @@ impl ExecOutput {
             0 => Ok(self.stdout),
             code => {
                 let said = if self.stderr.trim().is_empty() { &self.stdout } else { &self.stderr };
-                let said: String = hide(said.trim()).chars().take(300).collect();
+                let said: String = redact(said.trim()).chars().take(300).collect();
                 let colon = if said.is_empty() { "" } else { ": " };
                 Err(ClusterError::Command {
                     message: format!("the command ended with code {code}{colon}{said}"),
@@ -165,6 +166,13 @@ fn ended(status: &[u8]) -> Result<i32, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_error_of_a_command_hides_a_secret_in_utf_16() {
+        let stderr = "password=hunter2".chars().flat_map(|letter| [letter, '\0']).collect();
+        let error = ExecOutput { code: 1, stdout: String::new(), stderr }.output().unwrap_err().to_string();
+        assert!(error.contains("password=(hidden)"), "{error:?}");
+    }
 
     #[test]
     fn a_status_contains_the_exit_code_or_the_reason_for_not_running() {

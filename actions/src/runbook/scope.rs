@@ -279,9 +279,9 @@ impl<'a> VariableScope<'a> {
         }
         let mut reads = BTreeSet::new();
         address.reads(&mut reads);
-        if reads.iter().any(|read| matches!(read, Read::Object(_))) {
+        if reads.iter().any(|read| matches!(read, Read::Object(_) | Read::Get(_))) {
             return Err(PlanError::Invalid(format!(
-                "\"{template}\" uses now(…), so it could contain a secret"
+                "\"{template}\" uses now(…) or get(…), so it could contain a secret"
             )));
         }
         // Check the address again, because a parameter can be `..`.

@@ -5,6 +5,7 @@ use super::condition::ConditionState::{Fails, Holds, Inconclusive, Waiting};
 use super::effect::generation;
 use crate::cluster::Cluster;
 use crate::live;
+use crate::objects::masked;
 use crate::secret::is_secret_field;
 use ledger::{Condition, Formula, FormulaOperation, LiveValues, Read};
 use serde_json::Value;
@@ -49,8 +50,9 @@ fn evaluate(condition: &Condition, live: &LiveValues, over: bool) -> ConditionSt
         None => Waiting("the waiting time has not passed yet".into()),
         Some((_, Ok(Value::Bool(true)))) => Holds,
         Some((until, Ok(_))) => {
-            let done = show.as_ref().filter(|show| !is_secret(show)).and_then(|show| done(show, live));
-            Waiting(missing(until, live) + &done.unwrap_or_default())
+            let shown = without_secrets(live);
+            let done = show.as_ref().filter(|show| !is_secret(show)).and_then(|show| done(show, &shown));
+            Waiting(missing(until, live, &shown) + &done.unwrap_or_default())
         }
         Some((_, Err(why))) => Inconclusive(why),
     }
@@ -77,7 +79,7 @@ pub(super) async fn count_from_now(cluster: &Cluster, conditions: &mut [Conditio
         let Some(left) = falling(until) else { continue };
         let mut reads = BTreeSet::new();
         left.reads(&mut reads);
-        if let Ok(all) = left.value(&live::read(cluster, reads).await) {
+        if let Ok(all) = left.value(&without_secrets(&live::read(cluster, reads).await)) {
             let all = Box::new(Formula::Value(all));
             let done = Formula::Operation(all.clone(), FormulaOperation::Minus, Box::new(left));
             *show = Some(Formula::List(vec![done, *all]));
@@ -109,19 +111,20 @@ fn done(show: &Formula, live: &LiveValues) -> Option<String> {
 }
 
 /// Explains why a formula is not true yet, such as
-/// `now(StrimziPodSet events).status.readyPods is 3 of 5`.
-fn missing(formula: &Formula, live: &LiveValues) -> String {
+/// `now(StrimziPodSet events).status.readyPods is 3 of 5`. `shown` is `live` without secrets.
+fn missing(formula: &Formula, live: &LiveValues, shown: &LiveValues) -> String {
+    let is_hidden = |side: &Formula| is_secret(side) || side.value(live).ok() != side.value(shown).ok();
     match formula {
         Formula::Operation(left, FormulaOperation::And, right) => match left.value(live) {
-            Ok(Value::Bool(true)) => missing(right, live),
-            _ => missing(left, live),
+            Ok(Value::Bool(true)) => missing(right, live, shown),
+            _ => missing(left, live, shown),
         },
-        Formula::Operation(left, FormulaOperation::Equal, right) if is_secret(left) || is_secret(right) => {
-            "a secret does not have the expected value".into()
-        }
         Formula::Operation(left, FormulaOperation::Equal, right) => {
             match (left.value(live), right.value(live)) {
-                (Ok(Value::Object(_)), Ok(Value::Null)) => format!("{left} still exists"),
+                (Ok(Value::Object(_)), Ok(Value::Null)) if !is_secret(left) => format!("{left} still exists"),
+                _ if is_hidden(left) || is_hidden(right) => {
+                    "a secret does not have the expected value".into()
+                }
                 (Ok(is), Ok(wanted)) => match (is.as_f64(), wanted.as_f64()) {
                     (Some(part), Some(all)) if (0.0..all).contains(&part) => {
                         format!("{left} is {part} of {all}")
@@ -135,6 +138,10 @@ fn missing(formula: &Formula, live: &LiveValues) -> String {
     }
 }
 
+fn without_secrets(live: &LiveValues) -> LiveValues {
+    live.iter().map(|(read, value)| (read.clone(), masked(value))).collect()
+}
+
 /// Returns true if the formula contains a secret, or a field with the name of a secret.
 fn is_secret(formula: &Formula) -> bool {
     match formula {
@@ -143,6 +150,7 @@ fn is_secret(formula: &Formula) -> bool {
             matches!(&**key, Formula::Value(Value::String(name)) if is_secret_field(name)) || is_secret(from)
         }
         Formula::List(parts) | Formula::Call(_, parts) => parts.iter().any(is_secret),
+        Formula::Object(fields) => fields.iter().any(|(_, part)| is_secret(part)),
         Formula::Operation(left, _, right) => is_secret(left) || is_secret(right),
         _ => false,
     }
@@ -185,6 +193,23 @@ mod tests {
         over: bool,
     ) -> ConditionState {
         evaluate(&Condition::Live { until, fails, show: None }, live, over)
+    }
+
+    #[test]
+    fn a_wait_shows_no_secret_that_only_its_neighbour_reveals() {
+        let live = LiveValues::from([(pool("events"), json!({"args": ["--password", "hunter2"]}))]);
+        let field = |from: Formula, key: Value| Formula::Field(Box::new(from), Box::new(Formula::Value(key)));
+        let read = field(field(Formula::Read(pool("events")), "args".into()), 1.into());
+        let copied = Formula::Object(vec![("a".into(), Formula::Secret("hunter2".into()))]);
+        for left in [read, copied] {
+            let until = Formula::Operation(
+                Box::new(left),
+                FormulaOperation::Equal,
+                Box::new(Formula::Value("x".into())),
+            );
+            let expected = Waiting("a secret does not have the expected value".into());
+            assert_eq!(found(Some(until), None, &live, false), expected);
+        }
     }
 
     #[test]

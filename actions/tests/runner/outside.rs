@@ -124,6 +124,15 @@ async fn an_address_cannot_contain_a_value_that_the_run_reads_from_an_object() {
 }
 
 #[tokio::test]
+async fn an_address_cannot_contain_a_value_that_the_run_gets_from_a_service() {
+    let part = Statement::Let("part".into(), op(at("task.id"), Plus, call("get", [value("es/_name")])));
+    let steps = vec![bound("task", http("POST", "es/_start")), part, http("POST", "es/$part/_flush")];
+    let env = environment("outside_get", "http://127.0.0.1:1", runbook("join-it", "Deployment", steps)).await;
+    let why = env.refused("join-it deploy/checkout").await;
+    assert!(why.contains("could contain a secret"), "{why}");
+}
+
+#[tokio::test]
 async fn an_error_of_a_service_does_not_show_petrels_credentials() {
     let stand_in = StandIn::start(|_| (503, "swordfish is wrong".into())).await;
     let file = tempfile::NamedTempFile::new().unwrap();
