@@ -2,7 +2,6 @@
 
 use crate::cluster::Cluster;
 use futures::{StreamExt, stream};
-use http::Method;
 use jiff::Timestamp;
 use ledger::{LiveValues, Read};
 use serde_json::Value;
@@ -49,9 +48,9 @@ pub(crate) async fn read_one(cluster: &Cluster, read: &Read) -> Result<Value, St
             answer.data.value().map(Value::from).ok_or_else(|| failed("the query returned no number".into()))
         }
         Read::Get(address) => {
-            let answer = timeout(SERVICE, cluster.call_service(Method::GET, address, &Value::Null)).await;
+            let answer = timeout(SERVICE, cluster.read_service(address)).await;
             let answer = answer.map_err(|_| failed(format!("no answer within {} s", SERVICE.as_secs())))?;
-            Ok(answer.map_err(|error| failed(error.to_string()))?.body)
+            answer.map_err(|error| failed(error.to_string()))
         }
         Read::Answer(_) | Read::Header(..) => Err(failed("its value is only known during the run".into())),
     }

@@ -59,6 +59,25 @@ pub enum ClusterError {
 }
 
 impl ClusterError {
+    /// Changes the part of the error that can come from the cluster.
+    pub(crate) fn map_text(mut self, change: impl FnOnce(&str) -> String) -> ClusterError {
+        match &mut self {
+            ClusterError::Unknown { .. } | ClusterError::NotFound { .. } => {}
+            ClusterError::Conflict { message: text, .. }
+            | ClusterError::Unauthenticated { message: text }
+            | ClusterError::Forbidden { message: text }
+            | ClusterError::Terminating { message: text }
+            | ClusterError::Invalid { message: text }
+            | ClusterError::Budget { message: text }
+            | ClusterError::Command { message: text }
+            | ClusterError::Unreadable { message: text }
+            | ClusterError::Unreachable { why: text, .. }
+            | ClusterError::CircuitOpen { why: text, .. }
+            | ClusterError::Other { message: text, .. } => *text = change(text),
+        }
+        self
+    }
+
     /// Returns true if the same call can succeed later, because the cluster is down or overloaded,
     /// or refuses Petrel's credentials.
     pub fn is_unavailable(&self) -> bool {

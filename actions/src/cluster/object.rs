@@ -152,12 +152,20 @@ impl Cluster {
     /// Gives up ownership of the fields that Petrel patched, so that Helm and GitOps tools can
     /// apply the object without a conflict. Fields from a server-side apply stay Petrel's, so that
     /// the next `apply` can remove them. Set `created` if Petrel created the object. Fails with
-    /// `Conflict` if the object changes at the same time.
+    /// `Conflict` if the object changes at the same time. Never starts a rollout.
     pub async fn disown(&self, object: &ObjectRef, created: bool) -> Result<()> {
         let seen = self.get(object).await?;
         let Some(managers) = managers(&seen, created) else { return Ok(()) };
         let version = &seen["metadata"]["resourceVersion"];
         let body = json!({"metadata": {"resourceVersion": version, "managedFields": managers}});
+        // A webhook can change the pod template at every write, for example with a timestamp.
+        if let Some(template) = seen.pointer("/spec/template") {
+            let result = self.patch(object, PatchKind::Merge, &body, WriteMode::DryRun).await?;
+            if result["spec"]["template"] != *template {
+                let message = "a webhook would change the pod template, and so start another rollout".into();
+                return Err(ClusterError::Invalid { message });
+            }
+        }
         self.patch(object, PatchKind::Merge, &body, WriteMode::Real).await.map(drop)
     }
 

@@ -3,6 +3,7 @@
 use super::error::ClusterError;
 use super::registry::Cluster;
 use crate::endpoint::{Endpoint, EndpointResponse, SecretKey};
+use crate::objects::Secrets;
 use crate::outside::CallError;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -29,18 +30,24 @@ impl Cluster {
     }
 
     /// Calls a service, always with Petrel's own credentials. If `body` is null, sends no body.
-    pub async fn call_service(
+    pub(crate) async fn call_service(
         &self,
         method: Method,
         address: &str,
         body: &Value,
+        in_body: &Secrets,
     ) -> Result<EndpointResponse, CallError> {
         let (service, path) = self.service(address).map_err(CallError::Failed)?;
         let secret = match service.secret() {
             Some(key) => Some(self.secret(key).await.map_err(|error| error.of(service.name()))?),
             None => None,
         };
-        service.call(secret.as_deref(), method, path, body).await
+        service.call(secret.as_deref(), method, path, body, in_body).await
+    }
+
+    /// Sends a GET request to a service, and returns the body of its answer.
+    pub async fn read_service(&self, address: &str) -> Result<Value, CallError> {
+        Ok(self.call_service(Method::GET, address, &Value::Null, &Secrets::default()).await?.body)
     }
 
     async fn secret(&self, SecretKey { namespace, name, key }: &SecretKey) -> Result<String, CallError> {

@@ -3,8 +3,8 @@
 use super::config::{EndpointConfig, SecretKey};
 use super::login::{self, ServiceRoute};
 use crate::cluster::error_chain;
+use crate::objects::Secrets;
 use crate::outside::CallError;
-use crate::secret::hide;
 use crate::{json, outside};
 use http::header::AUTHORIZATION;
 use http::{Method, StatusCode};
@@ -72,7 +72,7 @@ impl Endpoint {
 
     /// Calls the service. `secret` is the content of the configured Secret.
     /// `path` is appended to the configured URL, with its query: `/_cluster/health`.
-    /// If `body` is null, sends no body.
+    /// If `body` is null, sends no body. An error shows none of the secrets `in_body`.
     #[tracing::instrument(
         level = "debug", name = "call service", skip_all,
         fields(otel.kind = "client", http.request.method = %method, peer.service = self.name())
@@ -83,8 +83,9 @@ impl Endpoint {
         method: Method,
         path: &str,
         body: &Value,
+        in_body: &Secrets,
     ) -> Result<EndpointResponse, CallError> {
-        self.send(secret, method, path, body).await.map_err(|error| error.of(self.name()))
+        self.send(secret, method, path, body, in_body).await.map_err(|error| error.of(self.name()))
     }
 
     async fn send(
@@ -93,6 +94,7 @@ impl Endpoint {
         method: Method,
         path: &str,
         body: &Value,
+        in_body: &Secrets,
     ) -> Result<EndpointResponse, CallError> {
         let login = self.config.login();
         let client =
@@ -136,7 +138,7 @@ impl Endpoint {
             return Ok(EndpointResponse { headers: headers(&response), body: read(&text) });
         }
         let text = login::hide_credentials(&String::from_utf8_lossy(&text), header.as_ref());
-        let said: String = hide(text.trim()).chars().take(300).collect();
+        let said: String = in_body.hide(text.trim()).chars().take(300).collect();
         let why = format!("answered {} {said}", status.as_u16()).trim_end().to_string();
         Err(match status {
             StatusCode::TOO_MANY_REQUESTS => CallError::NotSent(why),

@@ -4,6 +4,7 @@
 use super::config::{GitConfig, Host, encoded};
 use super::manifest::ManifestFile;
 use crate::endpoint::Endpoint;
+use crate::objects::Secrets;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -47,7 +48,7 @@ fn is_yaml(path: &str) -> bool {
 
 impl Repository<'_> {
     async fn call(&self, method: Method, path: &str, body: Value) -> Result<Value, String> {
-        let answer = self.endpoint.call(None, method, path, &body).await;
+        let answer = self.endpoint.call(None, method, path, &body, &Secrets::default()).await;
         answer.map(|answer| answer.body).map_err(|error| error.to_string())
     }
 

@@ -5,7 +5,6 @@ use crate::cluster::{Cluster, ClusterError, ListMemory, RbacResource, Right, Ver
 use crate::json::retain_fields;
 use crate::outside::CallError;
 use futures::future::join_all;
-use http::Method;
 use jiff::Timestamp;
 use ledger::{Drift, DriftFilter, Ledger, ObjectVersion};
 use serde_json::{Value, json};
@@ -189,7 +188,7 @@ async fn unapproved(cluster: &Cluster, ledger: Option<&Ledger>) -> Result<Vec<Va
 /// An error status counts as a response, because many services have no page at their base URL.
 async fn silent_endpoints(cluster: &Cluster) -> Vec<Value> {
     let calls = cluster.endpoints().iter().map(|endpoint| async move {
-        let call = cluster.call_service(Method::GET, endpoint.name(), &Value::Null);
+        let call = cluster.read_service(endpoint.name());
         let why = match tokio::time::timeout(ENDPOINT_TIMEOUT, call).await {
             Ok(Ok(_) | Err(CallError::Failed(_))) => return None,
             Ok(Err(error)) => error.to_string(),

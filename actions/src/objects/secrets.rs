@@ -57,9 +57,12 @@ impl Secrets {
     pub fn hide_lines(&self, text: &str) -> String {
         let redacted = redact(text);
         let unchanged: BTreeSet<&str> = redacted.lines().collect();
-        let is_harmless =
-            |line: &str| unchanged.contains(line) && !self.patterns.iter().any(|one| one.is_match(line));
+        let is_harmless = |line: &str| unchanged.contains(line) && !self.are_in(line);
         Vec::from_iter(text.lines().map(|line| if is_harmless(line) { line } else { HIDDEN })).join("\n")
+    }
+
+    pub fn are_in(&self, text: &str) -> bool {
+        self.patterns.iter().any(|one| one.is_match(text))
     }
 
     /// Replaces each copy of a secret by the result of `hidden`.
@@ -78,7 +81,7 @@ impl Secrets {
     /// would hide a plain word in its place.
     fn cut_in<'a>(&self, text: &'a str) -> Vec<&'a str> {
         let Some((stored, requested)) = self.patterns.split_first() else { return Vec::new() };
-        if !self.patterns.iter().any(|one| one.is_match(text)) {
+        if !self.are_in(text) {
             return Vec::new();
         }
         // Remove terminal control sequences first, as `redact` does. This can also remove the first
@@ -114,7 +117,7 @@ impl Secrets {
         let (mut object, mut found) = (object.clone(), false);
         free_texts(&mut object, &mut |text| found |= self.are_cut_in(text));
         mask_with(&mut object, &mut |_| String::new());
-        free_texts(&mut object, &mut |text| found |= self.patterns.iter().any(|one| one.is_match(text)));
+        free_texts(&mut object, &mut |text| found |= self.are_in(text));
         found
     }
 

@@ -1,6 +1,7 @@
 //! Executes scripts in the sandbox, and sends messages to people. Repeating them does no harm.
 
 use super::outside::kept;
+use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, StepResult};
 use crate::runner::lease::Result;
 use crate::script;
@@ -17,7 +18,7 @@ impl Attempt<'_> {
             Ok(output) => {
                 let output = output.trim();
                 let body = crate::json::read(output.as_bytes()).unwrap_or_else(|_| Value::from(output));
-                (StepResult::Done, kept(json!({"headers": {}, "body": body})))
+                (StepResult::Done, kept(json!({"headers": {}, "body": body}), &Secrets::default()))
             }
             Err(error) => (StepResult::Failed(error.to_string()), None),
         }

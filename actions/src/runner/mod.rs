@@ -16,6 +16,7 @@ mod disown;
 mod drain;
 mod drill;
 mod effect;
+mod fill;
 mod for_each;
 mod halt;
 mod handover;

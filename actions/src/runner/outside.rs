@@ -2,6 +2,7 @@
 //! Petrel cannot read back their effect. If a change gets no answer, its result is unknown.
 
 use super::effect::step_key;
+use super::fill::{FillError, FilledBody};
 use super::for_each::{item_failed, may_fail};
 use super::helm::HelmStep;
 use super::report::plain;
@@ -9,21 +10,19 @@ use super::reported_error::ReportedError;
 use super::step::EXEC_LIMITS;
 use super::waiting::CANCELLED;
 use crate::cluster::Cluster;
-use crate::objects::{masked, redact};
+use crate::host;
+use crate::objects::{Secrets, masked, redact};
 use crate::outside::CallError;
 use crate::runner::attempt::{Attempt, StepResult, backoff};
 use crate::runner::effect;
 use crate::runner::effect::StepOutcome;
 use crate::runner::lease::{Exit, Result};
 use crate::secret::HIDDEN;
-use crate::{host, live};
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use http::Method;
 use jiff::Timestamp;
-use ledger::{
-    Formula, LiveValues, ObjectRef, Phase, Read, RunOutcome, Step, StepState, fill_placeholders, placeholders,
-};
+use ledger::{Formula, LiveValues, ObjectRef, Phase, Read, RunOutcome, Step, StepState};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -157,7 +156,7 @@ impl<'a> Attempt<'a> {
                 return Ok((result, None));
             }
             is_retry = true;
-            let body = self.with_live_values(body).await;
+            let body = self.fill_body(body).await;
             if step.is_change()
                 && let Some(why) = self.why_must_not_repeat(phase).await?
             {
@@ -169,15 +168,18 @@ impl<'a> Attempt<'a> {
             }
             self.lease.ensure_held()?;
             let called = match body {
-                Ok(body) => self.cluster.call_service(method.clone(), &address, &body).await,
-                Err(error) => Err(error),
+                Ok(FilledBody { body, secrets }) => {
+                    let given = self.cluster.call_service(method.clone(), &address, &body, &secrets).await;
+                    given.map(|given| kept(json!({"headers": given.headers, "body": given.body}), &secrets))
+                }
+                Err(FillError::Transient(why)) => Err(CallError::NotSent(why)),
+                Err(FillError::Permanent(why)) => Err(CallError::Failed(why)),
             };
             let (why, is_over) = match called {
-                Ok(given) => {
+                Ok(kept) => {
                     if let Some(at) = unanswered_at {
                         self.wait_for_late_write(at).await?;
                     }
-                    let kept = kept(json!({"headers": given.headers, "body": given.body}));
                     return Ok((StepResult::Done, kept.filter(|_| answer.is_some())));
                 }
                 Err(CallError::NotSent(why)) => (why, false),
@@ -208,23 +210,6 @@ impl<'a> Attempt<'a> {
             }
             self.lease.pause(backoff.next()).await?;
         }
-    }
-
-    /// Replaces the placeholders in the body of a call by live values.
-    async fn with_live_values(&self, body: &Value) -> Result<Value, CallError> {
-        let mut reads = BTreeSet::new();
-        placeholders(body, &mut reads);
-        if reads.is_empty() {
-            // Secrets are placeholders too, but need no read.
-            return fill_placeholders(body, &LiveValues::new()).map_err(CallError::Failed);
-        }
-        // Use the requester's permissions, so that they do not learn what only Petrel may read.
-        let cluster = self.cluster_as_requester().map_err(|error| CallError::NotSent(error.to_string()))?;
-        let count = reads.len();
-        let live = live::read(&cluster, reads).await;
-        // A retry helps only if a value could not be read.
-        let failed = if live.len() < count { CallError::NotSent } else { CallError::Failed };
-        fill_placeholders(body, &live).map_err(failed)
     }
 
     /// Runs a command on a host.
@@ -336,17 +321,19 @@ impl<'a> Attempt<'a> {
 }
 
 /// Returns an answer without secrets, for later steps. Returns `None` if it is too large.
-pub(super) fn kept(answer: Value) -> Option<Value> {
-    Some(without_secrets(masked(&answer))).filter(|kept| kept.to_string().len() <= LARGEST_ANSWER)
+pub(super) fn kept(answer: Value, sent: &Secrets) -> Option<Value> {
+    Some(without_secrets(masked(&answer), sent)).filter(|kept| kept.to_string().len() <= LARGEST_ANSWER)
 }
 
-/// Removes values that `masked` has hidden, so that no later step sends the text `(hidden)`.
-fn without_secrets(value: Value) -> Value {
+/// Removes copies of the secrets that Petrel has sent. Also removes values that `masked` has hidden,
+/// so that no later step sends the text `(hidden)`.
+fn without_secrets(value: Value, sent: &Secrets) -> Value {
     match value {
-        Value::String(text) if text.contains(HIDDEN) => Value::Null,
-        Value::Array(items) => items.into_iter().map(without_secrets).collect(),
+        Value::String(text) if text.contains(HIDDEN) || sent.are_in(&text) => Value::Null,
+        Value::Array(items) => items.into_iter().map(|item| without_secrets(item, sent)).collect(),
         Value::Object(fields) => {
-            fields.into_iter().map(|(name, value)| (name, without_secrets(value))).collect()
+            let fields = fields.into_iter().filter(|(name, _)| !sent.are_in(name));
+            fields.map(|(name, value)| (name, without_secrets(value, sent))).collect()
         }
         other => other,
     }

@@ -15,7 +15,6 @@ use crate::runner::effect::StepOutcome;
 use crate::runner::lease::Result;
 use crate::runner::messages;
 use crate::words;
-use http::Method;
 use jiff::Timestamp;
 use ledger::{
     Formula, LiveValues, Phase, QuestionKind, RunChoice, Step, StepRecord, StepState, has_placeholder,
@@ -55,7 +54,7 @@ impl Attempt<'_> {
         let address = address.value(&LiveValues::new()).map_err(CallError::Failed)?;
         let address = address.as_str().unwrap_or_default();
         self.lease.release_permit();
-        Ok(self.cluster.call_service(Method::GET, address, &Value::Null).await?.body)
+        self.cluster.read_service(address).await
     }
 
     /// Executes an undo step that calls a service.

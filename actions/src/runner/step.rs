@@ -3,6 +3,7 @@
 
 use super::attempt::{Attempt, StepResult, backoff};
 use super::effect::{self, ChangeEvidence, Intent, StepOutcome};
+use super::fill::FillError;
 use super::json_patch::{fit_undo, is_named_in};
 use super::lease::{Backoff, Result};
 use super::recheck::IMPACT_LASTS;
@@ -11,15 +12,12 @@ use super::written::{WrittenValues, is_discarded, is_undo_overruled};
 use crate::catalogue::change::is_plain_parent;
 use crate::catalogue::json_patch::with_missing_maps;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
-use crate::live;
+use crate::objects::Secrets;
 use jiff::Timestamp;
-use ledger::{
-    ObjectRef, PatchKind, Phase, Step, StepState, fill_placeholders, has_placeholder, placeholders,
-};
+use ledger::{ObjectRef, PatchKind, Phase, Step, StepState, has_placeholder};
 use serde::Deserialize;
 use serde_json::Value;
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -51,6 +49,8 @@ struct StepContext<'a> {
     /// The object that has the required version.
     current: Option<Value>,
     call: StepCall,
+    /// The secrets that a runbook can have copied into the change.
+    secrets: Option<Secrets>,
 }
 
 /// The call of the cluster that a step makes next. After the end of the step, its last call.
@@ -74,14 +74,6 @@ struct EndedStep {
     result: StepResult,
     /// The step's object, if the last call returned it.
     seen: Option<Value>,
-}
-
-/// Why a step's placeholders were not replaced.
-enum FillError {
-    /// The live state could not be read.
-    Transient(String),
-    /// A formula has no value, so a retry does not help.
-    Permanent(String),
 }
 
 impl Attempt<'_> {
@@ -110,6 +102,7 @@ impl Attempt<'_> {
             unanswered_at: None,
             is_repeated: false,
             call: StepCall::SendChange,
+            secrets: None,
         };
         Box::pin(self.drive_step(context)).await
     }
@@ -137,6 +130,7 @@ impl Attempt<'_> {
             unanswered_at: Some(record.intended_at),
             is_repeated: false,
             call: StepCall::ReadBack,
+            secrets: None,
         };
         Box::pin(self.drive_step(context)).await
     }
@@ -208,7 +202,7 @@ impl Attempt<'_> {
         let mut conflict_backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
         let mut reported = ReportedError::default();
         loop {
-            let step = match self.fill_placeholders(context.step, context.call).await {
+            let step = match self.fill_placeholders(context).await {
                 Ok(step) => step,
                 Err(FillError::Transient(_)) if Instant::now() < give_up_at => {
                     self.pause_before_retry(backoff.next()).await?;
@@ -334,6 +328,10 @@ impl Attempt<'_> {
             },
             _ => self.send_undo(context, to_send).await,
         };
+        let sent = sent.map_err(|error| match &context.secrets {
+            Some(secrets) => error.map_text(|text| secrets.hide(text)),
+            None => error,
+        });
         match sent {
             Ok(Some(seen)) if context.phase == Phase::Act && is_discarded(self.plan(), step, &seen) => {
                 let why =
@@ -397,11 +395,8 @@ impl Attempt<'_> {
     /// Replaces the placeholders in a step's body with live values, if the call needs them.
     /// The live values are read after the step's object.
     /// If the object changes in between, the change conflicts, and the values are read again.
-    async fn fill_placeholders<'s>(
-        &self,
-        step: &'s Step,
-        call: StepCall,
-    ) -> Result<Cow<'s, Step>, FillError> {
+    async fn fill_placeholders<'s>(&self, context: &mut StepContext<'s>) -> Result<Cow<'s, Step>, FillError> {
+        let (step, call) = (context.step, context.call);
         let body = match step {
             Step::Subresource { body, .. } => body,
             // Reading these changes back needs only the step's key.
@@ -411,28 +406,15 @@ impl Attempt<'_> {
         if self.writes_plain_data() || !has_placeholder(body) {
             return Ok(Cow::Borrowed(step));
         }
-        let filled_body = self.fill_body(body).await?;
+        let filled = self.fill_body(body).await?;
+        context.secrets = Some(filled.secrets);
         let mut step = step.clone();
         if let Step::Patch { body, .. } | Step::Create { body, .. } | Step::Subresource { body, .. } =
             &mut step
         {
-            *body = filled_body;
+            *body = filled.body;
         }
         Ok(Cow::Owned(step))
-    }
-
-    async fn fill_body(&self, body: &Value) -> Result<Value, FillError> {
-        let mut reads = BTreeSet::new();
-        placeholders(body, &mut reads);
-        let needed = reads.len();
-        // Use the requester's permissions, so that they do not learn what only Petrel may read.
-        let cluster = self.cluster_as_requester().map_err(|error| FillError::Transient(error.to_string()))?;
-        let values = live::read(&cluster, reads).await;
-        match fill_placeholders(body, &values) {
-            Ok(body) => Ok(body),
-            Err(why) if values.len() < needed => Err(FillError::Transient(why)),
-            Err(why) => Err(FillError::Permanent(why)),
-        }
     }
 
     /// Returns the outcome to store if the step has succeeded. An undo uses its signatures to

@@ -48,6 +48,23 @@ async fn after_a_run_helm_upgrades_without_a_conflict_and_owns_its_fields() {
 }
 
 #[tokio::test]
+async fn petrel_keeps_its_fields_if_a_webhook_would_start_another_rollout() {
+    let env = Environment::new("runner_helm_stamp").await;
+    upgrade(&env, &chart("shop/app:1")).await.expect("an installation");
+    env.practice.settled().await;
+    env.practice.mutate_writes(|object| {
+        if object["kind"] == "Deployment" {
+            let stamp = json!({"written-at": jiff::Timestamp::now()});
+            object["spec"]["template"]["metadata"]["annotations"] = stamp;
+        }
+    });
+    let _runner = env.runner("w1").await;
+    env.ends(env.ask("set-image deploy/checkout app=shop/app:1.1").await, RequestState::Succeeded).await;
+    let found = env.get("Deployment", "checkout").expect("it");
+    assert_eq!(found["metadata"]["generation"], 2, "{found:#}");
+}
+
+#[tokio::test]
 async fn petrel_gives_up_its_fields_even_if_answers_were_lost() {
     let env = Environment::new("runner_helm_lost").await;
     upgrade(&env, &chart("shop/app:1")).await.expect("an installation");

@@ -101,7 +101,7 @@ async fn a_call_can_be_repeated_if_the_cluster_refuses_the_token_for_its_secret(
         config.endpoints[0].secret = serde_json::from_value(secret).unwrap();
     });
     env.practice.faults().fail_share(1.0, 401);
-    let error = env.cluster().call_service(::http::Method::GET, "es", &Value::Null).await.unwrap_err();
+    let error = env.cluster().read_service("es").await.unwrap_err();
     assert!(format!("{error:?}").starts_with("NotSent"), "{error:?}");
 }
 
@@ -115,21 +115,15 @@ async fn an_address_that_leaves_its_path_is_refused_in_the_plan() {
 }
 
 #[tokio::test]
-async fn an_address_cannot_contain_a_value_that_the_run_reads_from_an_object() {
-    let part = Statement::Let("part".into(), op(at("task.id"), Plus, now("it.metadata.name")));
-    let steps = vec![bound("task", http("POST", "es/_start")), part, http("POST", "es/$part/_flush")];
-    let env = environment("outside_now", "http://127.0.0.1:1", runbook("mix-it", "Deployment", steps)).await;
-    let why = env.refused("mix-it deploy/checkout").await;
-    assert!(why.contains("could contain a secret"), "{why}");
-}
-
-#[tokio::test]
-async fn an_address_cannot_contain_a_value_that_the_run_gets_from_a_service() {
-    let part = Statement::Let("part".into(), op(at("task.id"), Plus, call("get", [value("es/_name")])));
-    let steps = vec![bound("task", http("POST", "es/_start")), part, http("POST", "es/$part/_flush")];
-    let env = environment("outside_get", "http://127.0.0.1:1", runbook("join-it", "Deployment", steps)).await;
-    let why = env.refused("join-it deploy/checkout").await;
-    assert!(why.contains("could contain a secret"), "{why}");
+async fn an_address_cannot_contain_a_value_that_the_run_reads() {
+    for (name, read) in [("now", now("it.metadata.name")), ("get", call("get", [value("es/_name")]))] {
+        let part = Statement::Let("part".into(), op(at("task.id"), Plus, read));
+        let steps = vec![bound("task", http("POST", "es/_start")), part, http("POST", "es/$part/_flush")];
+        let runbook = runbook(&format!("mix-{name}"), "Deployment", steps);
+        let env = environment(&format!("outside_{name}"), "http://127.0.0.1:1", runbook).await;
+        let why = env.refused(&format!("mix-{name} deploy/checkout")).await;
+        assert!(why.contains("could contain a secret"), "{why}");
+    }
 }
 
 #[tokio::test]
@@ -142,7 +136,7 @@ async fn an_error_of_a_service_does_not_show_petrels_credentials() {
         let endpoint =
             format!("name = 'es'\nurl = '{}'\n{login} = '{}'", stand_in.url, file.path().display());
         env = env.configured(|config| config.endpoints = vec![toml::from_str(&endpoint).unwrap()]);
-        let error = env.cluster().call_service(::http::Method::GET, "es", &Value::Null).await.unwrap_err();
+        let error = env.cluster().read_service("es").await.unwrap_err();
         assert_eq!(error.to_string(), "es: answered 503 (hidden) is wrong");
     }
 }
@@ -177,6 +171,41 @@ async fn a_hidden_value_in_a_body_is_sent_as_the_value() {
     env.ends(id, RequestState::Succeeded).await;
     let length = format!("content-length: {}\r\n", json!({"a": "hunter2"}).to_string().len());
     assert!(stand_in.asked()[0].contains(&length), "{:?}", stand_in.asked());
+}
+
+/// The run copies one secret from its plan, and reads the other one from the live object.
+#[tokio::test]
+async fn no_answer_repeats_a_secret_that_a_runbook_has_sent() {
+    let planned = at("it.metadata.annotations>db-password");
+    let live = Formula::Field(Box::new(now("it.metadata.annotations")), Box::new(value("api-token")));
+    let post = |path: &str| {
+        let body = object([("a", planned.clone()), ("b", live.clone())]);
+        bound("answer", step("http", [value("POST"), value(path), body]))
+    };
+    let cases = [
+        ("refused", post("es/refuse"), RequestState::Failed, "answered 400"),
+        ("echoed", post("es/accept"), RequestState::Succeeded, "harmless"),
+        ("planned", set("it.metadata.labels.a", planned.clone()), RequestState::Failed, "Invalid value"),
+        ("live", set("it.metadata.labels.a", live.clone()), RequestState::Failed, "Invalid value"),
+    ];
+    let stand_in = StandIn::start(|head| {
+        let answer = json!({"a": "hunter2!", "b": "is swordfish!", "c": "harmless", "hunter2!": 1});
+        (if head.contains("refuse") { 400 } else { 200 }, answer.to_string())
+    })
+    .await;
+    for (name, statement, state, expected) in cases {
+        let runbook = runbook(&format!("copy-{name}"), "Deployment", vec![statement]);
+        let env = environment(&format!("outside_copy_{name}"), &stand_in.url, runbook).await;
+        let mut checkout = env.get("Deployment", "checkout").unwrap();
+        checkout["metadata"]["annotations"] = json!({"db-password": "hunter2!", "api-token": "swordfish!"});
+        env.practice.apply(checkout);
+        let id = env.ask(&format!("copy-{name} deploy/checkout")).await;
+        let _runner = env.runner("w1").await;
+        env.ends(id, state).await;
+        let stored = format!("{:?}", env.view(id).await);
+        assert!(stored.contains(expected), "{name}: {stored}");
+        assert!(!stored.contains("hunter2") && !stored.contains("swordfish"), "{name}: {stored}");
+    }
 }
 
 #[tokio::test]

@@ -10,12 +10,11 @@ use ledger::{Checkpoint, Head, Ledger, LedgerError, Ticker};
 use serde_json::json;
 use std::fs;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
-use uuid::Uuid;
 
 /// Delay before retrying while the audit log has no sealed entry.
 const NOTHING_YET: Duration = Duration::from_secs(2);
@@ -95,13 +94,14 @@ pub async fn write(
     let file = folder.join(format!("{:012}-{}.json", checkpoint.seq, now.strftime("%Y%m%dT%H%M%SZ")));
     let save = || {
         fs::create_dir_all(folder)?;
-        // Two replicas can write the same checkpoint at the same time.
-        let aside = file.with_extension(format!("{}.new", Uuid::new_v4().simple()));
-        let mut new = fs::File::create(&aside)?;
+        // Two replicas can write the same checkpoint at the same time. A temporary file disappears
+        // after an error, such as a full disk.
+        let readable = fs::Permissions::from_mode(0o666);
+        let mut new = tempfile::Builder::new().suffix(".new").permissions(readable).tempfile_in(folder)?;
         new.write_all(serde_json::to_string_pretty(&checkpoint)?.as_bytes())?;
         new.write_all(b"\n")?;
-        new.sync_all()?;
-        fs::rename(&aside, &file)
+        new.as_file().sync_all()?;
+        new.persist(&file).map_err(std::io::Error::from)
     };
     save().with_context(|| format!("cannot write the checkpoint {}", file.display()))?;
     Ok(Some((checkpoint, file)))
@@ -251,7 +251,6 @@ mod tests {
     use super::*;
     use ledger::ConnectSettings;
     use ledger::private::test_database;
-    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn a_signing_key_is_created_once_and_only_its_owner_can_read_it() {

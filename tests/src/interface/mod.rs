@@ -52,7 +52,7 @@ fn label(button: &str) -> &str {
     if button == "cancel" { "Withdraw" } else { button }
 }
 
-/// Returns whether a text is "Still looking", which Petrel later replaces with the answer.
+/// Returns whether a text only says that Petrel is slow. The real answer follows later.
 pub(crate) fn is_placeholder(text: &str) -> bool {
-    text.contains("Still looking")
+    text.contains("Still looking") || text.contains("database is slow")
 }

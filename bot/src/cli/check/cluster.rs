@@ -8,9 +8,7 @@ use actions::{
     policy::{Policy, PolicyHandle},
     rights::{MissingRights, NeededRights},
 };
-use http::Method;
 use jiff::Timestamp;
-use serde_json::Value;
 
 pub async fn check(config: &Config, report: &mut CheckReport) {
     if config.clusters.is_empty() {
@@ -133,7 +131,7 @@ async fn services(cluster: &Cluster, report: &mut CheckReport) {
                 "set namespaces in its [[cluster.endpoint]] (docs/RUNBOOKS.md#services)",
             ),
         }
-        match cluster.call_service(Method::GET, &format!("{}/", service.name()), &Value::Null).await {
+        match cluster.read_service(&format!("{}/", service.name())).await {
             Ok(_) => report.ok(&what, "answers"),
             Err(CallError::Failed(why)) => {
                 report.warn(&what, &why, "check its credentials in [[cluster.endpoint]]")

@@ -33,6 +33,20 @@ pub fn placeholders(body: &Value, reads: &mut BTreeSet<Read>) {
     });
 }
 
+/// Returns the values that the placeholders in `body` mark as secrets.
+pub fn marked_secrets(body: &Value) -> Vec<Value> {
+    let mut secrets = Vec::new();
+    let _ = replaced(body, &mut |formula| {
+        formula.visit_leaves(&mut |leaf| {
+            if let Formula::Secret(secret) = leaf {
+                secrets.push(secret.clone());
+            }
+        });
+        Ok(Value::Null)
+    });
+    secrets
+}
+
 /// Replaces each placeholder by its value. Fails if a value is missing, because `null` in a patch
 /// would delete the field.
 pub fn fill_placeholders(body: &Value, live: &LiveValues) -> Result<Value, String> {

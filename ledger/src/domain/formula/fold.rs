@@ -39,18 +39,26 @@ impl Formula {
 
     /// Collects in `reads` the external values that the formula needs.
     pub fn reads(&self, reads: &mut BTreeSet<Read>) {
-        match self {
-            Formula::Value(_) | Formula::Secret(_) | Formula::Name(_) => {}
-            Formula::Read(read) => {
+        self.visit_leaves(&mut |leaf| {
+            if let Formula::Read(read) = leaf {
                 reads.insert(read.clone());
             }
-            Formula::Not(inner) => inner.reads(reads),
+        });
+    }
+
+    /// Calls `visit` for each value, name and read in the formula.
+    pub(super) fn visit_leaves(&self, visit: &mut dyn FnMut(&Formula)) {
+        match self {
+            Formula::Value(_) | Formula::Secret(_) | Formula::Name(_) | Formula::Read(_) => visit(self),
+            Formula::Not(inner) => inner.visit_leaves(visit),
             Formula::Field(left, right) | Formula::Operation(left, _, right) => {
-                left.reads(reads);
-                right.reads(reads);
+                left.visit_leaves(visit);
+                right.visit_leaves(visit);
             }
-            Formula::List(items) | Formula::Call(_, items) => items.iter().for_each(|item| item.reads(reads)),
-            Formula::Object(fields) => fields.iter().for_each(|(_, item)| item.reads(reads)),
+            Formula::List(items) | Formula::Call(_, items) => {
+                items.iter().for_each(|item| item.visit_leaves(visit));
+            }
+            Formula::Object(fields) => fields.iter().for_each(|(_, item)| item.visit_leaves(visit)),
         }
     }
 

@@ -8,7 +8,8 @@ mod show;
 mod tests;
 
 pub use body::{
-    fill_placeholders, has_placeholder, is_placeholder, placeholder, placeholders, readable, with_known,
+    fill_placeholders, has_placeholder, is_placeholder, marked_secrets, placeholder, placeholders, readable,
+    with_known,
 };
 
 use crate::ObjectRef;
