@@ -13,10 +13,11 @@ done
 "#;
 
 /// Prints a line for each file in the folder: mode, hard links, inode, size, last change, name.
-/// The last change is a Unix time.
+/// The last change is a Unix time. A slash ends the name, because a name can contain line breaks,
+/// but no slash.
 pub const LIST: &str = r#"set -- ./*
 [ -e "$1" ] || [ -L "$1" ] || exit 0
-stat -c '%f %h %i %s %Y %n' -- "$@"
+stat -c '%f %h %i %s %Y %n/' -- "$@"
 exit 0"#;
 
 /// Prints the names of binary files, such as databases, write-ahead logs and segments of a queue.

@@ -79,7 +79,7 @@ async fn shop() -> Environment {
     }
     environment.practice.on_exec(|exec| {
         let lists = exec.command.iter().any(|word| word.contains("stat -c '%f"));
-        let stdout = if lists { "81a4 1 7 9000 1700000000 ./app.log\n" } else { "" };
+        let stdout = if lists { "81a4 1 7 9000 1700000000 ./app.log/\n" } else { "" };
         Some(practice::Executed { stdout: stdout.into(), ..Default::default() })
     });
     environment.practice.settled().await;

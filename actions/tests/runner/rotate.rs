@@ -122,6 +122,18 @@ async fn no_command_runs_in_a_folder_that_the_configuration_does_not_allow() {
 }
 
 #[tokio::test]
+async fn a_line_break_in_a_name_cannot_make_the_log_count_as_an_archive() {
+    let (env, _dir, folder) = env("rotate_line_break").await;
+    let at = folder.clone();
+    env.practice.on_exec(move |exec| Some(really(exec, &at)));
+    let before = env.planned(LINE, |_| {}).await.plan.summary;
+    for name in ["app.log\nx", "app.log\r", "x\n81a4 1 7 9 1 ."] {
+        fs::write(folder.join(name), "decoy").expect("a file");
+    }
+    assert_eq!(env.planned(LINE, |_| {}).await.plan.summary, before);
+}
+
+#[tokio::test]
 async fn a_refusal_names_a_log_that_is_not_text() {
     let (env, _dir, folder) = env("rotate_binary").await;
     fs::write(folder.join("web.log"), b"\0\0\0\0lines\n").expect("a file");

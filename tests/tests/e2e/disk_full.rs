@@ -35,10 +35,10 @@ async fn environment_with_rules(rules: &str, policy: Option<String>) -> Option<E
         "metadata": {"name": "log-cleaner-job", "namespace": env.cluster.namespace},
         "spec": {"schedule": "0 0 29 2 *", "jobTemplate": {"spec": job}}});
     env.cluster.create(cleaner).await.expect("a cron job");
-    let listing = "81a4 1 7 9000 1700000000 ./app.log\n81a4 1 8 900 1690000000 ./app.log.1.gz\n";
+    let listing = "81a4 1 7 9000 1700000000 ./app.log/\n81a4 1 8 900 1690000000 ./app.log.1.gz/\n";
     let programs = json!([
         {"contains": "rotate 7 app.log", "answer": {}},
-        {"contains": "stat -c '%f %h %i %s %Y %n'", "answer": {"stdout": listing}},
+        {"contains": "stat -c '%f %h %i %s %Y %n/'", "answer": {"stdout": listing}},
         {"contains": "head -c 4096", "answer": {}},
     ]);
     env.cluster.programs(programs).await.expect("programs");

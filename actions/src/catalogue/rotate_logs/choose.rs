@@ -75,7 +75,7 @@ pub fn read(listed: &str) -> Vec<ListedFile> {
         }
         let (inode, size) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
         let changed = parts.next()?.parse().ok()?;
-        let name = parts.next()?.strip_prefix("./")?;
+        let name = parts.next()?.strip_prefix("./")?.strip_suffix('/')?;
         let is_name = !name.is_empty() && !name.contains('/') && !name.chars().any(char::is_control);
         is_name.then(|| ListedFile { inode, size, changed, name: name.to_string() })
     };
