@@ -6,7 +6,7 @@ use crate::language::{
     ast::{Attribute, EventFilter, Literal, Operator},
     filter_text, pattern,
 };
-use ledger::event::Event;
+use ledger::event::{Event, Origin};
 use regex::Regex;
 use std::collections::HashSet;
 
@@ -141,6 +141,8 @@ fn describe_event_values(expression: &EventFilter, event: &Event, has: &mut Vec<
     has.push(match field.of(event) {
         _ if field.name == "severity" => format!("{name} is {}", event.severity),
         "" => format!("the event has no {name}"),
+        // The readers of an incident or of the audit log may lack the right to read logs (G13).
+        _ if event.origin == Origin::Log && field.key.is_some() => format!("{name} can contain log text"),
         text => format!("{name} is \"{}\"", crate::language::safe_excerpt(text)),
     });
 }

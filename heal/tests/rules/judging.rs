@@ -51,6 +51,19 @@ fn a_rule_that_does_not_apply_shows_the_lines_that_are_false() {
 }
 
 #[test]
+fn an_explanation_quotes_no_text_from_a_log() {
+    let rules = load(
+        "on log \"pay\" where labels.who == \"erika\" and annotations.lines == \"x\" and namespace == \"x\" {\n\
+         then [ notify(\"#ops\") ]\n}",
+    );
+    let mut event = alert("pay", &[("namespace", "shop"), ("who", "Mustermann")]);
+    event.origin = ledger::event::Origin::Log;
+    event.annotations.insert("lines".into(), "declined for Mustermann".into());
+    let explained = judge(&rules, &event, &[], &RuleHistory::default()).to_string();
+    assert!(explained.contains("namespace is \"shop\"") && !explained.contains("Mustermann"), "{explained}");
+}
+
+#[test]
 fn a_person_must_approve_if_a_condition_is_unknown() {
     let missing = ConditionResult { outcome: Truth::Unknown, why: "no such metric".into() };
     for answers in [&[missing][..], &[]] {
