@@ -10,7 +10,7 @@ use ledger::testing::{self, PATIENCE, eventually};
 use ledger::{Ask, Claim, EntryFilter, Person, Phase, Request, RequestId, RequestOrigin, RunOutcome};
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashMap, sync::Arc};
 
 /// A release of the chart `web-1.5.0`, in Helm's storage format. It lists a Deployment `checkout`
 /// and a ConfigMap `ops/lost` that does not exist. Its values contain the password `hunter2`.
@@ -143,7 +143,7 @@ async fn only_readers_of_the_next_cluster_see_why_a_change_does_not_continue_the
     assert_eq!(clusters, ["prod-eu", "prod-us"]);
 
     // After a restart, Petrel has forgotten which changes it has handled.
-    next_cluster::ask_all(&app, &mut HashSet::new(), Timestamp::now()).await.unwrap();
+    next_cluster::ask_all(&app, &mut HashMap::new(), Timestamp::now()).await.unwrap();
     for kind in ["ask.rejected", "then.stopped"] {
         let filter = EntryFilter { kind: Some(kind.into()), limit: 9, ..EntryFilter::default() };
         assert_eq!(store.entries(&filter).await.unwrap().len(), 1, "{kind}");
@@ -239,7 +239,7 @@ async fn a_cancelled_change_on_the_next_cluster_counts_only_if_it_has_begun() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_succeeds_despite_its_cancellation_does_not_continue() {
     let app = app(ledger("releases_then_cancelled").await, "[[room]]\nid = \"console:ops\"\n", POLICY);
-    let Claim { request, fence, .. } = verifying_upgrade(&app, "ann").await;
+    let Claim { request, fence, .. } = verifying(&app, upgrade("ann")).await;
     app.ledger.cancel(request.id, &actor("bob"), None, None, Timestamp::now()).await.unwrap();
     let ended = app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();
     assert!(ended.note.unwrap().ends_with("the cancellation came too late"));
@@ -247,16 +247,28 @@ async fn a_change_that_succeeds_despite_its_cancellation_does_not_continue() {
     app.stop.cancel();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_requester_without_a_room_learns_that_a_change_does_not_continue() {
+    let app = app(ledger("releases_then_api").await, "[[room]]\nid = \"console:ops\"\n", POLICY);
+    let fence = verifying(&app, Ask { room: None, ..upgrade("ann") }).await.fence;
+    app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();
+    why_it_stops(&app).await;
+    app.stop.cancel();
+}
+
 /// Stores a successful upgrade with `--then prod-us`, requested by `person` as `console:ann`.
 async fn upgrade_before_prod_us(app: &App, person: &str) {
-    let fence = verifying_upgrade(app, person).await.fence;
+    let fence = verifying(app, upgrade(person)).await.fence;
     app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();
 }
 
-async fn verifying_upgrade(app: &App, person: &str) -> Claim {
-    let (store, plan, now) = (&app.ledger, testing::plan("web"), Timestamp::now());
+fn upgrade(person: &str) -> Ask {
     let (parameters, person) = (json!({"chart": "shop/web", "then": "prod-us"}), Person(person.into()));
-    let ask = Ask { action: "helm-upgrade".into(), parameters, person, ..testing::ask("web") };
+    Ask { action: "helm-upgrade".into(), parameters, person, ..testing::ask("web") }
+}
+
+async fn verifying(app: &App, ask: Ask) -> Claim {
+    let (store, plan, now) = (&app.ledger, testing::plan("web"), Timestamp::now());
     let request =
         Request::new(RequestId::new(), ask, testing::masked_plan(&plan), testing::allow(), "p".into(), now);
     store.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();

@@ -113,6 +113,12 @@ impl CallArgs {
             answer["request"] = api.request(&id).await?;
         }
         self.show(&answer, &answer["request"]["card"])?;
+        if let Some(clusters) = answer["request"]["parameters"]["then"].as_str().filter(|_| self.wait) {
+            eprintln!(
+                "This result does not cover {}. --wait does not wait for the clusters in --then; check them with `release`.",
+                visible::line(clusters)
+            );
+        }
         let first = body["line"].as_str().or(body["words"][0].as_str()).unwrap_or_default();
         let command = first.split_whitespace().next();
         Ok(match answer["request"]["state"].as_str() {

@@ -1,6 +1,7 @@
 //! Implements the option `--then prod-us`. After a change of a Helm release has succeeded, requests
 //! the same change on the next cluster for the same person. The policy decides about each request.
 
+use super::notice;
 use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Tone, draw, visible::without_backticks};
@@ -15,12 +16,15 @@ use ledger::{
     RequestState, Target, Ticker, action_name,
 };
 use serde_json::json;
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time after the end of a change in which Petrel still requests it on the next cluster.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
+/// How long Petrel tries again if the next cluster or the chart's source does not answer.
+const RETRY_FOR: SignedDuration = SignedDuration::from_mins(5);
+const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(30);
 /// The kind of the audit log entry for a change that does not continue on the next cluster.
 const STOPPED: &str = "then.stopped";
 /// How many requests Petrel reads at a time when it searches for a newer change.
@@ -32,80 +36,115 @@ pub async fn work(app: App) {
 
 async fn ask_regularly(app: &App) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
-    let mut done = HashSet::new();
+    let mut due = HashMap::new();
     while ticker.next().await {
-        if let Err(error) = ask_all(app, &mut done, Timestamp::now()).await {
+        if let Err(error) = ask_all(app, &mut due, Timestamp::now()).await {
             tracing::warn!(%error, "cannot ask for a change on the next cluster; trying again");
         }
     }
 }
 
-/// Continues each change that has succeeded recently and is not in `done`.
-pub async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -> Result<(), LedgerError> {
-    for request in app.ledger.helm_changes_ended_since(now - PATIENCE).await? {
-        if request.has_succeeded && !done.contains(&request.id) {
-            ask_next(app, &request, now).await?;
-            done.insert(request.id);
+/// Continues each change that has succeeded recently. `due` remembers when to try a change again.
+pub async fn ask_all(
+    app: &App,
+    due: &mut HashMap<RequestId, Timestamp>,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
+    let ended = app.ledger.helm_changes_ended_since(now - PATIENCE).await?;
+    due.retain(|id, _| ended.iter().any(|request| request.id == *id));
+    for request in ended {
+        if request.has_succeeded && due.get(&request.id).is_none_or(|at| *at <= now) {
+            let again = ask_next(app, &request, now).await?;
+            due.insert(request.id, again.unwrap_or(Timestamp::MAX));
         }
     }
     Ok(())
 }
 
-/// Requests the change on the next cluster, unless the audit log says that the rollout has stopped.
-/// Repeated calls create only one request.
-async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), LedgerError> {
-    let Some(ask) = next(&request.ask, &format!("then {}", request.id)) else { return Ok(()) };
-    let ask = Ask { sent_at: Some(request.asked_at()), ..ask };
-    let (room, cluster) = (ask.room.clone(), ask.target.cluster.clone());
-    // If the next request fails, its error can name objects of the next cluster. So readers of the
-    // error need access to both clusters.
+/// Requests the change on the next cluster that lacks it, unless the audit log says that the rollout
+/// has stopped. Repeated calls create only one request. Returns when to try again, if that can help.
+async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<Option<Timestamp>, LedgerError> {
+    let key = format!("then {}", request.id);
+    let Some(ask) = next(&request.ask, &key) else { return Ok(None) };
+    let mut ask = Ask { sent_at: Some(request.asked_at()), ..ask };
+    let (kind, id) = (Some(STOPPED.to_string()), Some(request.id));
+    let filter = EntryFilter { request: id, kind, limit: 1, ..EntryFilter::default() };
+    if let Some(stopped) = app.ledger.entries(&filter).await?.first() {
+        // People see this text only if Petrel crashed before it posted the card with the reason.
+        ask.target.cluster = stopped.body["cluster"].as_str().unwrap_or_default().into();
+        let why = "Request the change there if it is still needed.";
+        return report_stop(app, request, &ask.target, Tone::Bad, why).await.map(|()| None);
+    }
+    if let Some(made) = app.ledger.request_by_key(&key).await? {
+        ask = made.ask;
+    }
+    let (tone, why) = loop {
+        match submit(app, request, &ask, now).await? {
+            SubmitOutcome::Request { request, .. } => match request.decision {
+                Decision::Refuse { reason, .. } => break (Tone::Bad, reason),
+                Decision::Allow { .. } | Decision::Needs { .. } => return Ok(None),
+            },
+            SubmitOutcome::Rejected(Rejection::Unavailable(_)) if now < request.updated_at + RETRY_FOR => {
+                return Ok(Some(now + RETRY_AFTER));
+            }
+            SubmitOutcome::Rejected(Rejection::NoChange(why)) => match next(&ask, &key) {
+                Some(later) => ask = later,
+                None => break (Tone::Good, why),
+            },
+            SubmitOutcome::Rejected(rejection) => break (Tone::Bad, rejection.reason()),
+        }
+    };
+    // Leave out the reason, because all readers of the first request see this entry.
+    app.ledger.record(STOPPED, "petrel", id, &json!({ "cluster": ask.target.cluster }), now).await?;
+    report_stop(app, request, &ask.target, tone, &why).await.map(|()| None)
+}
+
+/// Submits `next`, unless something has changed since the person asked for `previous`.
+async fn submit(
+    app: &App,
+    previous: &Request,
+    next: &Ask,
+    now: Timestamp,
+) -> Result<SubmitOutcome, LedgerError> {
+    let why = match app.gate.who(&next.actor).await? {
+        Some(who) if who.person != next.person => "The requester's identity now belongs to somebody else.",
+        // A cancellation can come too late for the run, but not for the next cluster.
+        _ if previous.cancel.is_some() => "Somebody has cancelled the request.",
+        _ if is_overtaken(app, previous, next).await? => {
+            "Somebody has made a newer change there. Request yours again if it is still needed."
+        }
+        _ => return app.gate.submit(next.clone(), &RequestOrigin::Other, now).await,
+    };
+    Ok(SubmitOutcome::Rejected(Rejection::NoPlan(why.into())))
+}
+
+/// Posts why a change does not continue on `target`: in the room of the command, or else to the
+/// requester and to the rooms that show the request.
+async fn report_stop(
+    app: &App,
+    request: &Request,
+    target: &Target,
+    tone: Tone,
+    why: &str,
+) -> Result<(), LedgerError> {
+    let cluster = &target.cluster;
+    tracing::info!(request.id = %request.id, cluster, why, "the change does not continue on the next cluster");
+    // The reason can name objects of the next cluster, so its readers need access to both clusters.
     let here = Guard::request(request);
     let there =
         here.needs.iter().map(|access| Guard::from(Access { cluster: cluster.clone(), ..access.clone() }));
-    let guard = Guard::all(there.chain([here.clone(), Access::describe(&ask.target).into()]));
-    let (kind, id) = (Some(STOPPED.to_string()), Some(request.id));
-    let filter = EntryFilter { request: id, kind, limit: 1, ..EntryFilter::default() };
-    let why = if app.ledger.entries(&filter).await?.is_empty() {
-        let submitted = match app.gate.who(&ask.actor).await? {
-            Some(who) if who.person != ask.person => SubmitOutcome::Rejected(Rejection::NoPlan(
-                "The requester's identity now belongs to somebody else.".into(),
-            )),
-            // A cancellation can come too late for the run, but not for the next cluster.
-            _ if request.cancel.is_some() => {
-                SubmitOutcome::Rejected(Rejection::NoPlan("Somebody has cancelled the request.".into()))
-            }
-            _ if is_overtaken(app, request, &ask).await? => SubmitOutcome::Rejected(Rejection::NoPlan(
-                "Somebody has made a newer change there. Request yours again if it is still needed.".into(),
-            )),
-            _ => app.gate.submit(ask, &RequestOrigin::Other, now).await?,
-        };
-        let why = match submitted {
-            SubmitOutcome::Request { request, .. } => match request.decision {
-                Decision::Refuse { reason, .. } => reason,
-                Decision::Allow { .. } | Decision::Needs { .. } => return Ok(()),
-            },
-            SubmitOutcome::Rejected(rejection) => rejection.reason(),
-        };
-        // Leave out the reason, because all readers of the first request see this entry.
-        app.ledger.record(STOPPED, "petrel", id, &json!({ "cluster": cluster }), now).await?;
-        why
-    } else {
-        // People see this fallback text only if Petrel crashed before it posted the card with the
-        // real reason.
-        "Request the change there if it is still needed.".to_string()
+    let card = Card {
+        text: Some(without_backticks(why)),
+        link: Some(format!("/requests/{}", request.id)),
+        guard: Guard::all(there.chain([here.clone(), Access::describe(target).into()])),
+        ..Card::titled(tone, format!("{} does not continue on {cluster}", draw::title(request)))
     };
-    tracing::info!(request.id = %request.id, cluster, why, "the change does not continue on the next cluster");
-    if let Some(room) = room {
-        let title = format!("{} does not continue on {cluster}", draw::title(request));
-        let card = Card {
-            text: Some(without_backticks(&why)),
-            link: Some(format!("/requests/{}", request.id)),
-            guard,
-            ..Card::titled(Tone::Bad, title)
-        };
-        app.ledger.post(&format!("then:{}", request.id), &room, None, &draw::json(&card)).await?;
+    let key = format!("then:{}", request.id);
+    if let Some(room) = &request.ask.room {
+        return app.ledger.post(&key, room, None, &draw::json(&card)).await.map(drop);
     }
-    Ok(())
+    notice::tell_rooms(app, request.id.0, &key, &draw::json(&card)).await?;
+    notice::tell_requester(app, request, &key, card).await
 }
 
 /// Whether `next` could overwrite a change that somebody requested after the person typed their

@@ -230,7 +230,12 @@ async fn tell_approvers(app: &App, view: &RequestView, key: &str, card: &Card) -
 
 /// Sends a direct message to the requester. Skips requests from Slack or Discord, where the
 /// requester sees the answer in the room.
-async fn tell_requester(app: &App, request: &Request, key: &str, card: Card) -> Result<(), LedgerError> {
+pub(super) async fn tell_requester(
+    app: &App,
+    request: &Request,
+    key: &str,
+    card: Card,
+) -> Result<(), LedgerError> {
     if request.ask.room.as_ref().is_some_and(|room| room.platform() != "console") {
         return Ok(());
     }

@@ -1,47 +1,93 @@
 //! Tests the release of a Helm chart on two clusters, with the real `helm`.
 
 use crate::{chart::with_tls, helm::Helm};
+use ledger::EntryFilter;
 use serde_json::{Value, json};
-use std::process::Command;
+use std::process::{Command, Output};
 use tests::{cluster::Cluster, environment::Environment, environment::token, process::program, wait};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_uploaded_chart_continues_on_the_next_cluster() {
-    let Some(helm) = Helm::find() else { return };
+/// Starts Petrel with more clusters, and uploads a chart. Returns the name of that chart, too.
+async fn with_clusters(helm: &Helm, names: &[&str]) -> (Environment, Vec<Cluster>, String) {
     let env = Environment::new().await.expect("an environment");
-    let other = Cluster::practice("other", env.folder(), 3).await.expect("another cluster");
-    let namespace = env.cluster.namespace.clone();
-    let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
-    other.apply(&object, false).await.expect("its namespace");
-    let config = format!("[[cluster]]\nname = \"other\"\nkubeconfig = \"{}\"\n", other.kubeconfig.display());
+    let (mut clusters, mut config) = (Vec::new(), String::new());
+    for name in names {
+        let other = Cluster::practice(name, env.folder(), 3).await.expect("another cluster");
+        let object =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": env.cluster.namespace}});
+        other.apply(&object, false).await.expect("its namespace");
+        config +=
+            &format!("[[cluster]]\nname = \"{name}\"\nkubeconfig = \"{}\"\n", other.kubeconfig.display());
+        clusters.push(other);
+    }
     let mut env = env.with_more_config(config).expect("a configuration");
     env.start().await.expect("a replica");
 
     let folder = env.folder().display().to_string();
     helm.run(&["create", &format!("{folder}/web")]);
     helm.run(&["package", &format!("{folder}/web"), "-d", &folder]);
-    let pushed = Command::new(program("petrel"))
-        .args(["chart", "push", &format!("{folder}/web-0.1.0.tgz"), "--url", &env.replicas[0].base])
-        .env("PETREL_TOKEN", token("ann"))
-        .output()
-        .expect("petrel");
+    let pushed = petrel(&env, &["chart", "push"], &[&format!("{folder}/web-0.1.0.tgz")]);
     let chart = String::from_utf8(pushed.stdout).expect("a name");
     assert!(chart.starts_with("upload/"), "{}", String::from_utf8_lossy(&pushed.stderr));
+    (env, clusters, chart.trim().into())
+}
 
-    let (ann, bob) = (env.api("ann"), env.api("bob"));
-    let line = format!("helm-install web {} --then other{}", chart.trim(), env.scope_options());
-    let approve = async |id: &str| {
-        bob.approve(id).await;
-        env.succeeds(id).await;
-    };
-    approve(&ann.request_for(&line).await).await;
-    let next = wait::until("the request for the next cluster", || async {
-        let path = "/requests?cluster=other";
-        let (_, found): (_, Value) = ann.call(reqwest::Method::GET, path, None, None).await.ok()?;
+fn petrel(env: &Environment, command: &[&str], arguments: &[&str]) -> Output {
+    let mut petrel = Command::new(program("petrel"));
+    petrel.args(command).args(["--url", &env.replicas[0].base]).args(arguments);
+    petrel.env("PETREL_TOKEN", token("ann")).output().expect("petrel")
+}
+
+/// Waits until a request on this cluster needs an approval, approves it, and waits for its success.
+async fn approve_on(env: &Environment, cluster: &str) {
+    let (bob, path) = (env.api("bob"), format!("/requests?state=awaiting&cluster={cluster}"));
+    let id = wait::until(&format!("a request on {cluster}"), || async {
+        let (_, found): (_, Value) = bob.call(reqwest::Method::GET, &path, None, None).await.ok()?;
         Some(found["requests"][0]["id"].as_str()?.to_string())
     })
     .await;
-    approve(&next).await;
+    bob.approve(&id).await;
+    env.succeeds(&id).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollout_skips_a_cluster_that_has_the_change_and_waits_for_one_that_is_down() {
+    let Some(helm) = Helm::find() else { return };
+    let (env, clusters, chart) = with_clusters(&helm, &["second", "third"]).await;
+    let (ann, scope) = (env.api("ann"), env.scope_options());
+    ann.request_for(&format!("helm-install web {chart} --then second,third{scope}")).await;
+    for cluster in ["test", "second", "third"] {
+        approve_on(&env, cluster).await;
+    }
+    let upgrade = format!("helm-upgrade web {chart} --set replicaCount=2");
+    ann.request_for(&format!("{upgrade} -c second -n {}", env.cluster.namespace)).await;
+    approve_on(&env, "second").await;
+
+    let line = format!("{upgrade} --then second,third{scope}");
+    ann.ask_until_accepted("rollout", &line).await;
+    clusters[1].fault(json!({"fail_share": 1.0, "fail_code": 503})).await.expect("an outage");
+    approve_on(&env, "test").await;
+    wait::until("a failed try on the third cluster", || async {
+        let filter = EntryFilter { kind: Some("ask.rejected".into()), limit: 9, ..EntryFilter::default() };
+        let entries = env.ledger.entries(&filter).await.ok()?;
+        entries.iter().any(|entry| entry.body.to_string().contains("-c third")).then_some(())
+    })
+    .await;
+    clusters[1].fault(json!({"fail_share": 0.0})).await.expect("its end");
+    approve_on(&env, "third").await;
+    let waited = petrel(&env, &["ask"], &["--wait", "--key", "rollout", &line]);
+    let said = String::from_utf8_lossy(&waited.stderr);
+    assert!(said.contains("This result does not cover second,third"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_uploaded_chart_continues_on_the_next_cluster() {
+    let Some(helm) = Helm::find() else { return };
+    let (env, clusters, chart) = with_clusters(&helm, &["other"]).await;
+    let (ann, other) = (env.api("ann"), &clusters[0]);
+    let (namespace, folder) = (env.cluster.namespace.clone(), env.folder().display());
+    ann.request_for(&format!("helm-install web {chart} --then other{}", env.scope_options())).await;
+    approve_on(&env, "test").await;
+    approve_on(&env, "other").await;
     let shown = ann.ask("release", "release web").await.expect("an answer");
     // People can upgrade the release with Helm itself.
     let kubeconfig = with_tls(&other.kubeconfig, env.folder()).await.expect("TLS");
