@@ -112,6 +112,19 @@ async fn a_disk_that_nothing_uses_is_found_saved_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_volume_stays_unchanged_if_its_snapshot_has_no_namespace() {
+    let env = environment("volumes_namespace").await;
+    env.apply(practice::definition(&format!("{SNAPSHOTS}/v1"), "VolumeSnapshot"));
+    let mut volume = released_volume();
+    volume["spec"]["claimRef"]["namespace"] = "gone".into();
+    env.apply(volume);
+    let card = env.ask("release-volumes pv/pv-1 --snapshot").await;
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    let card = format!("{:?}", env.card("ops", "Failed").await);
+    assert!(card.contains("Namespace gone") && card.contains("othing"), "{card}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_volume_counts_as_unused_while_petrel_may_not_watch_pods() {
     let env = environment("volumes_without_pods").await;
     env.apply(released_volume());

@@ -72,6 +72,7 @@ impl ApiFault {
                 "rules": [
                     rule("", &["pods", "configmaps", "services"]),
                     rule("apps", &["deployments", "statefulsets", "daemonsets"]),
+                    rule("apps", &["deployments/scale", "statefulsets/scale"]),
                     rule("batch", &["jobs", "cronjobs"]),
                     rule("autoscaling", &["horizontalpodautoscalers"]),
                 ],
@@ -105,23 +106,27 @@ pub(super) async fn plan(
         "drill {}: each call that creates or changes workloads in Namespace {} {}, for {within_s} s",
         fault.name, target.name, fault.what
     );
+    let mut notes = vec![
+        "this affects Petrel's own changes there, too; running pods continue, and objects can be deleted"
+            .into(),
+        NOTE.into(),
+    ];
+    if fault.policy == "Ignore" {
+        notes.push(
+            "there is no delay if the API server's network rejects connections to 192.0.2.1 at once".into(),
+        );
+    }
     Ok(Plan {
         resource_version: text(&seen, "/metadata/resourceVersion"),
         diff: diff_new(&created),
         blast: BlastRadius {
             facts: vec![("Pods there".into(), pods.len().to_string())],
-            notes: vec![
-                "this affects Petrel's own changes there, too; running pods continue, and objects can be deleted".into(),
-                NOTE.into(),
-            ],
+            notes,
             ..BlastRadius::default()
         },
         steps: vec![Step::Create { object: object.clone(), body }],
         undo: vec![Step::Delete { object: object.clone(), grace_period_seconds: None }],
-        verify: Verify {
-            conditions: vec![repair_condition(&object, POINTER, &created)?],
-            within_s,
-        },
+        verify: Verify { conditions: vec![repair_condition(&object, POINTER, &created)?], within_s },
         target: Target { namespace: None, uid: Some(text(&seen, "/metadata/uid")), ..target.clone() },
         ..context.blank_plan(summary)
     })

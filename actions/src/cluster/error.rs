@@ -1,5 +1,8 @@
 pub type Result<T, E = ClusterError> = std::result::Result<T, E>;
 
+/// The start of `what` in [`ClusterError::NotFound`] if a namespace is missing.
+pub(super) const MISSING_NAMESPACE: &str = "Namespace ";
+
 /// Why a call to a cluster failed.
 /// After a write, every error except `Unreachable` means that the write did not happen.
 #[derive(Debug, thiserror::Error)]
@@ -76,6 +79,10 @@ impl ClusterError {
             | ClusterError::Other { message: text, .. } => *text = change(text),
         }
         self
+    }
+
+    pub(crate) fn is_missing_namespace(&self) -> bool {
+        matches!(self, ClusterError::NotFound { what } if what.starts_with(MISSING_NAMESPACE))
     }
 
     /// Returns true if the same call can succeed later, because the cluster is down or overloaded,

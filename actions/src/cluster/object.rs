@@ -1,7 +1,7 @@
 //! Calls for single objects of any kind, as JSON: get, patch, create, delete, logs.
 
 use super::call::ApiCall;
-use super::error::{ClusterError, Result};
+use super::error::{ClusterError, MISSING_NAMESPACE, Result};
 use super::kind::KindLocation;
 use super::registry::Cluster;
 use super::{kind, path};
@@ -177,13 +177,17 @@ impl Cluster {
         self.path_of(object).await?;
         let path = format!("{collection}{}", write_query(mode));
         let (method, body) = (Method::POST, Some(("application/json", body)));
-        self.json(ApiCall {
-            method,
-            body,
-            writes: mode == WriteMode::Real,
-            ..self.reading(path, &what(object))
-        })
-        .await
+        let (name, writes) = (what(object), mode == WriteMode::Real);
+        match (
+            self.json(ApiCall { method, body, writes, ..self.reading(path, &name) }).await,
+            &object.namespace,
+        ) {
+            // The kind exists and the object is new, so only its namespace can be missing.
+            (Err(ClusterError::NotFound { what }), Some(namespace)) if what == name => {
+                Err(ClusterError::NotFound { what: format!("{MISSING_NAMESPACE}{namespace}") })
+            }
+            (created, _) => created,
+        }
     }
 
     /// Deletes an object if it still has the same uid.

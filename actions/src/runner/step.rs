@@ -353,6 +353,9 @@ impl Attempt<'_> {
                 context.call = StepCall::ReadBack;
                 AfterCall::Retry(error)
             }
+            Err(error) if matches!(step, Step::Create { .. }) && error.is_missing_namespace() => {
+                AfterCall::End(context.end_after_refusal(&error))
+            }
             // The object was changed, created or deleted, perhaps by an earlier attempt.
             Err(error @ (ClusterError::Conflict { .. } | ClusterError::NotFound { .. })) => {
                 context.call = StepCall::ReadBack;

@@ -4,6 +4,7 @@
 use super::attempt::{Attempt, UndoReason, backoff};
 use super::comparison::{RestoreCheck, object_name, why_adopting_workload_stays};
 use super::condition::OnCancel;
+use super::for_each::describe_failed_items;
 use super::lease::Result;
 use super::report::{NotUndoneReport, plain};
 use super::stop::with_cleanup_failure;
@@ -283,7 +284,10 @@ impl Attempt<'_> {
         }
         let is_healthy = problem.is_none();
         if context.is_planned_end && is_healthy {
-            return Ok(RunOutcome::Succeeded);
+            let failed = describe_failed_items(&plan.flow, &self.records);
+            return Ok(
+                failed.map_or(RunOutcome::Succeeded, |items| RunOutcome::SucceededExcept(plain(&items)))
+            );
         }
         let note = results.with_kept(messages::rolled_back(plan, reason.cause, &reason.text, problem));
         // A drill that nobody repairs fails its verification, which is a normal end.

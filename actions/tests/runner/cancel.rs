@@ -1,6 +1,6 @@
 //! Runs can be cancelled at any point. Their message says what was done and what was not.
 
-use super::environment::{Environment, NAMESPACE, deployment, eventually};
+use super::environment::{Environment, NAMESPACE, eventually};
 use crate::runbook::write::{call, define, runbook, set, value};
 use actions::runbook::{Runbook, Statement};
 use ledger::{Condition, ObjectRef, Phase, RequestState, Step, StepState};
@@ -51,7 +51,7 @@ async fn a_person_can_stop_the_check_after_an_undo() {
     // The quota allows one pod, so the rollout never completes.
     env.practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota",
         "metadata": {"name": "compute", "namespace": NAMESPACE}, "spec": {"hard": {"pods": "1"}}}));
-    env.practice.apply(deployment("checkout", 2, "shop/app:1"));
+    env.deployment("checkout", 2).await;
     let _runner = env.runner("w1").await;
     let fails = |plan: &mut ledger::Plan| {
         let object = ObjectRef::new("apps/v1", "Deployment", Some(NAMESPACE), "nobody");
@@ -59,8 +59,10 @@ async fn a_person_can_stop_the_check_after_an_undo() {
     };
     let id = env.ask_with("scale deploy/checkout 3", fails).await;
     eventually("the undo", || async {
-        let steps = env.view(id).await.steps;
-        steps.iter().any(|step| (step.phase, step.state) == (Phase::Undo, StepState::Done)).then_some(())
+        let view = env.view(id).await;
+        let is_undone =
+            view.steps.iter().any(|step| (step.phase, step.state) == (Phase::Undo, StepState::Done));
+        if is_undone { Ok(()) } else { Err(view) }
     })
     .await;
     env.cancel(id).await;

@@ -113,6 +113,29 @@ async fn other_items_continue_after_one_has_failed() {
 }
 
 #[tokio::test]
+async fn the_result_of_a_temporary_change_names_its_failed_items() {
+    let env = environment("steps_items_temporary").await;
+    let item = |name: &str, step: u32| Item { name: name.into(), steps: vec![step] };
+    let items = vec![item("cart", 1), item("stock", 2)];
+    let flow = Flow { items, may_fail: 1, undo: UndoWhen::Always, ..Flow::default() };
+    let id = ask(&env, vec![scale("cart", -1), scale("stock", 3)], flow).await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Succeeded).await;
+    assert!(note.ends_with("except for cart, which failed"), "{note}");
+}
+
+#[tokio::test]
+async fn a_creation_in_a_missing_namespace_fails_at_once() {
+    let env = environment("steps_no_namespace").await;
+    let object = ObjectRef::new("v1", "ConfigMap", Some("gone"), "notes");
+    let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "notes"}});
+    let id = ask(&env, vec![Step::Create { object, body }], Flow::default()).await;
+    let _runner = env.runner("w1").await;
+    let question = format!("{:?}", asked(&env, id).await);
+    assert!(question.contains("Namespace gone does not exist"), "{question}");
+}
+
+#[tokio::test]
 async fn a_step_of_a_failed_item_does_not_run_after_its_worker_died_while_skipping_it() {
     let env = environment("steps_dead_skip").await;
     let item = |name: &str, steps: &[u32]| Item { name: name.into(), steps: steps.to_vec() };
