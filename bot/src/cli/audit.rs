@@ -82,6 +82,12 @@ impl VerifyAuditArgs {
         database.close().await?;
         let found = found?;
         report(&found, &checkpoints, !keys.is_empty());
+        if lacks_newest_key(&checkpoints, &keys) {
+            println!(
+                "WARNING: the newest key has signed none of these checkpoints, so older keys still count. \
+                 If Petrel has used it, a checkpoint is missing."
+            );
+        }
         // Do not fail, because the entry stays for ever, and the serving role can append it.
         if let Some(loss) = losses.unwrap_or_default().first() {
             println!(
@@ -109,6 +115,11 @@ impl VerifyAuditArgs {
         }
         Ok((checkpoints, keys))
     }
+}
+
+/// Returns true if there are several keys, but no checkpoint proves that the older ones are replaced.
+fn lacks_newest_key(checkpoints: &[Checkpoint], keys: &[String]) -> bool {
+    keys.len() > 1 && !checkpoints.iter().any(|one| ledger::verify_checkpoint(one, Some(&keys[0])))
 }
 
 fn report(found: &AuditResult, checkpoints: &[Checkpoint], keyed: bool) {
@@ -292,6 +303,12 @@ mod tests {
             assert_eq!(changes.len(), usize::from(name == "after"));
             assert_eq!(verify().await, format!("{:?}", ExitCode::SUCCESS), "{name}");
         }
+
+        let keys = checkpoint::public_keys(&folder.path().join("audit.key")).unwrap();
+        let mut checkpoints = checkpoint::read(&folder.path().join("checkpoints")).unwrap();
+        assert!(!lacks_newest_key(&checkpoints, &keys));
+        checkpoints.retain(|checkpoint| checkpoint.key != keys[0]);
+        assert!(lacks_newest_key(&checkpoints, &keys));
 
         // Another replica can still have the old file.
         write("audit.key", old.clone());

@@ -116,8 +116,8 @@ pub fn test_write(folder: &Path) -> std::io::Result<()> {
     file.sync_all()
 }
 
-/// Records a change of the signing key in the audit log. After this entry, `petrel audit verify`
-/// accepts no checkpoints of the old key.
+/// Records a change of the signing key in the audit log, so that the new key has a position to sign.
+/// `petrel audit verify` does not rely on this entry, because the serving role can append one.
 async fn record_new_key(ledger: &Ledger, key: &str, audit: &Audit, now: Timestamp) -> Result<()> {
     if let Some(before) = used_keys(&audit.checkpoint_dir).next().filter(|newest| newest != key) {
         ledger
