@@ -1,3 +1,6 @@
+use crate::objects::Secrets;
+use serde_json::Value;
+
 pub type Result<T, E = ClusterError> = std::result::Result<T, E>;
 
 /// The start of `what` in [`ClusterError::NotFound`] if a namespace is missing.
@@ -62,8 +65,12 @@ pub enum ClusterError {
 }
 
 impl ClusterError {
-    /// Changes the part of the error that can come from the cluster.
-    pub(crate) fn map_text(mut self, change: impl FnOnce(&str) -> String) -> ClusterError {
+    /// Hides the secrets of the values that Petrel has sent. An error can quote a secret without the
+    /// name by which Petrel would recognise it.
+    pub(crate) fn without_secrets_of<'a>(
+        mut self,
+        sent: impl IntoIterator<Item = &'a Value>,
+    ) -> ClusterError {
         match &mut self {
             ClusterError::Unknown { .. } | ClusterError::NotFound { .. } => {}
             ClusterError::Conflict { message: text, .. }
@@ -76,7 +83,7 @@ impl ClusterError {
             | ClusterError::Unreadable { message: text }
             | ClusterError::Unreachable { why: text, .. }
             | ClusterError::CircuitOpen { why: text, .. }
-            | ClusterError::Other { message: text, .. } => *text = change(text),
+            | ClusterError::Other { message: text, .. } => *text = Secrets::of(sent).hide(text),
         }
         self
     }

@@ -178,7 +178,11 @@ fn pattern(values: &Value) -> CopyFinder {
         let secret = secret.strip_prefix("exec ").unwrap_or(secret);
         secret.lines().for_each(|line| add(line.trim()));
         // Also match the secret with JSON escapes, because error messages quote texts in that form.
-        add(Value::from(secret).to_string().trim_matches('"'));
+        let escaped = Value::from(secret).to_string();
+        let escaped = escaped.trim_matches('"');
+        add(escaped);
+        // Programs in Go also escape these characters.
+        add(&escaped.replace('&', "\\u0026").replace('<', "\\u003c").replace('>', "\\u003e"));
         add(&BASE64_STANDARD.encode(secret));
         // Also match numbers in scientific notation, because Helm prints 86753091 as
         // `8.6753091e+07`.

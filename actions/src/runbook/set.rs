@@ -116,7 +116,8 @@ impl Planner<'_> {
                 && !has_placeholder(body)
             {
                 let body = if *kind == PatchKind::Json { &with_missing_maps(body, live) } else { body };
-                self.scope.context.cluster.try_patch(object, *kind, body).await?;
+                let tried = self.scope.context.cluster.try_patch(object, *kind, body).await;
+                tried.map_err(|error| error.without_secrets_of([body]))?;
             }
         }
         Ok(())

@@ -2,16 +2,14 @@
 
 use super::attempt::Attempt;
 use crate::live;
-use crate::objects::Secrets;
 use ledger::{LiveValues, fill_placeholders, marked_secrets, placeholders};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 pub(super) struct FilledBody {
     pub body: Value,
-    /// The secrets that the body can contain without their names. Hide them in every answer to the
-    /// body, because an answer can quote it.
-    pub secrets: Secrets,
+    /// Values with the secrets that the body can contain without their names.
+    pub sources: Vec<Value>,
 }
 
 /// Why the placeholders of a body were not replaced.
@@ -36,10 +34,11 @@ impl Attempt<'_> {
         };
         let failed = if live.len() < needed { FillError::Transient } else { FillError::Permanent };
         let filled = fill_placeholders(body, &live).map_err(failed)?;
-        // All data of a Secret counts as secret, whatever it looks like.
-        let as_secret = |value| json!({"apiVersion": "v1", "kind": "Secret", "data": {"value": value}});
-        let sources: Vec<Value> =
-            marked_secrets(body).into_iter().map(as_secret).chain(live.into_values()).collect();
-        Ok(FilledBody { body: filled, secrets: Secrets::of(&sources) })
+        // A marked text is secret as a whole, like the data of a Secret. It can also contain a
+        // shorter secret, such as the password in a URL.
+        let as_secret =
+            |value: Value| [json!({"apiVersion": "v1", "kind": "Secret", "data": {"value": value}}), value];
+        let sources = marked_secrets(body).into_iter().flat_map(as_secret).chain(live.into_values());
+        Ok(FilledBody { body: filled, sources: sources.collect() })
     }
 }

@@ -12,7 +12,6 @@ use super::written::{WrittenValues, is_discarded, is_undo_overruled};
 use crate::catalogue::change::is_plain_parent;
 use crate::catalogue::json_patch::with_missing_maps;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
-use crate::objects::Secrets;
 use jiff::Timestamp;
 use ledger::{ObjectRef, PatchKind, Phase, Step, StepState, has_placeholder};
 use serde::Deserialize;
@@ -49,8 +48,8 @@ struct StepContext<'a> {
     /// The object that has the required version.
     current: Option<Value>,
     call: StepCall,
-    /// The secrets that a runbook can have copied into the change.
-    secrets: Option<Secrets>,
+    /// Values from which a runbook can have copied secrets into the change.
+    secret_sources: Vec<Value>,
 }
 
 /// The call of the cluster that a step makes next. After the end of the step, its last call.
@@ -102,7 +101,7 @@ impl Attempt<'_> {
             unanswered_at: None,
             is_repeated: false,
             call: StepCall::SendChange,
-            secrets: None,
+            secret_sources: Vec::new(),
         };
         Box::pin(self.drive_step(context)).await
     }
@@ -130,7 +129,7 @@ impl Attempt<'_> {
             unanswered_at: Some(record.intended_at),
             is_repeated: false,
             call: StepCall::ReadBack,
-            secrets: None,
+            secret_sources: Vec::new(),
         };
         Box::pin(self.drive_step(context)).await
     }
@@ -328,9 +327,11 @@ impl Attempt<'_> {
             },
             _ => self.send_undo(context, to_send).await,
         };
-        let sent = sent.map_err(|error| match &context.secrets {
-            Some(secrets) => error.map_text(|text| secrets.hide(text)),
-            None => error,
+        let sent = sent.map_err(|error| match step {
+            Step::Patch { body, .. } | Step::Create { body, .. } | Step::Subresource { body, .. } => {
+                error.without_secrets_of(context.secret_sources.iter().chain([body]))
+            }
+            _ => error,
         });
         match sent {
             Ok(Some(seen)) if context.phase == Phase::Act && is_discarded(self.plan(), step, &seen) => {
@@ -410,7 +411,7 @@ impl Attempt<'_> {
             return Ok(Cow::Borrowed(step));
         }
         let filled = self.fill_body(body).await?;
-        context.secrets = Some(filled.secrets);
+        context.secret_sources = filled.sources;
         let mut step = step.clone();
         if let Step::Patch { body, .. } | Step::Create { body, .. } | Step::Subresource { body, .. } =
             &mut step

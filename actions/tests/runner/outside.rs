@@ -173,38 +173,55 @@ async fn a_hidden_value_in_a_body_is_sent_as_the_value() {
     assert!(stand_in.asked()[0].contains(&length), "{:?}", stand_in.asked());
 }
 
-/// The run copies one secret from its plan, and reads the other one from the live object.
+/// The secrets come from the plan or from the live object, and with or without their names.
 #[tokio::test]
 async fn no_answer_repeats_a_secret_that_a_runbook_has_sent() {
-    let planned = at("it.metadata.annotations>db-password");
     let live = Formula::Field(Box::new(now("it.metadata.annotations")), Box::new(value("api-token")));
-    let post = |path: &str| {
-        let body = object([("a", planned.clone()), ("b", live.clone())]);
-        bound("answer", step("http", [value("POST"), value(path), body]))
+    let post = |path: &str, part: Formula| {
+        vec![bound("answer", step("http", [value("POST"), value(path), object([("a", part)])]))]
     };
+    let label = |part: Formula| vec![set("it.metadata.labels.a", part)];
+    let (all, one) = (at("it.metadata.annotations"), at("it.metadata.annotations>db-password"));
+    let untested_labels = vec![wait(1, value(true)), set("it.metadata.labels", all.clone())];
     let cases = [
-        ("refused", post("es/refuse"), RequestState::Failed, "answered 400"),
-        ("echoed", post("es/accept"), RequestState::Succeeded, "harmless"),
-        ("planned", set("it.metadata.labels.a", planned.clone()), RequestState::Failed, "Invalid value"),
-        ("live", set("it.metadata.labels.a", live.clone()), RequestState::Failed, "Invalid value"),
+        (post("es/refuse", one.clone()), RequestState::Failed, "answered 400"),
+        (post("es/refuse", all.clone()), RequestState::Failed, "answered 400"),
+        (post("es/refuse", at("it.metadata.annotations.address")), RequestState::Failed, "answered 400"),
+        (post("es/accept", live.clone()), RequestState::Succeeded, "harmless"),
+        (label(one), RequestState::Failed, "Invalid value"),
+        (label(live), RequestState::Failed, "Invalid value"),
+        (untested_labels, RequestState::Failed, "Invalid value"),
     ];
     let stand_in = StandIn::start(|head| {
-        let answer = json!({"a": "hunter2!", "b": "is swordfish!", "c": "harmless", "hunter2!": 1});
-        (if head.contains("refuse") { 400 } else { 200 }, answer.to_string())
+        let answer = r#"{"a": "is hunter2\u0026", "b": "harmless", "hunter2&": 1}"#;
+        (if head.contains("refuse") { 400 } else { 200 }, answer.into())
     })
     .await;
-    for (name, statement, state, expected) in cases {
-        let runbook = runbook(&format!("copy-{name}"), "Deployment", vec![statement]);
+    let with_secrets = async |name: &str, steps| {
+        let runbook = runbook(&format!("copy-{name}"), "Deployment", steps);
         let env = environment(&format!("outside_copy_{name}"), &stand_in.url, runbook).await;
         let mut checkout = env.get("Deployment", "checkout").unwrap();
-        checkout["metadata"]["annotations"] = json!({"db-password": "hunter2!", "api-token": "swordfish!"});
+        checkout["metadata"]["annotations"] =
+            json!({"db-password": "hunter2&", "api-token": "hunter2&", "address": "pg://app:hunter2&@db"});
         env.practice.apply(checkout);
-        let id = env.ask(&format!("copy-{name} deploy/checkout")).await;
+        env.practice.settled().await;
+        env
+    };
+    for (number, (steps, state, expected)) in cases.into_iter().enumerate() {
+        let env = with_secrets(&number.to_string(), steps).await;
+        let id = env.ask(&format!("copy-{number} deploy/checkout")).await;
         let _runner = env.runner("w1").await;
         env.ends(id, state).await;
         let stored = format!("{:?}", env.view(id).await);
-        assert!(stored.contains(expected), "{name}: {stored}");
-        assert!(!stored.contains("hunter2") && !stored.contains("swordfish"), "{name}: {stored}");
+        assert!(stored.contains(expected) && !stored.contains("hunter2"), "{number}: {stored}");
+    }
+    let labelled = object([("metadata", object([("name", value("a")), ("labels", all.clone())]))]);
+    let tested =
+        [("set", set("it.metadata.labels", all)), ("create", step("create", [value("ConfigMap"), labelled]))];
+    for (name, statement) in tested {
+        let why =
+            with_secrets(name, vec![statement]).await.refused(&format!("copy-{name} deploy/checkout")).await;
+        assert!(why.contains("Invalid value") && !why.contains("hunter2"), "{name}: {why}");
     }
 }
 
