@@ -142,6 +142,20 @@ async fn a_broker_is_removed_only_when_it_is_empty() {
 }
 
 #[tokio::test]
+async fn no_broker_is_removed_if_somebody_scales_while_the_data_moves() {
+    let (env, cruise_control) = environment("cc_scaled", &["Completed"]).await;
+    cruise_control.lock().unwrap().on_last_broker = 1;
+    let id = env.ask("cruise-control-remove-broker sts/kafka").await.unwrap();
+    env.until(id, |view| view.steps.len() > 1).await;
+    let mut brokers = env.get("StatefulSet", "kafka");
+    brokers["spec"]["replicas"] = 5.into();
+    env.practice.apply(brokers);
+    cruise_control.lock().unwrap().on_last_broker = 0;
+    env.until(id, |view| view.run.as_ref().is_some_and(|run| run.question.is_some())).await;
+    assert_eq!(env.get("StatefulSet", "kafka")["spec"]["replicas"], 5);
+}
+
+#[tokio::test]
 async fn a_task_that_fails_or_disappears_fails_the_step() {
     for (name, states) in [("cc_error", &["Active", "CompletedWithError"][..]), ("cc_restart", &[])] {
         let (env, _) = environment(name, states).await;

@@ -174,6 +174,22 @@ async fn a_node_is_empty_before_it_is_removed() {
 }
 
 #[tokio::test]
+async fn no_node_is_removed_if_somebody_scales_while_the_shards_move() {
+    let shards = BTreeMap::from([("es-2".to_string(), u32::MAX)]);
+    let (env, elasticsearch) =
+        environment("es_scaled", Elasticsearch { shards, ..Elasticsearch::default() }).await;
+    let id = env.ask("elasticsearch-remove-pod sts/es").await.unwrap();
+    env.until(id, |view| view.steps.len() == 2).await;
+    let mut nodes = env.get("StatefulSet", "es");
+    nodes["spec"]["replicas"] = 5.into();
+    env.practice.apply(nodes);
+    elasticsearch.lock().unwrap().shards.insert("es-2".into(), 0);
+    let (state, note) = env.end(id).await;
+    assert!(state == RequestState::RolledBack && note.contains("spec.replicas is 5, not 3"), "{note}");
+    assert_eq!(env.get("StatefulSet", "es")["spec"]["replicas"], 5);
+}
+
+#[tokio::test]
 async fn allocation_is_enabled_again_if_a_restart_fails() {
     let broken = Elasticsearch { refuses_to_flush_after: Some(0), ..Elasticsearch::default() };
     let (env, elasticsearch) = environment("es_failure", broken).await;
