@@ -10,7 +10,7 @@ use ledger::testing::{self, PATIENCE, eventually};
 use ledger::{Ask, Claim, EntryFilter, Person, Phase, Request, RequestId, RequestOrigin, RunOutcome};
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashSet, sync::Arc};
 
 /// A release of the chart `web-1.5.0`, in Helm's storage format. It lists a Deployment `checkout`
 /// and a ConfigMap `ops/lost` that does not exist. Its values contain the password `hunter2`.
@@ -143,7 +143,7 @@ async fn only_readers_of_the_next_cluster_see_why_a_change_does_not_continue_the
     assert_eq!(clusters, ["prod-eu", "prod-us"]);
 
     // After a restart, Petrel has forgotten which changes it has handled.
-    next_cluster::ask_all(&app, &mut HashMap::new(), Timestamp::now()).await.unwrap();
+    next_cluster::ask_all(&app, &mut HashSet::new(), Timestamp::now()).await.unwrap();
     for kind in ["ask.rejected", "then.stopped"] {
         let filter = EntryFilter { kind: Some(kind.into()), limit: 9, ..EntryFilter::default() };
         assert_eq!(store.entries(&filter).await.unwrap().len(), 1, "{kind}");
@@ -253,6 +253,16 @@ async fn a_requester_without_a_room_learns_that_a_change_does_not_continue() {
     let fence = verifying(&app, Ask { room: None, ..upgrade("ann") }).await.fence;
     app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();
     why_it_stops(&app).await;
+    app.stop.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_does_not_continue_after_its_release_was_changed_again() {
+    let app = app(ledger("releases_then_replaced").await, "[[room]]\nid = \"console:ops\"\n", POLICY);
+    upgrade_before_prod_us(&app, "ann").await;
+    verifying(&app, Ask { action: "helm-rollback".into(), ..testing::ask("web") }).await;
+    let why = why_it_stops(&app).await.text.unwrap();
+    assert!(why.contains("again on the previous cluster"), "{why}");
     app.stop.cancel();
 }
 

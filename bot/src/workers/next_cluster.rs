@@ -16,15 +16,12 @@ use ledger::{
     RequestState, Target, Ticker, action_name,
 };
 use serde_json::json;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time after the end of a change in which Petrel still requests it on the next cluster.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
-/// How long Petrel tries again if the next cluster or the chart's source does not answer.
-const RETRY_FOR: SignedDuration = SignedDuration::from_mins(5);
-const RETRY_AFTER: SignedDuration = SignedDuration::from_secs(30);
 /// The kind of the audit log entry for a change that does not continue on the next cluster.
 const STOPPED: &str = "then.stopped";
 /// How many requests Petrel reads at a time when it searches for a newer change.
@@ -36,36 +33,31 @@ pub async fn work(app: App) {
 
 async fn ask_regularly(app: &App) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
-    let mut due = HashMap::new();
+    let mut done = HashSet::new();
     while ticker.next().await {
-        if let Err(error) = ask_all(app, &mut due, Timestamp::now()).await {
+        if let Err(error) = ask_all(app, &mut done, Timestamp::now()).await {
             tracing::warn!(%error, "cannot ask for a change on the next cluster; trying again");
         }
     }
 }
 
-/// Continues each change that has succeeded recently. `due` remembers when to try a change again.
-pub async fn ask_all(
-    app: &App,
-    due: &mut HashMap<RequestId, Timestamp>,
-    now: Timestamp,
-) -> Result<(), LedgerError> {
-    let ended = app.ledger.helm_changes_ended_since(now - PATIENCE).await?;
-    due.retain(|id, _| ended.iter().any(|request| request.id == *id));
-    for request in ended {
-        if request.has_succeeded && due.get(&request.id).is_none_or(|at| *at <= now) {
-            let again = ask_next(app, &request, now).await?;
-            due.insert(request.id, again.unwrap_or(Timestamp::MAX));
+/// Continues each change that has succeeded recently and is not in `done`.
+pub async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -> Result<(), LedgerError> {
+    for request in app.ledger.helm_changes_ended_since(now - PATIENCE).await? {
+        if request.has_succeeded && !done.contains(&request.id) {
+            ask_next(app, &request, now).await?;
+            done.insert(request.id);
         }
     }
     Ok(())
 }
 
-/// Requests the change on the next cluster that lacks it, unless the audit log says that the rollout
-/// has stopped. Repeated calls create only one request. Returns when to try again, if that can help.
-async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<Option<Timestamp>, LedgerError> {
+/// Requests the change on the next cluster that lacks it, unless the audit log says that the
+/// rollout has stopped. Repeated calls create only one request. Does not wait for a cluster that is
+/// down, because nobody could see or cancel that wait.
+async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), LedgerError> {
     let key = format!("then {}", request.id);
-    let Some(ask) = next(&request.ask, &key) else { return Ok(None) };
+    let Some(ask) = next(&request.ask, &key) else { return Ok(()) };
     let mut ask = Ask { sent_at: Some(request.asked_at()), ..ask };
     let (kind, id) = (Some(STOPPED.to_string()), Some(request.id));
     let filter = EntryFilter { request: id, kind, limit: 1, ..EntryFilter::default() };
@@ -73,7 +65,7 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<Option
         // People see this text only if Petrel crashed before it posted the card with the reason.
         ask.target.cluster = stopped.body["cluster"].as_str().unwrap_or_default().into();
         let why = "Request the change there if it is still needed.";
-        return report_stop(app, request, &ask.target, Tone::Bad, why).await.map(|()| None);
+        return report_stop(app, request, &ask.target, Tone::Bad, why).await;
     }
     if let Some(made) = app.ledger.request_by_key(&key).await? {
         ask = made.ask;
@@ -82,11 +74,8 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<Option
         match submit(app, request, &ask, now).await? {
             SubmitOutcome::Request { request, .. } => match request.decision {
                 Decision::Refuse { reason, .. } => break (Tone::Bad, reason),
-                Decision::Allow { .. } | Decision::Needs { .. } => return Ok(None),
+                Decision::Allow { .. } | Decision::Needs { .. } => return Ok(()),
             },
-            SubmitOutcome::Rejected(Rejection::Unavailable(_)) if now < request.updated_at + RETRY_FOR => {
-                return Ok(Some(now + RETRY_AFTER));
-            }
             SubmitOutcome::Rejected(Rejection::NoChange(why)) => match next(&ask, &key) {
                 Some(later) => ask = later,
                 None => break (Tone::Good, why),
@@ -96,7 +85,7 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<Option
     };
     // Leave out the reason, because all readers of the first request see this entry.
     app.ledger.record(STOPPED, "petrel", id, &json!({ "cluster": ask.target.cluster }), now).await?;
-    report_stop(app, request, &ask.target, tone, &why).await.map(|()| None)
+    report_stop(app, request, &ask.target, tone, &why).await
 }
 
 /// Submits `next`, unless something has changed since the person asked for `previous`.
@@ -106,12 +95,17 @@ async fn submit(
     next: &Ask,
     now: Timestamp,
 ) -> Result<SubmitOutcome, LedgerError> {
+    let is_new = app.ledger.request_by_key(&next.key).await?.is_none();
     let why = match app.gate.who(&next.actor).await? {
         Some(who) if who.person != next.person => "The requester's identity now belongs to somebody else.",
         // A cancellation can come too late for the run, but not for the next cluster.
         _ if previous.cancel.is_some() => "Somebody has cancelled the request.",
-        _ if is_overtaken(app, previous, next).await? => {
+        _ if is_new && is_overtaken(app, previous, &next.target).await? => {
             "Somebody has made a newer change there. Request yours again if it is still needed."
+        }
+        // For example, somebody has rolled the release back while Petrel was restarting.
+        _ if is_new && is_replaced(app, previous).await? => {
+            "Somebody has changed the release again on the previous cluster."
         }
         _ => return app.gate.submit(next.clone(), &RequestOrigin::Other, now).await,
     };
@@ -147,29 +141,45 @@ async fn report_stop(
     notice::tell_requester(app, request, &key, card).await
 }
 
-/// Whether `next` could overwrite a change that somebody requested after the person typed their
-/// command: a change of the same release or objects, or a break-glass change in its namespace.
-async fn is_overtaken(app: &App, previous: &Request, next: &Ask) -> Result<bool, LedgerError> {
+/// Whether the change of `next` could overwrite one that somebody requested after the person typed
+/// their command: a change of the same release or objects, or a break-glass change in its namespace.
+async fn is_overtaken(app: &App, previous: &Request, next: &Target) -> Result<bool, LedgerError> {
+    // Assume that the same objects change on each cluster.
+    let objects = previous.plan.objects();
+    has_newer_change(app, previous, &next.cluster, |other| conflicts(other, next, &objects)).await
+}
+
+/// Whether a later request has changed the release of this request again.
+async fn is_replaced(app: &App, request: &Request) -> Result<bool, LedgerError> {
+    let release = &request.ask.target;
+    let is_later =
+        |other: &Request| other.ask.target.key() == release.key() && other.updated_at > request.updated_at;
+    has_newer_change(app, request, &release.cluster, is_later).await
+}
+
+/// Whether a cluster has a request that `counts`, that is newer than the command of `previous`, and
+/// that may have an effect.
+async fn has_newer_change(
+    app: &App,
+    previous: &Request,
+    cluster: &str,
+    counts: impl Fn(&Request) -> bool,
+) -> Result<bool, LedgerError> {
     use RequestState::{Approved, Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
-    if app.ledger.request_by_key(&next.key).await?.is_some() {
-        return Ok(false);
-    }
     // Search the whole cluster, because requests with different targets can change one object.
     let mut filter = RequestFilter {
         states: vec![Approved, Running, Verifying, Succeeded, Unknown, Cancelled, Failed],
-        cluster: Some(next.target.cluster.clone()),
+        cluster: Some(cluster.into()),
         after: Some(previous.asked_at()),
         limit: PAGE_SIZE,
         ..RequestFilter::default()
     };
-    // Assume that the same objects change on each cluster.
-    let objects = previous.plan.objects();
     loop {
         let page = app.ledger.requests(&filter).await?;
         let Some(oldest) = page.last() else { return Ok(false) };
         filter.before = Some(oldest.created_at);
         for other in page.iter().filter(|other| other.asked_at() > previous.asked_at()) {
-            if conflicts(other, &next.target, &objects) && may_have_effect(app, other).await? {
+            if counts(other) && may_have_effect(app, other).await? {
                 return Ok(true);
             }
         }

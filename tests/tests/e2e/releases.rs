@@ -1,7 +1,6 @@
 //! Tests the release of a Helm chart on two clusters, with the real `helm`.
 
 use crate::{chart::with_tls, helm::Helm};
-use ledger::EntryFilter;
 use serde_json::{Value, json};
 use std::process::{Command, Output};
 use tests::{cluster::Cluster, environment::Environment, environment::token, process::program, wait};
@@ -50,9 +49,9 @@ async fn approve_on(env: &Environment, cluster: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rollout_skips_a_cluster_that_has_the_change_and_waits_for_one_that_is_down() {
+async fn a_rollout_skips_a_cluster_that_already_has_the_change() {
     let Some(helm) = Helm::find() else { return };
-    let (env, clusters, chart) = with_clusters(&helm, &["second", "third"]).await;
+    let (env, _clusters, chart) = with_clusters(&helm, &["second", "third"]).await;
     let (ann, scope) = (env.api("ann"), env.scope_options());
     ann.request_for(&format!("helm-install web {chart} --then second,third{scope}")).await;
     for cluster in ["test", "second", "third"] {
@@ -64,15 +63,7 @@ async fn a_rollout_skips_a_cluster_that_has_the_change_and_waits_for_one_that_is
 
     let line = format!("{upgrade} --then second,third{scope}");
     ann.ask_until_accepted("rollout", &line).await;
-    clusters[1].fault(json!({"fail_share": 1.0, "fail_code": 503})).await.expect("an outage");
     approve_on(&env, "test").await;
-    wait::until("a failed try on the third cluster", || async {
-        let filter = EntryFilter { kind: Some("ask.rejected".into()), limit: 9, ..EntryFilter::default() };
-        let entries = env.ledger.entries(&filter).await.ok()?;
-        entries.iter().any(|entry| entry.body.to_string().contains("-c third")).then_some(())
-    })
-    .await;
-    clusters[1].fault(json!({"fail_share": 0.0})).await.expect("its end");
     approve_on(&env, "third").await;
     let waited = petrel(&env, &["ask"], &["--wait", "--key", "rollout", &line]);
     let said = String::from_utf8_lossy(&waited.stderr);
