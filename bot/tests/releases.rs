@@ -140,7 +140,8 @@ async fn only_readers_of_the_next_cluster_see_why_a_change_does_not_continue_the
     upgrade_before_prod_us(&app, "ann").await;
     let card = why_it_stops(&app).await;
     let clusters: Vec<&str> = card.guard.needs.iter().map(|access| access.cluster.as_str()).collect();
-    assert_eq!(clusters, ["prod-eu", "prod-us"]);
+    assert_eq!(clusters, ["prod-eu", "prod-us", "prod-us"]);
+    assert!(card.guard.needs.iter().any(|access| access.scope == actions::policy::Scope::AllNamespaces));
 
     // After a restart, Petrel has forgotten which changes it has handled.
     next_cluster::ask_all(&app, &mut HashSet::new(), Timestamp::now()).await.unwrap();
@@ -260,7 +261,9 @@ async fn a_requester_without_a_room_learns_that_a_change_does_not_continue() {
 async fn a_change_does_not_continue_after_its_release_was_changed_again() {
     let app = app(ledger("releases_then_replaced").await, "[[room]]\nid = \"console:ops\"\n", POLICY);
     upgrade_before_prod_us(&app, "ann").await;
-    verifying(&app, Ask { action: "helm-rollback".into(), ..testing::ask("web") }).await;
+    // Somebody has typed this command before the upgrade, but it runs later.
+    let sent_at = Some(Timestamp::now() - SignedDuration::from_mins(1));
+    verifying(&app, Ask { action: "helm-rollback".into(), sent_at, ..testing::ask("web") }).await;
     let why = why_it_stops(&app).await.text.unwrap();
     assert!(why.contains("again on the previous cluster"), "{why}");
     app.stop.cancel();

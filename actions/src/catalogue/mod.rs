@@ -97,6 +97,14 @@ pub(crate) fn is_built_in(name: &str) -> bool {
     built_in().iter().any(|action| action.name() == name)
 }
 
+/// Returns true if the planning errors of an action can name objects outside its target's namespace.
+/// That holds for runbooks, `drain`, `apply` and Helm.
+pub fn spans_namespaces(name: &str) -> bool {
+    use ledger::action_name::{APPLY, DRAIN, HELM_INSTALL, HELM_ROLLBACK, HELM_UNINSTALL, HELM_UPGRADE};
+    matches!(name, DRAIN | APPLY | HELM_INSTALL | HELM_UPGRADE | HELM_ROLLBACK | HELM_UNINSTALL)
+        || action(name).is_some_and(|action| action.is_runbook())
+}
+
 /// Returns the actions that are written in Rust.
 pub fn built_in() -> &'static [&'static dyn Action] {
     &[

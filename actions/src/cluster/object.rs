@@ -133,16 +133,19 @@ impl Cluster {
         // Overwriting is correct, because people have approved these changes.
         let force = if kind == PatchKind::Apply { "&force=true" } else { "" };
         let path = format!("{}{below}{}{force}", self.path_of(object).await?, write_query(mode));
-        let (method, body) = (Method::PATCH, Some((content_type, &body)));
-        let writes = mode == WriteMode::Real;
-        match self.json(ApiCall { method, body, writes, ..self.reading(path, &what(object)) }).await {
+        let (name, writes) = (what(object), mode == WriteMode::Real);
+        let call = ApiCall {
+            method: Method::PATCH,
+            body: Some((content_type, &body)),
+            writes,
+            ..self.reading(path, &name)
+        };
+        match self.json(call).await.map_err(|error| error.without_secrets_of([&body])) {
             Err(ClusterError::Invalid { message })
                 if kind == PatchKind::Json && message.contains(PATCH_MISMATCH) =>
             {
-                let message = format!(
-                    "{} lacks a value that the plan expects; somebody may have changed it",
-                    what(object)
-                );
+                let message =
+                    format!("{name} lacks a value that the plan expects; somebody may have changed it");
                 Err(ClusterError::Invalid { message })
             }
             result => result,
@@ -176,12 +179,14 @@ impl Cluster {
         // The request has the name in its body, not in its path.
         self.path_of(object).await?;
         let path = format!("{collection}{}", write_query(mode));
-        let (method, body) = (Method::POST, Some(("application/json", body)));
         let (name, writes) = (what(object), mode == WriteMode::Real);
-        match (
-            self.json(ApiCall { method, body, writes, ..self.reading(path, &name) }).await,
-            &object.namespace,
-        ) {
+        let call = ApiCall {
+            method: Method::POST,
+            body: Some(("application/json", body)),
+            writes,
+            ..self.reading(path, &name)
+        };
+        match (self.json(call).await.map_err(|error| error.without_secrets_of([body])), &object.namespace) {
             // The kind exists and the object is new, so only its namespace can be missing.
             (Err(ClusterError::NotFound { what }), Some(namespace)) if what == name => {
                 Err(ClusterError::NotFound { what: format!("{MISSING_NAMESPACE}{namespace}") })

@@ -42,6 +42,12 @@ impl Policy {
         self.may(QUERY, who, &access, None, now).is_ok()
     }
 
+    /// Returns true if no rule refuses any query, so that everybody may read everything.
+    pub fn allows_all_queries(&self) -> bool {
+        let refuses = |rule: &PolicyRule| matches!(rule.then, Then::Refuse { .. });
+        !self.rules.iter().any(|rule| rule.actions.contains(QUERY) && refuses(rule))
+    }
+
     /// Returns true if a rule refuses a person all queries in a cluster.
     /// Petrel then acts as if the cluster did not exist.
     pub fn hides(

@@ -236,7 +236,7 @@ impl Planner<'_> {
             match self.scope.context.cluster.create(&object, &body, WriteMode::DryRun).await {
                 // A missing namespace is no error here, because an earlier step creates it.
                 Ok(_) | Err(ClusterError::NotFound { .. }) => {}
-                Err(error) => return Err(error.without_secrets_of([&body]).into()),
+                Err(error) => return Err(error.into()),
             }
         }
         self.check_adopts_nothing(&object, &body).await?;

@@ -116,8 +116,7 @@ impl Planner<'_> {
                 && !has_placeholder(body)
             {
                 let body = if *kind == PatchKind::Json { &with_missing_maps(body, live) } else { body };
-                let tried = self.scope.context.cluster.try_patch(object, *kind, body).await;
-                tried.map_err(|error| error.without_secrets_of([body]))?;
+                self.scope.context.cluster.try_patch(object, *kind, body).await?;
             }
         }
         Ok(())

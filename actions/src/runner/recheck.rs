@@ -108,7 +108,10 @@ impl Attempt<'_> {
                 Err(PlanError::Cluster(
                     error @ ClusterError::Other { status: Some(401 | 404 | 409), .. },
                 )) => {
-                    return Err(fail_unstarted(&error.to_string(), "Check this admission webhook."));
+                    return Err(fail_unstarted(
+                        &self.for_all_readers(&error),
+                        "Check this admission webhook.",
+                    ));
                 }
                 Err(PlanError::Cluster(error)) if self.is_part_of_outage(&error) => error.to_string(),
                 Err(PlanError::Unavailable(why)) => why,
@@ -117,21 +120,36 @@ impl Attempt<'_> {
                 }
                 Err(error) => {
                     return Err(fail_unstarted(
-                        &format!("the plan is no longer valid: {error}"),
+                        &format!("the plan is no longer valid: {}", self.for_all_readers(&error)),
                         "Request the change again if it is still needed.",
                     ));
                 }
             };
             if Instant::now() >= give_up {
-                return Err(fail_unstarted(&error, "Request the change again when the outage is over."));
+                let why = self.for_all_readers(&error);
+                return Err(fail_unstarted(&why, "Request the change again when the outage is over."));
             }
             Box::pin(self.yield_to_better_connection()).await?;
             if reported.update(&error) {
                 tracing::warn!(error, "cannot check the cluster before the first step; trying again");
-                self.show_progress(&format!("Nothing has changed yet. Trying again: {error}")).await?;
+                let why = self.for_all_readers(&error);
+                self.show_progress(&format!("Nothing has changed yet. Trying again: {why}")).await?;
             }
             self.lease.pause(backoff.next()).await?;
         }
+    }
+
+    /// Returns a planning error as all readers of the request may see it. The error can name objects
+    /// that the approved plan does not contain, so the right to read the request is not enough (G13).
+    fn for_all_readers(&self, error: &impl ToString) -> String {
+        let error = error.to_string();
+        if !catalogue::spans_namespaces(&self.plan().action)
+            || self.runner.policy.current().allows_all_queries()
+        {
+            return error;
+        }
+        tracing::info!(error, "the check before the first step has failed");
+        "a new check has failed; repeat the command with --dry-run to see why".into()
     }
 
     /// Cancels an automatic fix without votes, if a new plan could overwrite a repair by hand. That

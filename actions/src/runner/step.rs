@@ -327,13 +327,7 @@ impl Attempt<'_> {
             },
             _ => self.send_undo(context, to_send).await,
         };
-        let sent = sent.map_err(|error| match step {
-            Step::Patch { body, .. } | Step::Create { body, .. } | Step::Subresource { body, .. } => {
-                error.without_secrets_of(context.secret_sources.iter().chain([body]))
-            }
-            _ => error,
-        });
-        match sent {
+        match sent.map_err(|error| error.without_secrets_of(&context.secret_sources)) {
             Ok(Some(seen)) if context.phase == Phase::Act && is_discarded(self.plan(), step, &seen) => {
                 let why =
                     "the cluster accepted the change, but kept the old values; check its admission webhooks";

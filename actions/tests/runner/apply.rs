@@ -53,6 +53,23 @@ pub fn data(env: &Environment) -> Option<Value> {
 }
 
 #[tokio::test]
+async fn the_error_of_a_dry_run_quotes_no_secret_of_the_change() {
+    let env = Environment::new("runner_apply_quoted").await;
+    let mut object = settings(json!({"password": "hunter2&"}));
+    object["metadata"]["labels"] = json!({"copy": "hunter2&"});
+    for _ in ["a creation", "a patch"] {
+        let SubmitOutcome::Rejected(rejection) = apply(&env, &[object.clone()]).await else {
+            panic!("a request")
+        };
+        let why = rejection.reason();
+        assert!(why.contains("Invalid value") && !why.contains("hunter2"), "{why}");
+        let mut existing = settings(json!({}));
+        existing["metadata"]["namespace"] = NAMESPACE.into();
+        env.practice.apply(existing);
+    }
+}
+
+#[tokio::test]
 async fn a_value_keeps_a_character_that_yaml_reads_as_a_line_break() {
     let env = Environment::new("runner_apply_line_break").await;
     let _runner = env.runner("w1").await;

@@ -15,7 +15,7 @@ use actions::{
     cluster::{RbacResource, Verb, may},
     endpoint::EndpointConfig,
     host::HostConfig,
-    runbook::{Runbook, Statement},
+    runbook::{Precondition, Runbook, Statement},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use ledger::{
@@ -103,6 +103,30 @@ async fn a_call_can_be_repeated_if_the_cluster_refuses_the_token_for_its_secret(
     env.practice.faults().fail_share(1.0, 401);
     let error = env.cluster().read_service("es").await.unwrap_err();
     assert!(format!("{error:?}").starts_with("NotSent"), "{error:?}");
+}
+
+#[tokio::test]
+async fn the_error_of_a_second_planning_is_shown_only_if_everybody_may_read_everything() {
+    let hidden = "[[rule]]\nname = 'hidden'\naction = 'query'\nwhen = \"target.namespace == 'vault'\"\ndecide = 'refuse'\n";
+    for (name, rules) in [("open", ""), ("closed", hidden)] {
+        let check =
+            Precondition::When(op(at("it.spec.replicas"), Equal, value(1)), Some("Ask zebra.".into()));
+        let runbook = Runbook {
+            before: vec![check],
+            ..runbook(&format!("check-{name}"), "Deployment", vec![http("POST", "es/a")])
+        };
+        let env =
+            environment(&format!("outside_{name}"), "http://127.0.0.1:1", runbook).await.with_rules(rules);
+        let id = env.ask(&format!("check-{name} deploy/checkout")).await;
+        env.deployment("checkout", 2).await;
+        let _runner = env.runner("w1").await;
+        let note = env.ends(id, RequestState::Failed).await;
+        assert_eq!(
+            (note.contains("zebra"), note.contains("--dry-run")),
+            (name == "open", name != "open"),
+            "{note}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use super::permission;
 use actions::catalogue;
 use actions::policy::{Access, CLUSTERS, Scope};
 use ledger::incident::Group;
-use ledger::{Decision, Person, QuestionKind, Request, RequestView, Target, action_name};
+use ledger::{Decision, Person, QuestionKind, Request, RequestView, Target};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -169,20 +169,9 @@ pub fn warnings(view: &RequestView) -> Access {
     Access::events(&view.request.plan.target.cluster, Scope::of(namespace))
 }
 
-/// Returns the permission to read an action's planning errors. Errors of runbooks, `drain`, `apply`
-/// and Helm can concern any namespace, so they need the permission for all namespaces.
+/// Returns the permission to read an action's planning errors.
 pub fn no_plan(action: &str, target: &Target) -> Access {
-    let is_runbook = catalogue::action(action).is_some_and(|action| action.is_runbook());
-    let spans_namespaces = matches!(
-        action,
-        action_name::DRAIN
-            | action_name::APPLY
-            | action_name::HELM_INSTALL
-            | action_name::HELM_UPGRADE
-            | action_name::HELM_ROLLBACK
-            | action_name::HELM_UNINSTALL
-    );
-    match is_runbook || spans_namespaces {
+    match catalogue::spans_namespaces(action) {
         true => requests(&target.cluster),
         false => Access::describe(target),
     }

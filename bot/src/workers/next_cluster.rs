@@ -2,7 +2,7 @@
 //! the same change on the next cluster for the same person. The policy decides about each request.
 
 use super::notice;
-use crate::access::Guard;
+use crate::access::{Guard, guard};
 use crate::app::App;
 use crate::cards::{Card, Tone, draw, visible::without_backticks};
 use actions::policy::Access;
@@ -130,7 +130,7 @@ async fn report_stop(
     let card = Card {
         text: Some(without_backticks(why)),
         link: Some(format!("/requests/{}", request.id)),
-        guard: Guard::all(there.chain([here.clone(), Access::describe(target).into()])),
+        guard: Guard::all(there.chain([here.clone(), guard::no_plan(&request.ask.action, target).into()])),
         ..Card::titled(tone, format!("{} does not continue on {cluster}", draw::title(request)))
     };
     let key = format!("then:{}", request.id);
@@ -144,41 +144,44 @@ async fn report_stop(
 /// Whether the change of `next` could overwrite one that somebody requested after the person typed
 /// their command: a change of the same release or objects, or a break-glass change in its namespace.
 async fn is_overtaken(app: &App, previous: &Request, next: &Target) -> Result<bool, LedgerError> {
+    // Search the whole cluster, because requests with different targets can change one object.
+    let filter = RequestFilter {
+        cluster: Some(next.cluster.clone()),
+        after: Some(previous.asked_at()),
+        ..RequestFilter::default()
+    };
     // Assume that the same objects change on each cluster.
     let objects = previous.plan.objects();
-    has_newer_change(app, previous, &next.cluster, |other| conflicts(other, next, &objects)).await
+    has_change(app, filter, |other| {
+        other.asked_at() > previous.asked_at() && conflicts(other, next, &objects)
+    })
+    .await
 }
 
-/// Whether a later request has changed the release of this request again.
+/// Whether another request has changed the release after this one. It can have been made earlier.
 async fn is_replaced(app: &App, request: &Request) -> Result<bool, LedgerError> {
-    let release = &request.ask.target;
-    let is_later =
-        |other: &Request| other.ask.target.key() == release.key() && other.updated_at > request.updated_at;
-    has_newer_change(app, request, &release.cluster, is_later).await
+    let filter = RequestFilter { targets: vec![request.ask.target.key()], ..RequestFilter::default() };
+    has_change(app, filter, |other| {
+        other.updated_at > request.updated_at
+            || other.state == RequestState::Approved && other.ask.not_before.is_none()
+    })
+    .await
 }
 
-/// Whether a cluster has a request that `counts`, that is newer than the command of `previous`, and
-/// that may have an effect.
-async fn has_newer_change(
+/// Whether the filter selects a request that `counts` and may have an effect.
+async fn has_change(
     app: &App,
-    previous: &Request,
-    cluster: &str,
+    filter: RequestFilter,
     counts: impl Fn(&Request) -> bool,
 ) -> Result<bool, LedgerError> {
     use RequestState::{Approved, Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
-    // Search the whole cluster, because requests with different targets can change one object.
-    let mut filter = RequestFilter {
-        states: vec![Approved, Running, Verifying, Succeeded, Unknown, Cancelled, Failed],
-        cluster: Some(cluster.into()),
-        after: Some(previous.asked_at()),
-        limit: PAGE_SIZE,
-        ..RequestFilter::default()
-    };
+    let states = vec![Approved, Running, Verifying, Succeeded, Unknown, Cancelled, Failed];
+    let mut filter = RequestFilter { states, limit: PAGE_SIZE, ..filter };
     loop {
         let page = app.ledger.requests(&filter).await?;
         let Some(oldest) = page.last() else { return Ok(false) };
         filter.before = Some(oldest.created_at);
-        for other in page.iter().filter(|other| other.asked_at() > previous.asked_at()) {
+        for other in &page {
             if counts(other) && may_have_effect(app, other).await? {
                 return Ok(true);
             }
