@@ -269,6 +269,21 @@ async fn a_change_does_not_continue_after_its_release_was_changed_again() {
     app.stop.cancel();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_does_not_continue_if_a_change_of_its_objects_is_waiting() {
+    let app = app(ledger("releases_then_queued").await, "[[room]]\nid = \"console:ops\"\n", POLICY);
+    let fence = verifying(&app, upgrade("ann")).await.fence;
+    let plan = ledger::Plan { steps: testing::plan("web").steps, ..testing::plan("other") };
+    let (shown, now) = (testing::masked_plan(&plan), Timestamp::now());
+    let rollback =
+        Request::new(RequestId::new(), testing::ask("other"), shown, testing::allow(), "p".into(), now);
+    app.ledger.submit(&rollback, &plan, &[], &RequestOrigin::Other).await.unwrap();
+    app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();
+    let why = why_it_stops(&app).await.text.unwrap();
+    assert!(why.contains("again on the previous cluster"), "{why}");
+    app.stop.cancel();
+}
+
 /// Stores a successful upgrade with `--then prod-us`, requested by `person` as `console:ann`.
 async fn upgrade_before_prod_us(app: &App, person: &str) {
     let fence = verifying(app, upgrade(person)).await.fence;

@@ -158,14 +158,19 @@ async fn is_overtaken(app: &App, previous: &Request, next: &Target) -> Result<bo
     .await
 }
 
-/// Whether another request has changed the release after this one. It can have been made earlier.
+/// Whether another request changes the release or its objects after this one, such as a rollback
+/// that has waited for its end.
 async fn is_replaced(app: &App, request: &Request) -> Result<bool, LedgerError> {
-    let filter = RequestFilter { targets: vec![request.ask.target.key()], ..RequestFilter::default() };
-    has_change(app, filter, |other| {
-        other.updated_at > request.updated_at
-            || other.state == RequestState::Approved && other.ask.not_before.is_none()
-    })
-    .await
+    let (release, objects) = (&request.ask.target, request.plan.objects());
+    let is_queued = |other: &Request| other.state == RequestState::Approved && other.ask.not_before.is_none();
+    let counts = |other: &Request| {
+        (other.updated_at > request.updated_at || is_queued(other)) && conflicts(other, release, &objects)
+    };
+    // A request for the release can have waited for weeks. Other requests are too many to read all.
+    let of_release = RequestFilter { targets: vec![release.key()], ..RequestFilter::default() };
+    let (cluster, after) = (Some(release.cluster.clone()), Some(request.asked_at() - PATIENCE));
+    let recent = RequestFilter { cluster, after, ..RequestFilter::default() };
+    Ok(has_change(app, of_release, counts).await? || has_change(app, recent, counts).await?)
 }
 
 /// Whether the filter selects a request that `counts` and may have an effect.
