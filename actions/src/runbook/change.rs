@@ -18,6 +18,8 @@ pub struct FieldChange {
     new: Value,
     /// True if an earlier step of the same runbook wrote the old value.
     pub is_ours: bool,
+    /// True if the change is only correct while the field still has its old value.
+    pub needs_old_value: bool,
     /// True if Petrel has added this change, because another one implies it.
     pub is_side_effect: bool,
 }
@@ -72,7 +74,15 @@ impl FieldChange {
         }
         let old = at.cloned();
         *slot(object, &path) = new.clone();
-        let change = FieldChange { path, existing_depth, old, new, is_ours: false, is_side_effect: false };
+        let change = FieldChange {
+            path,
+            existing_depth,
+            old,
+            new,
+            is_ours: false,
+            needs_old_value: false,
+            is_side_effect: false,
+        };
         if change.is_removal() {
             remove(object, &change.path);
         }
@@ -108,6 +118,17 @@ impl FieldChange {
             PathSegment::Item(index, _) => Some(*index),
             PathSegment::Field(_) => None,
         })
+    }
+
+    /// Returns the JSON pointer of the outermost list item on the path that has no name. Only its
+    /// content shows whether another item has taken its position.
+    pub fn unnamed_item(&self) -> Option<String> {
+        let depth = self.path.iter().position(|part| matches!(part, PathSegment::Item(_, None)))?;
+        let part = |part: &PathSegment| match part {
+            PathSegment::Field(name) => format!("/{}", escape(name)),
+            PathSegment::Item(index, _) => format!("/{index}"),
+        };
+        Some(self.path[..=depth].iter().map(part).collect())
     }
 
     /// Returns true if the change creates a parent of its field that can have a meaning even when
@@ -276,7 +297,7 @@ fn patch_steps(
             here.iter().any(|one| one.old.as_ref().is_some_and(|old| has_unknown_keys(old, &one.new)));
         let removes_struct = is_undo && here.iter().any(|one| one.creates_struct());
         // Only a JSON patch tests the old values. Side effects must not overwrite newer ones.
-        let needs_tests = !is_undo && here.iter().any(|one| one.is_side_effect);
+        let needs_tests = !is_undo && here.iter().any(|one| one.is_side_effect || one.needs_old_value);
         if endpoint == PatchEndpoint::Object && (is_in_list || replaces_map || removes_struct || needs_tests)
         {
             let mut operations = Vec::new();

@@ -31,6 +31,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         scope: VariableScope::new(context),
         expected: BTreeMap::new(),
         can_dry_run: true,
+        is_cleanup: false,
         blast: BlastRadius::default(),
         risk: runbook.risk,
         impact: Impact::default(),
@@ -112,6 +113,9 @@ pub struct Planner<'a> {
     /// After a wait, the state of the cluster is unknown.
     /// In a `for each`, only the changes of the first item are tested.
     pub can_dry_run: bool,
+    /// True in an `on stop` block. Its steps can follow any earlier step, so their objects can differ
+    /// from `expected`.
+    pub is_cleanup: bool,
     pub blast: BlastRadius,
     /// The highest risk of the runbook itself and of the actions that it calls.
     pub risk: Risk,
@@ -300,8 +304,9 @@ impl Planner<'_> {
         let when = self.fold_optional(when.as_ref()).await?;
         let expected = self.expected.clone();
         let can_dry_run = std::mem::replace(&mut self.can_dry_run, false);
+        let is_cleanup = std::mem::replace(&mut self.is_cleanup, true);
         let planned = self.plan_statements(steps).await?;
-        (self.expected, self.can_dry_run) = (expected, can_dry_run);
+        (self.expected, self.can_dry_run, self.is_cleanup) = (expected, can_dry_run, is_cleanup);
         let diff = planned.iter().map(|one| one.diff.as_str()).collect();
         let steps: Vec<Step> = planned.into_iter().map(|one| one.step).collect();
         self.check_cleanup(&steps).await?;

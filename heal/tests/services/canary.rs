@@ -68,3 +68,30 @@ async fn a_canary_measures_only_its_service_and_has_no_next_step_if_it_is_blue_g
     cluster.patch_subresource(&rollout, "status", PatchKind::Merge, &status).await.unwrap();
     assert!(env.ask("canary-next rollout/shop").await.unwrap_err().contains("blue-green"));
 }
+
+#[tokio::test]
+async fn a_canary_leaves_a_route_alone_that_somebody_inserts_before_its_own() {
+    let practice = practice("web").await;
+    for definition in practice::definitions(Product::Istio) {
+        practice.apply(definition);
+    }
+    practice.settled().await;
+    let route = |stable: &str, new: &str| json!({"route": [{"destination": {"host": stable}, "weight": 100}, {"destination": {"host": new}, "weight": 0}]});
+    practice.apply(json!({"apiVersion": "networking.istio.io/v1", "kind": "VirtualService",
+        "metadata": {"name": "shop", "namespace": "default"}, "spec": {"hosts": ["shop"], "http": [route("old", "new")]}}));
+    let sample = json!({"metric": {}, "value": [jiff::Timestamp::now().as_second(), "0"]});
+    let body = json!({"status": "success", "data": {"resultType": "vector", "result": [sample]}});
+    let url = super::serve(move |_, _, _| (Default::default(), Default::default(), body.clone())).await;
+    let env = Environment::new("canary_inserted", practice, ("prometheus", &url)).await;
+    let live =
+        || env.practice.get("networking.istio.io/v1", "VirtualService", Some("default"), "shop").unwrap();
+
+    let id = env.ask("canary-istio virtualservice/shop --version v2 --watch 5s").await.unwrap();
+    env.until(id, |view| view.steps.len() > 1).await;
+    let mut service = live();
+    service["spec"]["http"].as_array_mut().unwrap().insert(0, route("pay", "untested"));
+    env.practice.apply(service);
+    let (state, note) = env.end(id).await;
+    assert_eq!(live()["spec"]["http"][0], route("pay", "untested"), "{note}");
+    assert!(state != RequestState::Succeeded && note.contains("Not undone"), "{state:?}: {note}");
+}

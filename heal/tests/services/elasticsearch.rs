@@ -185,7 +185,7 @@ async fn no_node_is_removed_if_somebody_scales_while_the_shards_move() {
     env.practice.apply(nodes);
     elasticsearch.lock().unwrap().shards.insert("es-2".into(), 0);
     let (state, note) = env.end(id).await;
-    assert!(state == RequestState::RolledBack && note.contains("spec.replicas is 5, not 3"), "{note}");
+    assert!(state == RequestState::RolledBack && note.contains("somebody may have changed it"), "{note}");
     assert_eq!(env.get("StatefulSet", "es")["spec"]["replicas"], 5);
 }
 

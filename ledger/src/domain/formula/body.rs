@@ -37,8 +37,8 @@ pub fn placeholders(body: &Value, reads: &mut BTreeSet<Read>) {
 pub fn marked_secrets(body: &Value) -> Vec<Value> {
     let mut secrets = Vec::new();
     let _ = replaced(body, &mut |formula| {
-        formula.visit_leaves(&mut |leaf| {
-            if let Formula::Secret(secret) = leaf {
+        formula.visit(&mut |part| {
+            if let Formula::Secret(secret) = part {
                 secrets.push(secret.clone());
             }
         });

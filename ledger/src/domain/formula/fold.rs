@@ -39,26 +39,32 @@ impl Formula {
 
     /// Collects in `reads` the external values that the formula needs.
     pub fn reads(&self, reads: &mut BTreeSet<Read>) {
-        self.visit_leaves(&mut |leaf| {
-            if let Formula::Read(read) = leaf {
+        self.visit(&mut |part| {
+            if let Formula::Read(read) = part {
                 reads.insert(read.clone());
             }
         });
     }
 
-    /// Calls `visit` for each value, name and read in the formula.
-    pub(super) fn visit_leaves(&self, visit: &mut dyn FnMut(&Formula)) {
+    /// Returns true if `wanted` is this formula or a part of it.
+    pub fn contains(&self, wanted: &Formula) -> bool {
+        let mut is_found = false;
+        self.visit(&mut |part| is_found |= part == wanted);
+        is_found
+    }
+
+    /// Calls `visit` for the formula and for each of its parts.
+    pub(super) fn visit(&self, visit: &mut dyn FnMut(&Formula)) {
+        visit(self);
         match self {
-            Formula::Value(_) | Formula::Secret(_) | Formula::Name(_) | Formula::Read(_) => visit(self),
-            Formula::Not(inner) => inner.visit_leaves(visit),
+            Formula::Value(_) | Formula::Secret(_) | Formula::Name(_) | Formula::Read(_) => {}
+            Formula::Not(inner) => inner.visit(visit),
             Formula::Field(left, right) | Formula::Operation(left, _, right) => {
-                left.visit_leaves(visit);
-                right.visit_leaves(visit);
+                left.visit(visit);
+                right.visit(visit);
             }
-            Formula::List(items) | Formula::Call(_, items) => {
-                items.iter().for_each(|item| item.visit_leaves(visit));
-            }
-            Formula::Object(fields) => fields.iter().for_each(|(_, item)| item.visit_leaves(visit)),
+            Formula::List(items) | Formula::Call(_, items) => items.iter().for_each(|item| item.visit(visit)),
+            Formula::Object(fields) => fields.iter().for_each(|(_, item)| item.visit(visit)),
         }
     }
 
