@@ -120,17 +120,6 @@ impl FieldChange {
         })
     }
 
-    /// Returns the JSON pointer of the outermost list item on the path that has no name. Only its
-    /// content shows whether another item has taken its position.
-    pub fn unnamed_item(&self) -> Option<String> {
-        let depth = self.path.iter().position(|part| matches!(part, PathSegment::Item(_, None)))?;
-        let part = |part: &PathSegment| match part {
-            PathSegment::Field(name) => format!("/{}", escape(name)),
-            PathSegment::Item(index, _) => format!("/{index}"),
-        };
-        Some(self.path[..=depth].iter().map(part).collect())
-    }
-
     /// Returns true if the change creates a parent of its field that can have a meaning even when
     /// it is empty. An empty map, such as `labels`, has none.
     fn creates_struct(&self) -> bool {

@@ -9,8 +9,7 @@ use super::value::RESERVED_KEY_ERROR;
 use crate::catalogue::json_patch::with_missing_maps;
 use crate::catalogue::{PlanError, Result, loss};
 use ledger::{Formula, ObjectRef, PatchKind, Step, Target, has_placeholder};
-use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use serde_json::Value;
 
 impl Planner<'_> {
     /// Plans a `set` step: `set(pool.spec.replicas: 5, pool.spec.roles: ["broker"])`.
@@ -31,11 +30,6 @@ impl Planner<'_> {
         let can_dry_run = self.can_dry_run && expected.changes.is_empty() && !expected.is_new;
         let before = expected.value.clone();
         let mut changes = expected.apply(assignments)?;
-        // Petrel plans again only before the first change. A later step must test what it relies on.
-        let is_late = !can_dry_run && !expected.is_new && !self.is_cleanup;
-        for (change, (path, new)) in changes.iter_mut().zip(fields) {
-            change.needs_old_value = is_late && !change.is_ours && new.contains(path);
-        }
         let effects = side_effects(&object, &before, &expected.value).map_err(PlanError::Invalid)?;
         let implied = effects.into_iter().map(|SideEffect { keys, new }| Assignment {
             path: first,
@@ -50,10 +44,13 @@ impl Planner<'_> {
         let (cluster, namespace) = (self.scope.context.target.cluster.clone(), object.namespace.clone());
         let target =
             Target { cluster, namespace, kind: object.kind.clone(), name: object.name.clone(), uid: None };
-        let mut steps = change::steps(&object, &changes).map_err(PlanError::Invalid)?;
-        if is_late && let Step::Patch { body: Value::Array(operations), .. } = &mut steps[0] {
-            operations.splice(0..0, tests_of_unnamed_items(&changes, &before));
+        // The step can run hours after its planning, and must not build on an outdated value.
+        for (change, (path, new)) in changes.iter_mut().zip(fields) {
+            let is_computed_from_field = new != path && new.contains(path);
+            let is_ours = change.is_ours || self.is_written_by_action(&change.prior().0, &target);
+            change.needs_old_value = is_computed_from_field && !is_ours && !self.is_cleanup;
         }
+        let steps = change::steps(&object, &changes).map_err(PlanError::Invalid)?;
         let is_json = matches!(steps[0], Step::Patch { kind: PatchKind::Json, .. });
         let is_unchanged = |one: &&FieldChange| !one.changes_something() || is_json && one.removes_nothing();
         // This would restore a value, but approvers would see no change.
@@ -130,16 +127,6 @@ impl Planner<'_> {
         }
         Ok(())
     }
-}
-
-/// Returns operations that make a JSON patch fail if a list item without a name differs from `before`.
-fn tests_of_unnamed_items(changes: &[FieldChange], before: &Value) -> Vec<Value> {
-    let pointers: BTreeSet<String> = changes.iter().filter_map(FieldChange::unnamed_item).collect();
-    let test = |pointer: String| {
-        let item = before.pointer(&pointer).filter(|item| !has_placeholder(item))?;
-        Some(json!({"op": "test", "path": pointer, "value": item}))
-    };
-    pointers.into_iter().filter_map(test).collect()
 }
 
 /// One field of a `set` step, and its new value.

@@ -256,8 +256,8 @@ impl Attempt<'_> {
                 if let Some(why) = why_unusable(step, seen.as_ref()) {
                     return self.give_up(index, why).await;
                 }
-                if seen.as_ref().is_some_and(|seen| self.overwrites_newer_value(step, seen)) {
-                    let why = format!("somebody has changed {} since the run began", object_name(step));
+                if let Some(changed) = seen.as_ref().and_then(|seen| self.changed_by_others(step, seen)) {
+                    let why = format!("somebody has changed {changed} since the run began");
                     return self.give_up(index, why).await;
                 }
                 if let Some(why) = Box::pin(self.unplanned_adoption(step)).await {
@@ -282,6 +282,14 @@ impl Attempt<'_> {
                 StepResult::Conflict(why) => return self.give_up(index, why).await,
                 result => return Ok(result),
             }
+        }
+    }
+
+    /// Names the object, or its part, that others have changed although `step` relies on it.
+    fn changed_by_others(&self, step: &Step, seen: &Value) -> Option<String> {
+        match self.item_changed_by_others(step, seen) {
+            Some(item) => Some(format!("{item} of {}", object_name(step))),
+            None => self.overwrites_newer_value(step, seen).then(|| object_name(step)),
         }
     }
 

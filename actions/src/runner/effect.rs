@@ -165,6 +165,9 @@ pub(super) struct StepOutcome {
     /// the stored values are unknown, as in outcomes of earlier versions of Petrel.
     #[serde(rename = "mutated", skip_serializing_if = "Option::is_none")]
     pub mutated_signatures: Option<Vec<String>>,
+    /// Signatures of the list items that later steps write to, by their JSON pointers.
+    #[serde(rename = "items", skip_serializing_if = "BTreeMap::is_empty")]
+    pub item_signatures: BTreeMap<String, String>,
     /// Signatures of the objects of a release as `helm` left them. See the module `helm_fixes`.
     #[serde(rename = "release", skip_serializing_if = "BTreeMap::is_empty")]
     pub release_signatures: BTreeMap<String, ObjectSignatures>,

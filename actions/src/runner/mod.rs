@@ -29,6 +29,7 @@ mod helm_outcome;
 mod json_patch;
 mod keys;
 mod lease;
+mod list_items;
 mod live;
 mod local;
 mod manual_undo;

@@ -437,6 +437,11 @@ impl Attempt<'_> {
         if is_same_generation || effect::is_only_scaled_since_own_write(seen) && has_own_values() {
             outcome.unscaled_signature = effect::unscaled(seen).map(|spec| keys.sign(UNSCALED, &spec));
         }
+        if context.phase == Phase::Act {
+            let is_as_written = context.call == StepCall::SendChange || is_same_generation;
+            outcome.item_signatures =
+                self.sign_list_items(context.index, context.object, seen, is_as_written);
+        }
         // If the object was read late, others may have written the values that differ from the
         // patch. Only the generation rules that out, and only for the spec, not for the metadata.
         let has_own_spec = is_same_generation && outcome.generation.is_some();

@@ -82,6 +82,27 @@ async fn a_runbook_that_reads_the_live_state_is_planned_only_once() {
 }
 
 #[tokio::test]
+async fn defaults_of_the_api_server_and_earlier_actions_are_no_changes_by_others() {
+    let container = "it.spec.template.spec.containers.app";
+    let steps = vec![
+        set(&format!("{container}.ports"), value(json!([{"containerPort": 80}]))),
+        set(&format!("{container}.workingDir"), value("/one")),
+        step("restart", [at("it")]),
+        set(&format!("{container}.workingDir"), value("/two")),
+    ];
+    let (env, _file) = environment("runbook_defaults", runbook("edit-it", "Deployment", steps)).await;
+    env.deployment("checkout", 1).await;
+    env.practice.mutate_writes(|object| {
+        if let Some(port) = object.pointer_mut("/spec/template/spec/containers/0/ports/0") {
+            port["protocol"] = "TCP".into();
+        }
+    });
+    let id = env.ask("edit-it deploy/checkout").await;
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
 async fn an_undo_keeps_a_new_namespace_and_deletes_a_new_workload() {
     let namespace = json!({"metadata": {"name": "new"}});
     let steps = vec![

@@ -3,7 +3,7 @@
 use super::{Environment, practice};
 use ledger::{ObjectRef, PatchKind, RequestState};
 use practice::Product;
-use serde_json::json;
+use serde_json::{Value, json};
 
 #[tokio::test]
 async fn an_abort_waits_for_argo_rollouts_even_if_the_rollout_is_already_degraded() {
@@ -69,29 +69,65 @@ async fn a_canary_measures_only_its_service_and_has_no_next_step_if_it_is_blue_g
     assert!(env.ask("canary-next rollout/shop").await.unwrap_err().contains("blue-green"));
 }
 
-#[tokio::test]
-async fn a_canary_leaves_a_route_alone_that_somebody_inserts_before_its_own() {
+fn route(stable: &str, new: &str) -> Value {
+    let to = |host: &str, weight: u32| json!({"destination": {"host": host}, "weight": weight});
+    json!({"route": [to(stable, 100), to(new, 0)]})
+}
+
+/// Runs a canary, and lets somebody `edit` the list of routes after the first step. Returns the
+/// state and the note of the request, and the routes at its end.
+async fn edited_canary(
+    name: &str,
+    first: Value,
+    edit: impl Fn(&mut Vec<Value>),
+) -> (RequestState, String, Value) {
     let practice = practice("web").await;
     for definition in practice::definitions(Product::Istio) {
         practice.apply(definition);
     }
     practice.settled().await;
-    let route = |stable: &str, new: &str| json!({"route": [{"destination": {"host": stable}, "weight": 100}, {"destination": {"host": new}, "weight": 0}]});
     practice.apply(json!({"apiVersion": "networking.istio.io/v1", "kind": "VirtualService",
-        "metadata": {"name": "shop", "namespace": "default"}, "spec": {"hosts": ["shop"], "http": [route("old", "new")]}}));
+        "metadata": {"name": "shop", "namespace": "default"}, "spec": {"hosts": ["shop"], "http": [first]}}));
     let sample = json!({"metric": {}, "value": [jiff::Timestamp::now().as_second(), "0"]});
     let body = json!({"status": "success", "data": {"resultType": "vector", "result": [sample]}});
     let url = super::serve(move |_, _, _| (Default::default(), Default::default(), body.clone())).await;
-    let env = Environment::new("canary_inserted", practice, ("prometheus", &url)).await;
+    let env = Environment::new(name, practice, ("prometheus", &url)).await;
     let live =
         || env.practice.get("networking.istio.io/v1", "VirtualService", Some("default"), "shop").unwrap();
 
-    let id = env.ask("canary-istio virtualservice/shop --version v2 --watch 5s").await.unwrap();
-    env.until(id, |view| view.steps.len() > 1).await;
+    let id = env.ask("canary-istio virtualservice/shop --version v2 --watch 4s").await.unwrap();
+    let view = env.until(id, |view| view.steps.len() > 1).await;
+    assert!(!format!("{view:?}").contains("hunter2"), "{view:?}");
     let mut service = live();
-    service["spec"]["http"].as_array_mut().unwrap().insert(0, route("pay", "untested"));
+    edit(service["spec"]["http"].as_array_mut().unwrap());
     env.practice.apply(service);
     let (state, note) = env.end(id).await;
-    assert_eq!(live()["spec"]["http"][0], route("pay", "untested"), "{note}");
+    (state, note, live()["spec"]["http"].clone())
+}
+
+#[tokio::test]
+async fn a_canary_leaves_a_route_alone_that_somebody_inserts_before_its_own() {
+    let insert = |routes: &mut Vec<Value>| routes.insert(0, route("pay", "untested"));
+    let (state, note, routes) = edited_canary("canary_inserted", route("old", "new"), insert).await;
+    assert_eq!(routes[0], route("pay", "untested"), "{note}");
     assert!(state != RequestState::Succeeded && note.contains("Not undone"), "{state:?}: {note}");
+}
+
+#[tokio::test]
+async fn a_canary_ends_if_somebody_takes_the_traffic_back_by_hand() {
+    let mut named = route("old", "new");
+    named["name"] = "main".into();
+    let take_back = |routes: &mut Vec<Value>| routes[0] = named.clone();
+    let (_, note, routes) = edited_canary("canary_taken_back", named.clone(), take_back).await;
+    assert_eq!(routes[0], named, "{note}");
+    assert!(note.contains("somebody has changed spec.http.0 of VirtualService"), "{note}");
+}
+
+#[tokio::test]
+async fn a_canary_shows_no_other_part_of_its_route_and_ignores_later_routes() {
+    let mut first = route("old", "new");
+    first["headers"] = json!({"request": {"set": {"x-partner": "hunter2"}}});
+    let append = |routes: &mut Vec<Value>| routes.push(route("pay", "untested"));
+    let (state, note, routes) = edited_canary("canary_appended", first, append).await;
+    assert_eq!((state, &routes[0]["route"][1]["weight"]), (RequestState::Succeeded, &json!(100)), "{note}");
 }
