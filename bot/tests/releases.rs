@@ -270,18 +270,25 @@ async fn a_change_does_not_continue_after_its_release_was_changed_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_does_not_continue_if_a_change_of_its_objects_is_waiting() {
-    let app = app(ledger("releases_then_queued").await, "[[room]]\nid = \"console:ops\"\n", POLICY);
-    let fence = verifying(&app, upgrade("ann")).await.fence;
-    let plan = ledger::Plan { steps: testing::plan("web").steps, ..testing::plan("other") };
-    let (shown, now) = (testing::masked_plan(&plan), Timestamp::now());
-    let rollback =
-        Request::new(RequestId::new(), testing::ask("other"), shown, testing::allow(), "p".into(), now);
-    app.ledger.submit(&rollback, &plan, &[], &RequestOrigin::Other).await.unwrap();
-    app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();
-    let why = why_it_stops(&app).await.text.unwrap();
-    assert!(why.contains("again on the previous cluster"), "{why}");
-    app.stop.cancel();
+async fn a_change_does_not_continue_if_an_old_request_changes_its_objects_afterwards() {
+    for has_begun in [true, false] {
+        let store = ledger(&format!("releases_then_queued_{has_begun}")).await;
+        let app = app(store, "[[room]]\nid = \"console:ops\"\n", POLICY);
+        let fence = verifying(&app, upgrade("ann")).await.fence;
+        let plan = ledger::Plan { steps: testing::plan("web").steps, ..testing::plan("other") };
+        let (shown, now) = (testing::masked_plan(&plan), Timestamp::now());
+        let mut rollback =
+            Request::new(RequestId::new(), testing::ask("other"), shown, testing::allow(), "p".into(), now);
+        rollback.created_at -= SignedDuration::from_hours(2);
+        app.ledger.submit(&rollback, &plan, &[], &RequestOrigin::Other).await.unwrap();
+        app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();
+        if has_begun {
+            assert_eq!(app.ledger.claim_runs("w", PATIENCE, 1, Timestamp::now()).await.unwrap().len(), 1);
+        }
+        let why = why_it_stops(&app).await.text.unwrap();
+        assert!(why.contains("again on the previous cluster"), "{has_begun}: {why}");
+        app.stop.cancel();
+    }
 }
 
 /// Stores a successful upgrade with `--then prod-us`, requested by `person` as `console:ann`.

@@ -26,6 +26,11 @@ const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 const STOPPED: &str = "then.stopped";
 /// How many requests Petrel reads at a time when it searches for a newer change.
 const PAGE_SIZE: u32 = 100;
+/// The states of requests that may have changed something, or will do so.
+const MAY_CHANGE: [RequestState; 7] = {
+    use RequestState::{Approved, Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
+    [Approved, Running, Verifying, Succeeded, Unknown, Cancelled, Failed]
+};
 
 pub async fn work(app: App) {
     app.ledger.alone("next_cluster", &app.worker, app.stop.cancelled(), |_| ask_regularly(&app)).await;
@@ -146,6 +151,7 @@ async fn report_stop(
 async fn is_overtaken(app: &App, previous: &Request, next: &Target) -> Result<bool, LedgerError> {
     // Search the whole cluster, because requests with different targets can change one object.
     let filter = RequestFilter {
+        states: MAY_CHANGE.into(),
         cluster: Some(next.cluster.clone()),
         after: Some(previous.asked_at()),
         ..RequestFilter::default()
@@ -162,15 +168,14 @@ async fn is_overtaken(app: &App, previous: &Request, next: &Target) -> Result<bo
 /// that has waited for its end.
 async fn is_replaced(app: &App, request: &Request) -> Result<bool, LedgerError> {
     let (release, objects) = (&request.ask.target, request.plan.objects());
-    let is_queued = |other: &Request| other.state == RequestState::Approved && other.ask.not_before.is_none();
-    let counts = |other: &Request| {
-        (other.updated_at > request.updated_at || is_queued(other)) && conflicts(other, release, &objects)
-    };
-    // A request for the release can have waited for weeks. Other requests are too many to read all.
-    let of_release = RequestFilter { targets: vec![release.key()], ..RequestFilter::default() };
-    let (cluster, after) = (Some(release.cluster.clone()), Some(request.asked_at() - PATIENCE));
-    let recent = RequestFilter { cluster, after, ..RequestFilter::default() };
-    Ok(has_change(app, of_release, counts).await? || has_change(app, recent, counts).await?)
+    let counts = |other: &Request| other.id != request.id && conflicts(other, release, &objects);
+    let on_cluster = RequestFilter { cluster: Some(release.cluster.clone()), ..RequestFilter::default() };
+    // Read the waiting requests first, because they can begin between the two searches.
+    let waiting = RequestFilter { states: vec![RequestState::Approved], ..on_cluster.clone() };
+    let later =
+        RequestFilter { states: MAY_CHANGE.into(), updated_after: Some(request.updated_at), ..on_cluster };
+    Ok(has_change(app, waiting, |other| other.ask.not_before.is_none() && counts(other)).await?
+        || has_change(app, later, counts).await?)
 }
 
 /// Whether the filter selects a request that `counts` and may have an effect.
@@ -179,9 +184,7 @@ async fn has_change(
     filter: RequestFilter,
     counts: impl Fn(&Request) -> bool,
 ) -> Result<bool, LedgerError> {
-    use RequestState::{Approved, Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
-    let states = vec![Approved, Running, Verifying, Succeeded, Unknown, Cancelled, Failed];
-    let mut filter = RequestFilter { states, limit: PAGE_SIZE, ..filter };
+    let mut filter = RequestFilter { limit: PAGE_SIZE, ..filter };
     loop {
         let page = app.ledger.requests(&filter).await?;
         let Some(oldest) = page.last() else { return Ok(false) };

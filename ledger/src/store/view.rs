@@ -39,6 +39,8 @@ pub struct RequestFilter {
     pub text: Option<String>,
     /// Selects requests that were created after this time.
     pub after: Option<Timestamp>,
+    /// Selects requests that were updated after this time. No index covers it, so add a cluster.
+    pub updated_after: Option<Timestamp>,
     /// Selects older requests, for paging.
     pub before: Option<Timestamp>,
     /// Maximum number of requests, newest first.
@@ -304,6 +306,9 @@ impl Ledger {
         }
         if let Some(after) = filter.after {
             query.push(" and created_at > ").push_bind(utc(after));
+        }
+        if let Some(after) = filter.updated_after {
+            query.push(" and updated_at > ").push_bind(utc(after));
         }
         if let Some(since) = filter.break_glass_since {
             query.push(" and break_glass and (state in ('running', 'verifying') or updated_at >= ");
