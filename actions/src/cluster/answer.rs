@@ -4,6 +4,7 @@
 use super::error::ClusterError;
 use crate::compute::{TOO_LARGE, mask_or_omit};
 use crate::json::items;
+use crate::objects::Secrets;
 use crate::secret::{HIDDEN, hide};
 use serde_json::Value;
 
@@ -11,9 +12,19 @@ use serde_json::Value;
 const MAX_MESSAGE_BYTES: usize = 32 << 10;
 
 /// Returns the error for a response that is not 2xx.
-/// `what` names the object: `Deployment shop/checkout`.
+/// `what` names the object: `Deployment shop/checkout`. The error hides the secrets of `sent`, the
+/// body of the request.
 /// After 5xx, 408 or 499, a write may have been stored, so the error is `Unreachable`.
-pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool) -> ClusterError {
+pub fn refusal(
+    cluster: &str,
+    what: &str,
+    sent: &Value,
+    status: u16,
+    body: &[u8],
+    writes: bool,
+) -> ClusterError {
+    // The body comes second, because a requester can choose its values.
+    let hide = |text: &str| Secrets::of([&Value::Null, sent]).hide(text);
     let answer: Value = serde_json::from_slice(body).unwrap_or(Value::Null);
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();
     let message = match answer["message"].as_str() {
@@ -167,7 +178,23 @@ mod tests {
 
     fn of(status: u16, reason: &str, message: &str, writes: bool) -> ClusterError {
         let body = json!({"kind": "Status", "status": "Failure", "reason": reason, "message": message, "code": status}).to_string();
-        refusal("prod", "Deployment shop/checkout", status, body.as_bytes(), writes)
+        refusal("prod", "Deployment shop/checkout", &Value::Null, status, body.as_bytes(), writes)
+    }
+
+    #[test]
+    fn an_error_quotes_no_part_of_a_secret_of_the_request() {
+        for secret in
+            ["PlainZq81", "Tick`Zq82", "one two Zq83", "Zq84;token=abc123", "Host=db;Password=a b;Zq85"]
+        {
+            let sent = json!({"env": [{"name": "DB_PASSWORD", "value": secret}]});
+            for message in
+                [format!("weak value {secret} in web"), format!("weak DB_PASSWORD={secret} in web")]
+            {
+                let body = json!({ "message": message }).to_string();
+                let shown = refusal("prod", "Pod web", &sent, 422, body.as_bytes(), true).to_string();
+                assert!(!shown.contains("Zq") && shown.contains("weak"), "{shown}");
+            }
+        }
     }
 
     #[test]
@@ -224,7 +251,7 @@ mod tests {
     #[test]
     fn a_long_answer_of_a_proxy_is_not_cut_inside_a_secret() {
         let body = format!("{} postgres://app:swordfish@db", "x".repeat(179));
-        let shown = refusal("prod", "Pod a", 502, body.as_bytes(), false).to_string();
+        let shown = refusal("prod", "Pod a", &Value::Null, 502, body.as_bytes(), false).to_string();
         assert!(!shown.contains("sword"), "{shown}");
     }
 
@@ -278,7 +305,8 @@ mod tests {
 
     #[test]
     fn an_answer_that_is_not_a_status_is_truncated() {
-        let error = refusal("prod", "x", 418, "<html>teapot</html>".repeat(100).as_bytes(), false);
+        let error =
+            refusal("prod", "x", &Value::Null, 418, "<html>teapot</html>".repeat(100).as_bytes(), false);
         assert!(error.to_string().len() < 300, "{error}");
         assert!(error.to_string().contains("teapot"));
     }

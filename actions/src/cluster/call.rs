@@ -183,7 +183,8 @@ impl Cluster {
         if status == http::StatusCode::NOT_FOUND {
             self.confirm_not_found(&client, &headers, &body).await?;
         }
-        let refusal = answer::refusal(self.name(), call.what, status.as_u16(), &body, call.writes);
+        let sent = call.body.map_or(&Value::Null, |(_, sent)| sent);
+        let refusal = answer::refusal(self.name(), call.what, sent, status.as_u16(), &body, call.writes);
         if matches!(&refusal, ClusterError::NotFound { what } if what != call.what) {
             self.forget_kinds(&call.path);
         }

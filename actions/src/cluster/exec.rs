@@ -89,7 +89,7 @@ impl Cluster {
                 if status.code == 404 && !super::gateway::names_missing_object(&body) {
                     return Err(self.lost_route());
                 }
-                return Err(answer::refusal(self.name(), &what, status.code, &body, false));
+                return Err(answer::refusal(self.name(), &what, &Value::Null, status.code, &body, false));
             }
             Ok(Err(error)) => return Err(self.record_call_error(&error)),
             Err(_) => return Err(self.silent_node(&what, self.timeout())),

@@ -140,7 +140,7 @@ impl Cluster {
             writes,
             ..self.reading(path, &name)
         };
-        match self.json(call).await.map_err(|error| error.without_secrets_of([&body])) {
+        match self.json(call).await {
             Err(ClusterError::Invalid { message })
                 if kind == PatchKind::Json && message.contains(PATCH_MISMATCH) =>
             {
@@ -186,7 +186,7 @@ impl Cluster {
             writes,
             ..self.reading(path, &name)
         };
-        match (self.json(call).await.map_err(|error| error.without_secrets_of([body])), &object.namespace) {
+        match (self.json(call).await, &object.namespace) {
             // The kind exists and the object is new, so only its namespace can be missing.
             (Err(ClusterError::NotFound { what }), Some(namespace)) if what == name => {
                 Err(ClusterError::NotFound { what: format!("{MISSING_NAMESPACE}{namespace}") })

@@ -162,7 +162,7 @@ async fn read(cluster: &Cluster, path: &str) -> Result<(Vec<u8>, Value), Cluster
     };
     let bytes = Limited::new(body, LARGEST_RESPONSE).collect().await.map_err(|_| unreadable())?.to_bytes();
     if !parts.status.is_success() {
-        return Err(refusal(cluster.name(), path, parts.status.as_u16(), &bytes, false));
+        return Err(refusal(cluster.name(), path, &Value::Null, parts.status.as_u16(), &bytes, false));
     }
     Ok((bytes.to_vec(), json::read(&bytes).map_err(|_| unreadable())?))
 }

@@ -176,13 +176,20 @@ fn pattern(values: &Value) -> CopyFinder {
     mask_with(&mut values.clone(), &mut |secret| {
         // In a list, a password that looks like the name of a program comes with this prefix.
         let secret = secret.strip_prefix("exec ").unwrap_or(secret);
-        secret.lines().for_each(|line| add(line.trim()));
-        // Also match the secret with JSON escapes, because error messages quote texts in that form.
+        // Error messages quote texts with JSON escapes. Programs in Go escape more characters.
         let escaped = Value::from(secret).to_string();
         let escaped = escaped.trim_matches('"');
-        add(escaped);
-        // Programs in Go also escape these characters.
-        add(&escaped.replace('&', "\\u0026").replace('<', "\\u003c").replace('>', "\\u003e"));
+        let in_go = escaped.replace('&', "\\u0026").replace('<', "\\u003c").replace('>', "\\u003e");
+        for form in BTreeSet::from_iter(secret.lines().map(str::trim).chain([escaped, &in_go])) {
+            add(form);
+            // Also match what the standard masking leaves of a secret such as `db;token=x;rest`.
+            // Errors of the cluster have apostrophes instead of backticks.
+            let masked = redact(form);
+            if masked != HIDDEN {
+                add(&masked);
+                add(&masked.replace('`', "'"));
+            }
+        }
         add(&BASE64_STANDARD.encode(secret));
         // Also match numbers in scientific notation, because Helm prints 86753091 as
         // `8.6753091e+07`.
@@ -264,6 +271,18 @@ mod tests {
         }
         assert_eq!(Secrets::of([&json!({"password": 86753091})]).hide("is 8.6753091e+07"), "is (hidden)");
         assert_eq!(Secrets::of([&Value::Null]).hide("hunter2"), "hunter2");
+    }
+
+    #[test]
+    fn a_secret_is_hidden_whole_if_a_part_of_it_looks_like_a_secret() {
+        for secret in ["Zq84;token=abc123", "Host=db;Password=a b;Zq85", "Tick`Zq82", "Zq`86;token=abc123"] {
+            let (values, text) = (json!({ "password": secret }), format!("refused \"{secret}\" here"));
+            let from_cluster = redact(&text).replace('`', "'");
+            for (stored, text) in [(&Value::Null, &text), (&values, &text), (&values, &from_cluster)] {
+                let shown = Secrets::of([stored, &values]).hide(text);
+                assert!(!shown.contains("Zq") && shown.starts_with("refused"), "{shown}");
+            }
+        }
     }
 
     #[test]
