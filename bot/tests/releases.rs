@@ -277,8 +277,9 @@ async fn a_change_does_not_continue_if_an_old_request_changes_its_objects_afterw
         let fence = verifying(&app, upgrade("ann")).await.fence;
         let plan = ledger::Plan { steps: testing::plan("web").steps, ..testing::plan("other") };
         let (shown, now) = (testing::masked_plan(&plan), Timestamp::now());
-        let mut rollback =
-            Request::new(RequestId::new(), testing::ask("other"), shown, testing::allow(), "p".into(), now);
+        let not_before = Timestamp::from_second(now.as_second()).ok();
+        let ask = Ask { not_before, ..testing::ask("other") };
+        let mut rollback = Request::new(RequestId::new(), ask, shown, testing::allow(), "p".into(), now);
         rollback.created_at -= SignedDuration::from_hours(2);
         app.ledger.submit(&rollback, &plan, &[], &RequestOrigin::Other).await.unwrap();
         app.ledger.end_run(&fence, &RunOutcome::Succeeded, Timestamp::now()).await.unwrap();

@@ -109,7 +109,7 @@ async fn submit(
             "Somebody has made a newer change there. Request yours again if it is still needed."
         }
         // For example, somebody has rolled the release back while Petrel was restarting.
-        _ if is_new && is_replaced(app, previous).await? => {
+        _ if is_new && is_replaced(app, previous, now).await? => {
             "Somebody has changed the release again on the previous cluster."
         }
         _ => return app.gate.submit(next.clone(), &RequestOrigin::Other, now).await,
@@ -166,7 +166,7 @@ async fn is_overtaken(app: &App, previous: &Request, next: &Target) -> Result<bo
 
 /// Whether another request changes the release or its objects after this one, such as a rollback
 /// that has waited for its end.
-async fn is_replaced(app: &App, request: &Request) -> Result<bool, LedgerError> {
+async fn is_replaced(app: &App, request: &Request, now: Timestamp) -> Result<bool, LedgerError> {
     let (release, objects) = (&request.ask.target, request.plan.objects());
     let counts = |other: &Request| other.id != request.id && conflicts(other, release, &objects);
     let on_cluster = RequestFilter { cluster: Some(release.cluster.clone()), ..RequestFilter::default() };
@@ -174,7 +174,8 @@ async fn is_replaced(app: &App, request: &Request) -> Result<bool, LedgerError> 
     let waiting = RequestFilter { states: vec![RequestState::Approved], ..on_cluster.clone() };
     let later =
         RequestFilter { states: MAY_CHANGE.into(), updated_after: Some(request.updated_at), ..on_cluster };
-    Ok(has_change(app, waiting, |other| other.ask.not_before.is_none() && counts(other)).await?
+    let is_due = |other: &Request| other.ask.not_before.is_none_or(|at| at <= now);
+    Ok(has_change(app, waiting, |other| is_due(other) && counts(other)).await?
         || has_change(app, later, counts).await?)
 }
 
