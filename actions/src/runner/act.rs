@@ -287,10 +287,8 @@ impl Attempt<'_> {
 
     /// Names the object, or its part, that others have changed although `step` relies on it.
     fn changed_by_others(&self, step: &Step, seen: &Value) -> Option<String> {
-        match self.item_changed_by_others(step, seen) {
-            Some(item) => Some(format!("{item} of {}", object_name(step))),
-            None => self.overwrites_newer_value(step, seen).then(|| object_name(step)),
-        }
+        self.item_changed_by_others(step, seen)
+            .or_else(|| self.overwrites_newer_value(step, seen).then(|| object_name(step)))
     }
 
     /// Retries a failed step.

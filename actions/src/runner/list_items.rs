@@ -4,6 +4,7 @@
 //! else, such as another route. Items can contain secrets, so Petrel stores only their signatures.
 
 use super::attempt::Attempt;
+use super::comparison::object_name;
 use super::effect::{StepOutcome, step_key};
 use crate::json::items;
 use ledger::{ObjectRef, PatchKind, Phase, Step};
@@ -14,8 +15,8 @@ use std::collections::BTreeMap;
 const LIST_ITEM: &str = "list item";
 
 impl Attempt<'_> {
-    /// Signs the list items of an object that the steps after `index` write to. If others may
-    /// already have changed the object again (`is_as_written` is false), no signature will match.
+    /// Signs the list items of an object that the steps after `index` write to. If others have
+    /// already changed the object again (`is_as_written` is false), the signatures are empty.
     pub fn sign_list_items(
         &self,
         index: u32,
@@ -27,12 +28,13 @@ impl Attempt<'_> {
         let on_object = later.filter(|step| step.object().is_some_and(|one| one.is_same(object)));
         let written: BTreeMap<&str, &Value> = on_object.flat_map(|step| written_items(step, seen)).collect();
         let (keys, key) = (self.runner.ledger.keys(), step_key(self.request(), Phase::Act, index));
-        let sign = |item: &Value| keys.sign(LIST_ITEM, &(&key, is_as_written.then_some(item)));
+        let sign =
+            |item: &Value| if is_as_written { keys.sign(LIST_ITEM, &(&key, item)) } else { String::new() };
         written.into_iter().map(|(pointer, item)| (pointer.into(), sign(item))).collect()
     }
 
-    /// Returns the path of a list item that `step` writes to, if somebody has changed the item
-    /// since this run last changed the object.
+    /// Names a list item that `step` writes to, if somebody has changed the item since this run
+    /// last changed the object. Names only the object if Petrel does not know what has changed.
     pub fn item_changed_by_others(&self, step: &Step, seen: &Value) -> Option<String> {
         let last = self.changes_of(step.object()?).next()?;
         let signatures = StepOutcome::of(last)?.item_signatures;
@@ -40,7 +42,8 @@ impl Attempt<'_> {
         let (pointer, _) = written_items(step, seen).into_iter().find(|(pointer, item)| {
             signatures.get(*pointer).is_some_and(|signed| !keys.verify(LIST_ITEM, &(&key, item), signed))
         })?;
-        Some(pointer.trim_start_matches('/').replace('/', "."))
+        let (item, object) = (pointer.trim_start_matches('/').replace('/', "."), object_name(step));
+        Some(if signatures[pointer].is_empty() { object } else { format!("{item} of {object}") })
     }
 }
 
