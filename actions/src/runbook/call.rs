@@ -84,6 +84,11 @@ impl Planner<'_> {
                         object.kind, object.name
                     )));
                 }
+                // Skip the dry run if an earlier step may remove what protects the object.
+                let key = ObjectRef { uid: None, ..object.clone() };
+                if self.can_dry_run && !self.expected.contains_key(&key) {
+                    self.scope.context.cluster.delete(&object, None, WriteMode::DryRun).await?;
+                }
                 self.count_all(&object, &seen).await?;
                 loss::warn(&object, &seen, &Value::Null, &mut self.blast);
                 Ok(vec![PlannedStep::new(Step::Delete { object, grace_period_seconds: None })])

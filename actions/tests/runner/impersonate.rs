@@ -3,7 +3,7 @@
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use super::plans;
 use crate::environment::{all_rights, with_rights};
-use crate::runbook::write::{at, call, runbook, set, step, value};
+use crate::runbook::write::{at, call, runbook, set, step, value, wait};
 use actions::{
     catalogue::load_runbooks,
     cluster::{KubernetesUser, RbacResource, Verb, may},
@@ -191,7 +191,8 @@ async fn a_runbook_with_a_command_gets_no_plan_unless_the_requester_may_run_comm
 
 #[tokio::test]
 async fn a_plan_needs_the_rights_for_steps_without_a_dry_run_too() {
-    load_runbooks(vec![runbook("remove", "ConfigMap", vec![step("delete", [at("it")])]).load()]);
+    let steps = vec![wait(1, value(true)), step("delete", [at("it")])];
+    load_runbooks(vec![runbook("remove", "ConfigMap", steps).load()]);
     let rule = "[[rule]]\nname = 'remove'\naction = 'remove'\ndecide = 'allow'\n";
     let env = environment("runner_all_rights").await.with_rules(rule);
     let grant = |rules: Value| {

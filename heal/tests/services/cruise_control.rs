@@ -240,6 +240,27 @@ async fn a_rebuilt_broker_gets_a_new_disk_and_nothing_starts_while_copies_are_mi
 }
 
 #[tokio::test]
+async fn a_rebuild_that_stops_halfway_warns_and_can_be_repeated() {
+    let (env, _) = environment("cc_halfway", &[]).await;
+    // A real cluster adds this finalizer, and removes it when no pod uses the claim.
+    let mut claim = env.get("PersistentVolumeClaim", "data-kafka-1");
+    claim["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection"]);
+    env.practice.apply(claim);
+    env.refuse_writes_to_pod("kafka-1");
+    let id = env.ask("cruise-control-rebuild-broker pod/kafka-1").await.unwrap();
+    env.until(id, |view| view.steps.iter().any(|step| step.state == ledger::StepState::Failed)).await;
+    env.ledger.cancel(id, &"console:ann".parse().unwrap(), None, None, jiff::Timestamp::now()).await.unwrap();
+    let view = env.until(id, |view| view.request.state.is_final()).await;
+    let is_message = |step: &ledger::StepRecord| step.phase == ledger::Phase::Stop;
+    assert!(view.steps.iter().any(is_message), "{:?}", view.request.note);
+
+    env.practice.faults().clear();
+    let before = env.uid("Pod", "kafka-1");
+    env.succeeds("cruise-control-rebuild-broker pod/kafka-1").await;
+    assert_ne!(env.uid("Pod", "kafka-1"), before);
+}
+
+#[tokio::test]
 async fn an_outdated_cache_deletes_no_broker() {
     let check = async |name: &str, line: &str| {
         let (env, cruise_control) = environment(name, &[]).await;

@@ -151,6 +151,14 @@ async fn a_rebuilt_node_gets_a_new_disk_and_nothing_starts_while_copies_are_miss
 }
 
 #[tokio::test]
+async fn a_rebuild_does_not_begin_if_the_cluster_would_refuse_to_delete_the_pod() {
+    let (env, _) = environment("es_protected", Elasticsearch::default()).await;
+    env.refuse_writes_to_pod("es-1");
+    let refused = env.ask("elasticsearch-rebuild-pod pod/es-1").await.unwrap_err();
+    assert!(refused.contains("rejected this as invalid"), "{refused}");
+}
+
+#[tokio::test]
 async fn a_restart_does_not_remove_a_limit_of_the_allocation() {
     let (env, elasticsearch) = environment("es_limited", Elasticsearch::default()).await;
     elasticsearch.lock().unwrap().settings.insert(ENABLED.into(), json!("none"));

@@ -197,6 +197,13 @@ impl Environment {
         }));
     }
 
+    fn refuse_writes_to_pod(&self, name: &str) {
+        let faults = self.practice.faults();
+        faults.spare_reads(true);
+        faults.fail_only(&format!("/pods/{name}"));
+        faults.fail_share(1.0, 422);
+    }
+
     fn uid(&self, kind: &str, name: &str) -> Value {
         self.get(kind, name)["metadata"]["uid"].clone()
     }
