@@ -23,8 +23,7 @@ pub fn refusal(
     body: &[u8],
     writes: bool,
 ) -> ClusterError {
-    // The body comes second, because a requester can choose its values.
-    let hide = |text: &str| Secrets::of([&Value::Null, sent]).hide(text);
+    let hide = |text: &str| Secrets::of([sent]).hide_after_masking(text);
     let answer: Value = serde_json::from_slice(body).unwrap_or(Value::Null);
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();
     let message = match answer["message"].as_str() {
@@ -183,17 +182,34 @@ mod tests {
 
     #[test]
     fn an_error_quotes_no_part_of_a_secret_of_the_request() {
-        for secret in
-            ["PlainZq81", "Tick`Zq82", "one two Zq83", "Zq84;token=abc123", "Host=db;Password=a b;Zq85"]
-        {
+        for secret in [
+            "PlainZq81",
+            "Tick`Zq82",
+            "one two Zq83",
+            "k7@Zq8/aB3",
+            "Zq84;token=abc123",
+            "Host=db;Password=a b;Zq85",
+        ] {
             let sent = json!({"env": [{"name": "DB_PASSWORD", "value": secret}]});
-            for message in
-                [format!("weak value {secret} in web"), format!("weak DB_PASSWORD={secret} in web")]
+            for message in ["value $", "DB_PASSWORD=$", "mysql://web:$@main"]
+                .map(|place| format!("weak {} in web", place.replace('$', secret)))
             {
                 let body = json!({ "message": message }).to_string();
                 let shown = refusal("prod", "Pod web", &sent, 422, body.as_bytes(), true).to_string();
                 assert!(!shown.contains("Zq") && shown.contains("weak"), "{shown}");
             }
+        }
+    }
+
+    #[test]
+    fn an_error_does_not_show_whether_the_request_contains_a_stored_password() {
+        for guess in ["app:Sw", "app:Swordfish", "s://app:S"] {
+            let [right, wrong] = ["Swordfish", "other"].map(|password| {
+                let body = json!({"message": format!("postgres://app:{password}@db/x is not allowed")});
+                let sent = json!({ "password": guess });
+                refusal("prod", "Pod web", &sent, 422, body.to_string().as_bytes(), true).to_string()
+            });
+            assert_eq!(right, wrong);
         }
     }
 

@@ -51,6 +51,12 @@ impl Secrets {
         HIDDEN.into()
     }
 
+    /// Like [`Secrets::hide`], but masks the text first. So a requester who has chosen these secrets
+    /// learns nothing about other secrets in the text.
+    pub fn hide_after_masking(&self, text: &str) -> String {
+        self.hide(&redact(text))
+    }
+
     /// Hides each whole line that contains one of these secrets, or anything that [`redact`] hides.
     /// Use this if a requester may have added some of the secrets. With [`Secrets::hide`], an added
     /// secret that overlaps a real one would show whether it matches, or uncover the rest.
@@ -108,7 +114,9 @@ impl Secrets {
             let word = Uuid::new_v4().simple().to_string();
             split_by_masks(&text.replace(*copy, &word)).1.contains(&word)
         };
-        let requested = requested.iter().flat_map(cut).take(max_passes(text)).filter(takes_a_place);
+        // A copy includes the rest of its word, which would complete the guess `app:a`.
+        let exact = |pattern| cut(pattern).into_iter().filter(move |copy| pattern.has_exactly(copy));
+        let requested = requested.iter().flat_map(exact).take(max_passes(text)).filter(takes_a_place);
         cut(stored).into_iter().chain(requested).take(MAX_EXAMINED).collect()
     }
 
@@ -182,13 +190,9 @@ fn pattern(values: &Value) -> CopyFinder {
         let in_go = escaped.replace('&', "\\u0026").replace('<', "\\u003c").replace('>', "\\u003e");
         for form in BTreeSet::from_iter(secret.lines().map(str::trim).chain([escaped, &in_go])) {
             add(form);
-            // Also match what the standard masking leaves of a secret such as `db;token=x;rest`.
             // Errors of the cluster have apostrophes instead of backticks.
-            let masked = redact(form);
-            if masked != HIDDEN {
-                add(&masked);
-                add(&masked.replace('`', "'"));
-            }
+            remains_of(form)
+                .for_each(|rest| [rest.replace('`', "'"), rest].iter().for_each(|rest| add(rest)));
         }
         add(&BASE64_STANDARD.encode(secret));
         // Also match numbers in scientific notation, because Helm prints 86753091 as
@@ -201,6 +205,18 @@ fn pattern(values: &Value) -> CopyFinder {
         HIDDEN.into()
     });
     CopyFinder::new(texts)
+}
+
+/// Returns what the standard masking leaves of a secret: alone, after its name, and in a URL. For
+/// example, it leaves `(hidden) two` of `password=one two`.
+fn remains_of(secret: &str) -> impl Iterator<Item = String> {
+    let is_one_word = secret.chars().all(|one| one.is_ascii_alphanumeric());
+    let places = if is_one_word { &[][..] } else { &[("", ""), ("password=", ""), ("db://app:", "@db")] };
+    let remains = places.iter().filter_map(move |(before, after)| {
+        let masked = redact(&format!("{before}{secret}{after}"));
+        Some(masked.strip_prefix(before)?.strip_suffix(after)?.to_string())
+    });
+    remains.filter(|rest| rest != HIDDEN)
 }
 
 /// Replaces the matches of the first pattern. Applies the remaining patterns only to the text
@@ -329,9 +345,11 @@ mod tests {
 
     #[test]
     fn a_requester_cannot_guess_a_password_letter_by_letter() {
-        for guess in ["//app:s", "//app:x", "h@db/orders"] {
+        for guess in ["//app:s", "//app:x", "h@db/orders", "app:sw"] {
             let secrets = Secrets::of([&Value::Null, &json!({ "token": guess })]);
-            assert!(!secrets.are_cut_in("postgres://app:sw0rd!fish@db/orders"), "{guess}");
+            for password in ["sw0rd!fish", "sw0rdfish"] {
+                assert!(!secrets.are_cut_in(&format!("postgres://app:{password}@db/orders")), "{guess}");
+            }
         }
     }
 
