@@ -180,7 +180,11 @@ pub(super) fn recoveries(pod: &Value, now: Timestamp) -> Vec<Recovery> {
     }
     if let (Some(owner), Some(created)) = (controller(pod), time(pod, "/metadata/creationTimestamp")) {
         let name = controller_name(text(owner, "/kind"), text(owner, "/name"));
-        found.push((object(ObjectKind::Controller, &name), &[ProblemKind::FailedCreate], created));
+        // Times are whole seconds. A StatefulSet that has waited for a new claim creates its pod in
+        // the second of its last warning. Other controllers often create one pod and fail at the next.
+        let rounding = SignedDuration::from_secs((owner["kind"] == "StatefulSet").into());
+        let at = created.saturating_add(rounding).unwrap_or(created);
+        found.push((object(ObjectKind::Controller, &name), &[ProblemKind::FailedCreate], at));
     }
     found
 }
@@ -244,6 +248,17 @@ mod tests {
 
     fn container(state: Value, last: Value) -> Value {
         json!({"phase": "Running", "containerStatuses": [{"name": "app", "state": state, "lastState": last}]})
+    }
+
+    #[test]
+    fn only_the_pod_of_a_stateful_set_ends_a_warning_of_the_same_second() {
+        let now = NOW.parse().unwrap();
+        for (kind, ends_warning) in [("StatefulSet", true), ("ReplicaSet", false)] {
+            let owners = json!([{"kind": kind, "name": "db", "controller": true}]);
+            let pod = json!({"metadata": {"creationTimestamp": NOW, "ownerReferences": owners}});
+            let (_, _, recovered_at) = recoveries(&pod, now)[0];
+            assert_eq!(now < recovered_at, ends_warning, "{kind}");
+        }
     }
 
     #[test]
