@@ -88,6 +88,12 @@ impl Attempt<'_> {
                     IsCleanupNeeded::Yes => {}
                     IsCleanupNeeded::No => continue,
                     IsCleanupNeeded::Unclear(why) => {
+                        // A needless message does less harm than a missing one.
+                        if steps.iter().all(|(_, step)| matches!(step, Step::Notify { .. })) {
+                            for (index, step) in steps {
+                                Box::pin(self.clean_up_step(index, step)).await?;
+                            }
+                        }
                         return Ok(failed(format!("Cleanup was not possible: {why}")));
                     }
                 }

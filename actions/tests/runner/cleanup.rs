@@ -83,6 +83,18 @@ async fn a_loop_cleans_up_exactly_the_items_whose_step_is_done() {
 }
 
 #[tokio::test]
+async fn a_cleanup_sends_its_message_if_its_condition_is_unclear() {
+    let service = StandIn::start(|_| (400, "{}".into())).await;
+    let message = step("notify", [value("requester"), value("Check the disk.")]);
+    let cleanup = Statement::OnStop(Some(now("it.spec.replicas")), vec![message]);
+    let (env, id) = ask("unclear-cleanup", &service, vec![cleanup, http("POST", "es/fail")]).await;
+    let _runner = env.runner("w1").await;
+    let (_, note) = env.end(id).await;
+    assert!(note.contains("Cleanup was not possible"), "{note}");
+    assert!(env.view(id).await.steps.iter().any(|step| step.phase == ledger::Phase::Stop), "{note}");
+}
+
+#[tokio::test]
 async fn the_undo_leaves_a_setting_alone_that_the_run_has_not_reached() {
     let service = StandIn::start(|line| {
         (if line.starts_with("POST") { 400 } else { 200 }, json!({"a": "x", "b": "theirs"}).to_string())
