@@ -23,7 +23,8 @@ pub fn refusal(
     body: &[u8],
     writes: bool,
 ) -> ClusterError {
-    let hide = |text: &str| Secrets::of([sent]).hide_after_masking(text);
+    // The body comes second, because a requester can choose its values.
+    let hide = |text: &str| Secrets::of([&Value::Null, sent]).hide(text);
     let answer: Value = serde_json::from_slice(body).unwrap_or(Value::Null);
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();
     let message = match answer["message"].as_str() {

@@ -4,7 +4,7 @@
 use crate::objects::Secrets;
 use http::HeaderMap;
 use ledger::{Plan, PodChange, UndoWhen, action_name};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -87,15 +87,15 @@ pub fn add_warnings(plan: &mut Plan, mut warnings: Vec<DryRunWarning>) {
     if warnings.is_empty() {
         return;
     }
-    let secrets = Secrets::of([&json!(plan.steps)]);
+    // The steps come second, because the requester can choose their values.
+    let secrets = Secrets::of([&Value::Null, &json!(plan.steps)]);
     let warnings = by_importance(warnings);
     let (first, rest) = warnings.split_at(warnings.len().min(MAX_NOTES));
     plan.blast.notes.extend(first.iter().map(|warning| note(warning, &secrets)));
     if !rest.is_empty() {
         let count = rest.len();
         plan.blast.notes.push(format!("and {count} more: see “{MORE_WARNINGS}” on the request's page"));
-        let texts: Vec<String> =
-            rest.iter().map(|warning| secrets.hide_after_masking(&warning.text)).collect();
+        let texts: Vec<String> = rest.iter().map(|warning| secrets.hide(&warning.text)).collect();
         plan.blast.facts.push((MORE_WARNINGS.into(), texts.join("\n")));
     }
 }
@@ -120,7 +120,7 @@ fn note(warning: &DryRunWarning, secrets: &Secrets) -> String {
         WarningSource::PodSecurity => REFUSES_PODS,
         WarningSource::AdmissionPolicy | WarningSource::Other | WarningSource::Field => "the cluster warns:",
     };
-    let text = secrets.hide_after_masking(&warning.text);
+    let text = secrets.hide(&warning.text);
     match text.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => format!("{start} {}…", &text[..end]),
         None => format!("{start} {text}"),

@@ -48,11 +48,6 @@ impl CopyFinder {
         self.find_from(text, 0).is_some()
     }
 
-    /// Returns true if the text is one of the secrets, and nothing more.
-    pub fn has_exactly(&self, text: &str) -> bool {
-        self.secrets.binary_search_by(|secret| secret.as_str().cmp(text)).is_ok()
-    }
-
     /// Returns the positions of the copies, in order and without overlaps.
     pub fn positions(&self, text: &str) -> impl Iterator<Item = Range<usize>> {
         std::iter::successors(self.find_from(text, 0), move |last| self.find_from(text, last.end))

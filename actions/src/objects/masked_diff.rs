@@ -67,13 +67,11 @@ fn label_secrets(old: &MaskedLines, new: &MaskedLines, prefix: &str) -> [String;
 
 /// Replaces the placeholders of [`label_secrets`] with the texts that approvers see.
 fn replace_placeholders(diff: &str, prefix: &str, new_secret_text: &str) -> String {
-    let shown = labelled_parts(diff, prefix).flat_map(|(label, text)| match label {
-        None => ["", text],
-        Some(COMMAND_LABEL) => [MAY_RUN, text],
-        Some(NEW_LABEL) => [new_secret_text, text],
-        Some(_) => [HIDDEN, text],
-    });
-    shown.collect()
+    with_labels_as(diff, prefix, |label| match label {
+        COMMAND_LABEL => MAY_RUN,
+        NEW_LABEL => new_secret_text,
+        _ => HIDDEN,
+    })
 }
 
 /// Formats both objects as YAML, or both as JSON. With two formats every line would differ, and
@@ -101,27 +99,38 @@ fn align_lines(old: &MaskedLines, new: &MaskedLines) -> Vec<Option<usize>> {
 /// `secrets`, where the number is their index.
 fn with_placeholders(object: &Value, copies: &Secrets, prefix: &str, secrets: &mut Vec<String>) -> Value {
     let mut object = object.clone();
-    let mut numbered = |secret: &str| {
+    let numbered = |secrets: &mut Vec<String>, secret: &str| {
         secrets.push(secret.to_string());
         format!("{prefix}{})", secrets.len() - 1)
     };
     free_texts(&mut object, &mut |text| {
         if copies.are_cut_in(text) {
-            *text = numbered(text);
+            *text = numbered(secrets, text);
         }
     });
     // Mask secrets by their field names first, and hide their copies afterwards. Otherwise a
     // requester could declare the word `password` secret, which would hide that field name and
     // leave its value unmasked.
-    mask_with(&mut object, &mut numbered);
+    mask_with(&mut object, &mut |secret| numbered(secrets, secret));
     free_texts(&mut object, &mut |text| {
+        if copies.remain_in(&with_labels_as(text, prefix, |_| HIDDEN)) {
+            let secret_of = |label: &str| label.parse().ok().and_then(|at: usize| secrets.get(at));
+            let original = with_labels_as(text, prefix, |label| secret_of(label).map_or("", String::as_str));
+            *text = numbered(secrets, &original);
+            return;
+        }
         let hide = |(label, part): (Option<&str>, &str)| {
             let hidden = label.map(|number| format!("{prefix}{number})"));
-            hidden.unwrap_or_default() + &copies.replace(part, &mut numbered)
+            hidden.unwrap_or_default() + &copies.replace(part, &mut |copy| numbered(secrets, copy))
         };
         *text = labelled_parts(text, prefix).map(hide).collect();
     });
     object
+}
+
+/// Replaces each placeholder by the text for its label.
+fn with_labels_as<'a>(text: &'a str, prefix: &'a str, text_for: impl Fn(&str) -> &'a str) -> String {
+    labelled_parts(text, prefix).flat_map(|(label, part)| [label.map_or("", &text_for), part]).collect()
 }
 
 /// Keeps a value hidden after a change if it was hidden before. Otherwise a requester could reveal

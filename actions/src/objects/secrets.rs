@@ -8,7 +8,6 @@ use crate::secret::HIDDEN;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use uuid::Uuid;
 
 /// Minimum length of a copy in bytes. Shorter secrets are often parts of other words.
 const MIN_SECRET_BYTES: usize = 6;
@@ -30,8 +29,9 @@ pub struct Secrets {
 impl Secrets {
     /// Finds the secrets in values, for example by the names of their fields.
     ///
-    /// Pass stored values before those of a request, because earlier values are hidden first.
-    /// Otherwise a requester could hide only the beginning of a stored secret, and read the rest.
+    /// The first value must be a stored one, or `null`. Petrel searches for the later ones only in
+    /// what the masks and the earlier values leave visible. Otherwise a requester could choose them
+    /// to uncover another secret, or to guess it letter by letter.
     pub fn of<'a>(values: impl IntoIterator<Item = &'a Value>) -> Secrets {
         Secrets { patterns: values.into_iter().map(pattern).collect() }
     }
@@ -49,12 +49,6 @@ impl Secrets {
             text = cut.iter().fold(text.clone(), |text, copy| text.replace(copy, HIDDEN));
         }
         HIDDEN.into()
-    }
-
-    /// Like [`Secrets::hide`], but masks the text first. So a requester who has chosen these secrets
-    /// learns nothing about other secrets in the text.
-    pub fn hide_after_masking(&self, text: &str) -> String {
-        self.hide(&redact(text))
     }
 
     /// Hides each whole line that contains one of these secrets, or anything that [`redact`] hides.
@@ -76,55 +70,47 @@ impl Secrets {
         replace(text, &self.patterns, hidden)
     }
 
-    /// Returns true if the standard masking would hide only a part of one of these secrets in the
-    /// text. For example, the mask for URLs ends at an `@` in the password.
+    /// Returns true if the standard masking would hide only a part of a stored secret in the text.
+    /// For example, the mask for URLs ends at an `@` in the password.
     pub(super) fn are_cut_in(&self, text: &str) -> bool {
         !self.cut_in(text).is_empty()
     }
 
-    /// Returns copies of secrets that masking would leave partly visible, at most `MAX_EXAMINED`.
-    /// Copies of stored secrets come first. Leaves out a secret from a request, unless masking
-    /// would hide a plain word in its place.
+    /// Returns true if a masked text still shows a part of a secret next to a mask.
+    pub(super) fn remain_in(&self, masked: &str) -> bool {
+        let mut is_found = false;
+        self.replace(masked, &mut |copy| {
+            is_found |= copy.contains(HIDDEN);
+            String::new()
+        });
+        is_found
+    }
+
+    /// Returns at most `MAX_EXAMINED` copies of stored secrets that masking would leave partly visible.
     fn cut_in<'a>(&self, text: &'a str) -> Vec<&'a str> {
-        let Some((stored, requested)) = self.patterns.split_first() else { return Vec::new() };
-        if !self.are_in(text) {
+        let Some(stored) = self.patterns.first().filter(|stored| stored.is_match(text)) else {
             return Vec::new();
-        }
+        };
         // Remove terminal control sequences first, as `redact` does. This can also remove the first
         // letter of a secret.
         let (shown, hidden) = split_by_masks(&without_control(text));
-        let cut = |pattern: &CopyFinder| -> Vec<&'a str> {
-            let mut missing: BTreeMap<&'a str, usize> = BTreeMap::new();
-            for copy in pattern.copies(text) {
-                *missing.entry(copy).or_default() += 1;
+        let mut missing: BTreeMap<&'a str, usize> = BTreeMap::new();
+        for copy in stored.copies(text) {
+            *missing.entry(copy).or_default() += 1;
+        }
+        for whole in hidden.iter().chain([&shown]).flat_map(|part| stored.copies(part)) {
+            if let Some(count) = missing.get_mut(whole) {
+                *count = count.saturating_sub(1);
             }
-            for part in hidden.iter().chain([&shown]) {
-                for whole in pattern.copies(part) {
-                    if let Some(count) = missing.get_mut(whole) {
-                        *count = count.saturating_sub(1);
-                    }
-                }
-            }
-            missing.into_iter().filter(|(_, count)| *count > 0).map(|(copy, _)| copy).collect()
-        };
-        // Accept a secret from a request only if the standard masking would hide exactly that part
-        // of the text. Otherwise a requester could guess another secret letter by letter, with
-        // values such as `//app:a`.
-        let takes_a_place = |copy: &&str| {
-            let word = Uuid::new_v4().simple().to_string();
-            split_by_masks(&text.replace(*copy, &word)).1.contains(&word)
-        };
-        // A copy includes the rest of its word, which would complete the guess `app:a`.
-        let exact = |pattern| cut(pattern).into_iter().filter(move |copy| pattern.has_exactly(copy));
-        let requested = requested.iter().flat_map(exact).take(max_passes(text)).filter(takes_a_place);
-        cut(stored).into_iter().chain(requested).take(MAX_EXAMINED).collect()
+        }
+        missing.into_iter().filter(|(_, count)| *count > 0).map(|(copy, _)| copy).take(MAX_EXAMINED).collect()
     }
 
     /// Returns true if an object has a copy of a secret that no name or format marks as secret.
     pub fn are_copied_into(&self, object: &Value) -> bool {
         let (mut object, mut found) = (object.clone(), false);
         free_texts(&mut object, &mut |text| found |= self.are_cut_in(text));
-        mask_with(&mut object, &mut |_| String::new());
+        mask_with(&mut object, &mut |_| HIDDEN.into());
         free_texts(&mut object, &mut |text| found |= self.are_in(text));
         found
     }
@@ -157,8 +143,7 @@ impl Secrets {
     }
 }
 
-/// Limits the rounds of [`Secrets::hide`], and the secrets of a request that each round examines.
-/// Each such secret needs one pass over the text, so a long text allows fewer of both.
+/// Limits the rounds of [`Secrets::hide`]. Each masks the whole text, so a long text gets fewer.
 fn max_passes(text: &str) -> usize {
     (MAX_MASKED_BYTES / text.len().max(1)).isqrt().clamp(2, MAX_EXAMINED)
 }
@@ -211,7 +196,11 @@ fn pattern(values: &Value) -> CopyFinder {
 /// example, it leaves `(hidden) two` of `password=one two`.
 fn remains_of(secret: &str) -> impl Iterator<Item = String> {
     let is_one_word = secret.chars().all(|one| one.is_ascii_alphanumeric());
-    let places = if is_one_word { &[][..] } else { &[("", ""), ("password=", ""), ("db://app:", "@db")] };
+    let places = if is_one_word {
+        &[][..]
+    } else {
+        &[("", ""), ("password=", ""), ("password=\"", "\""), ("password='", "'"), ("db://app:", "@db")]
+    };
     let remains = places.iter().filter_map(move |(before, after)| {
         let masked = redact(&format!("{before}{secret}{after}"));
         Some(masked.strip_prefix(before)?.strip_suffix(after)?.to_string())
@@ -305,7 +294,7 @@ mod tests {
     fn a_long_text_with_many_partly_hidden_secrets_is_hidden_whole() {
         let passwords = (0..30).map(|number| format!("k1 Zq{number:04}x"));
         let values: Value = passwords.clone().map(|password| json!({"password": password})).collect();
-        let secrets = Secrets::of([&Value::Null, &values]);
+        let secrets = Secrets::of([&values]);
         let text: String = passwords.map(|password| format!("password={password} ; ")).collect();
         let shown = secrets.hide(&text);
         assert!(shown.starts_with("password=") && !shown.contains("Zq"), "{shown}");
@@ -324,7 +313,7 @@ mod tests {
             (json!({"password": "k7@Zq8/aB3"}), "cannot parse postgres://app:k7@Zq8/aB3@db");
         for values in [[&password, &json!({"token": "//app: @"})], [&Value::Null, &password]] {
             let secrets = Secrets::of(values);
-            assert!(secrets.are_cut_in(text));
+            assert!(secrets.remain_in(&redact(text)));
             assert_eq!(secrets.hide(text), "cannot parse postgres://app:(hidden)@db");
         }
     }
@@ -345,11 +334,18 @@ mod tests {
 
     #[test]
     fn a_requester_cannot_guess_a_password_letter_by_letter() {
-        for guess in ["//app:s", "//app:x", "h@db/orders", "app:sw"] {
-            let secrets = Secrets::of([&Value::Null, &json!({ "token": guess })]);
-            for password in ["sw0rd!fish", "sw0rdfish"] {
-                assert!(!secrets.are_cut_in(&format!("postgres://app:{password}@db/orders")), "{guess}");
-            }
+        let marker = "k@zzzzzz/aB3";
+        for guess in ["//app:s", "app:sw", "app:sw0rdfish", "h@db/?u=db://a:k"] {
+            let requested = json!({"passwords": [guess, marker, "/app:s", "/app:o"]});
+            let [right, wrong] = ["sw0rdfish", "other-one"].map(|password| {
+                let secrets = Secrets::of([&json!({ "password": password }), &requested]);
+                let url = format!("postgres://app:{password}@db/?u=db://a:{marker}@h");
+                let object = json!({"kind": "ConfigMap", "data": {"url": url}});
+                let diff = super::super::masked_diff::compare(None, Some(&object), &secrets);
+                (secrets.hide(&url), secrets.are_copied_into(&object), diff)
+            });
+            assert_eq!(right, wrong, "{guess}");
+            assert!(!format!("{right:?}").contains("rdfish"), "{right:?}");
         }
     }
 
