@@ -97,7 +97,7 @@ pub(crate) fn is_built_in(name: &str) -> bool {
     built_in().iter().any(|action| action.name() == name)
 }
 
-/// Returns true if the planning errors of an action can name objects outside its target's namespace.
+/// Returns true if an action's planning errors can name objects outside its target's namespace.
 /// That holds for runbooks, `drain`, `apply` and Helm.
 pub fn spans_namespaces(name: &str) -> bool {
     use ledger::action_name::{APPLY, DRAIN, HELM_INSTALL, HELM_ROLLBACK, HELM_UNINSTALL, HELM_UPGRADE};

@@ -65,8 +65,8 @@ pub enum ClusterError {
 }
 
 impl ClusterError {
-    /// Hides the secrets of the values that Petrel has sent. An error can quote a secret without the
-    /// name by which Petrel would recognise it.
+    /// Hides the secrets of the values that Petrel has sent. An error can quote a secret without
+    /// the name by which Petrel would recognise it.
     pub(crate) fn without_secrets_of<'a>(
         mut self,
         sent: impl IntoIterator<Item = &'a Value>,

@@ -86,7 +86,7 @@ impl Secrets {
         is_found
     }
 
-    /// Returns at most `MAX_EXAMINED` copies of stored secrets that masking would leave partly visible.
+    /// Returns up to `MAX_EXAMINED` copies of stored secrets that masking would hide only in part.
     fn cut_in<'a>(&self, text: &'a str) -> Vec<&'a str> {
         let Some(stored) = self.patterns.first().filter(|stored| stored.is_match(text)) else {
             return Vec::new();

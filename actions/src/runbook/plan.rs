@@ -113,8 +113,8 @@ pub struct Planner<'a> {
     /// After a wait, the state of the cluster is unknown.
     /// In a `for each`, only the changes of the first item are tested.
     pub can_dry_run: bool,
-    /// True in an `on stop` block. Its steps can follow any earlier step, so their objects can differ
-    /// from `expected`.
+    /// True in an `on stop` block. Its steps can follow any earlier step, so their objects can
+    /// differ from `expected`.
     pub is_cleanup: bool,
     pub blast: BlastRadius,
     /// The highest risk of the runbook itself and of the actions that it calls.

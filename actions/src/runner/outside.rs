@@ -327,8 +327,8 @@ pub(super) fn kept(answer: Value, sent: &Secrets) -> Option<Value> {
     Some(without_secrets(masked(&answer), sent)).filter(|kept| kept.to_string().len() <= LARGEST_ANSWER)
 }
 
-/// Removes copies of the secrets that Petrel has sent. Also removes values that `masked` has hidden,
-/// so that no later step sends the text `(hidden)`.
+/// Removes copies of the secrets that Petrel has sent. Also removes values that `masked` has
+/// hidden, so that no later step sends the text `(hidden)`.
 fn without_secrets(value: Value, sent: &Secrets) -> Value {
     match value {
         Value::String(text) if text.contains(HIDDEN) || sent.are_in(&text) => Value::Null,

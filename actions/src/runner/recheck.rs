@@ -139,8 +139,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns a planning error as all readers of the request may see it. The error can name objects
-    /// that the approved plan does not contain, so the right to read the request is not enough (G13).
+    /// Returns a planning error as all readers of the request may see it. The error can name
+    /// objects that the approved plan lacks, so the right to read the request is not enough (G13).
     fn for_all_readers(&self, error: &impl ToString) -> String {
         let error = error.to_string();
         if !catalogue::spans_namespaces(&self.plan().action)

@@ -181,7 +181,7 @@ pub(super) fn recoveries(pod: &Value, now: Timestamp) -> Vec<Recovery> {
     if let (Some(owner), Some(created)) = (controller(pod), time(pod, "/metadata/creationTimestamp")) {
         let name = controller_name(text(owner, "/kind"), text(owner, "/name"));
         // Times are whole seconds. A StatefulSet that has waited for a new claim creates its pod in
-        // the second of its last warning. Other controllers often create one pod and fail at the next.
+        // the second of its last warning. Other controllers often create one pod and then fail.
         let rounding = SignedDuration::from_secs((owner["kind"] == "StatefulSet").into());
         let at = created.saturating_add(rounding).unwrap_or(created);
         found.push((object(ObjectKind::Controller, &name), &[ProblemKind::FailedCreate], at));

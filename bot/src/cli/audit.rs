@@ -117,7 +117,7 @@ impl VerifyAuditArgs {
     }
 }
 
-/// Returns true if there are several keys, but no checkpoint proves that the older ones are replaced.
+/// Returns true if there are several keys, but no checkpoint proves that the newest is in use.
 fn lacks_newest_key(checkpoints: &[Checkpoint], keys: &[String]) -> bool {
     keys.len() > 1 && !checkpoints.iter().any(|one| ledger::verify_checkpoint(one, Some(&keys[0])))
 }

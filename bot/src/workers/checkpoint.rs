@@ -116,7 +116,7 @@ pub fn test_write(folder: &Path) -> std::io::Result<()> {
     file.sync_all()
 }
 
-/// Records a change of the signing key in the audit log, so that the new key has a position to sign.
+/// Records a new signing key in the audit log, so that this key has a position to sign.
 /// `petrel audit verify` does not rely on this entry, because the serving role can append one.
 async fn record_new_key(ledger: &Ledger, key: &str, audit: &Audit, now: Timestamp) -> Result<()> {
     if let Some(before) = used_keys(&audit.checkpoint_dir).next().filter(|newest| newest != key) {

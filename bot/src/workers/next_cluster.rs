@@ -147,7 +147,8 @@ async fn report_stop(
 }
 
 /// Whether the change of `next` could overwrite one that somebody requested after the person typed
-/// their command: a change of the same release or objects, or a break-glass change in its namespace.
+/// their command. That is a change of the same release or objects, or a break-glass change in the
+/// same namespace.
 async fn is_overtaken(app: &App, previous: &Request, next: &Target) -> Result<bool, LedgerError> {
     // Search the whole cluster, because requests with different targets can change one object.
     let filter = RequestFilter {
