@@ -298,7 +298,7 @@ mod tests {
         let text: String = passwords.map(|password| format!("password={password} ; ")).collect();
         let shown = secrets.hide(&text);
         assert!(shown.starts_with("password=") && !shown.contains("Zq"), "{shown}");
-        assert!(secrets.hide(&(text + &"filler ".repeat(5_000))) == HIDDEN);
+        assert!(secrets.hide(&(text + &"filler ".repeat(20_000))) == HIDDEN);
     }
 
     #[test]
