@@ -9,14 +9,14 @@ use super::helm_predict::{
 use super::helm_undo::{UndoneCommand, diff_of_undo, predict_undo, warn_of_undo};
 use super::object_change::{MIN_VERIFY_S, ObjectChange};
 use super::prelude::*;
-use crate::cluster::hide_in_warnings;
+use crate::cluster::hiding_copies_of;
 use crate::compute::run_cpu_bound;
 use crate::helm::names::{KEEP, RESOURCE_POLICY_ANNOTATION};
 use crate::helm::{self, HiddenReads, Release};
 use crate::objects::{Secrets, WORKLOADS};
 use crate::policy::{Access, Scope};
-use crate::secret::HIDDEN;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The revisions of a Helm release before and after a command. If the release does not exist at one
 /// of these times, that revision is empty.
@@ -31,6 +31,13 @@ pub struct Transition<'a> {
     /// `None` if Petrel has not rendered a chart.
     pub hidden_reads: Option<HiddenReads>,
     pub apply_method: ApplyMethod,
+}
+
+impl Transition<'_> {
+    /// Returns the size of the revisions and values.
+    fn bytes(&self) -> usize {
+        self.old.size_in_bytes() + self.new.size_in_bytes() + crate::json::length(&self.recent_values)
+    }
 }
 
 /// The diff and impact of a Helm change, and the objects that `helm` may change or delete.
@@ -48,6 +55,19 @@ pub async fn compare(
     context: &PlanContext<'_>,
     release: &ObjectRef,
     transition: Transition<'_>,
+) -> Result<Comparison> {
+    let Transition { old, new, recent_values, .. } = &transition;
+    let copies = run_cpu_bound(transition.bytes(), || Secrets::of([&old.config, recent_values, &new.config]));
+    let copies = Arc::new(copies);
+    // The errors and warnings of dry runs can quote a manifest.
+    hiding_copies_of(copies.clone(), compare_objects(context, release, transition, &copies)).await
+}
+
+async fn compare_objects(
+    context: &PlanContext<'_>,
+    release: &ObjectRef,
+    transition: Transition<'_>,
+    copies: &Secrets,
 ) -> Result<Comparison> {
     let Transition { operation, old, new, apply_method, has_failed, .. } = transition;
     let namespace = release.namespace.as_deref().unwrap_or_default();
@@ -68,13 +88,11 @@ pub async fn compare(
     }
     check_owners(context, &new_in_templates).await?;
 
-    let bytes = old.size_in_bytes() + new.size_in_bytes() + crate::json::length(&transition.recent_values);
-    let copies = run_cpu_bound(bytes, || Secrets::of([&old.config, &transition.recent_values, &new.config]));
-    let changes = predict_changes(context, operation, &old_objects, &new_objects, apply_method).await;
-    let changes = changes.map_err(|error| without_copies(error, &copies))?;
+    let bytes = transition.bytes();
+    let changes = predict_changes(context, operation, &old_objects, &new_objects, apply_method).await?;
     check_changed_owners(operation, context.target, &changes)?;
     let mut diff =
-        run_cpu_bound(bytes, || diff_of_changes(namespace, &changes, &old.config, &new.config, &copies));
+        run_cpu_bound(bytes, || diff_of_changes(namespace, &changes, &old.config, &new.config, copies));
     let is_same_chart = old.chart_name() == new.chart_name() && old.hooks == new.hooks;
     let is_upgrade = operation == HelmOperation::Upgrade;
     // People repeat an upgrade to repair a failed release, for example to run its hooks again.
@@ -87,16 +105,15 @@ pub async fn compare(
     hooks.iter().try_for_each(|hook| require_name(&hook.object))?;
     check_kinds(context, &old_objects, &new_objects, &hooks).await?;
     check_hooks(context, &changes, &old_hook_objects, &mut hooks).await?;
-    diff.push_str(&run_cpu_bound(bytes, || diff_of_hooks(namespace, &hooks, &copies)));
+    diff.push_str(&run_cpu_bound(bytes, || diff_of_hooks(namespace, &hooks, copies)));
     let command = UndoneCommand { manifests: &new_objects, method: apply_method, changes: &changes };
     let undo_changes = match operation {
         HelmOperation::Upgrade | HelmOperation::Rollback => {
-            let predicted = predict_undo(context, old, &old_objects, command).await;
-            predicted.map_err(|error| without_copies(error, &copies))?
+            predict_undo(context, old, &old_objects, command).await?
         }
         HelmOperation::Install | HelmOperation::Uninstall => Vec::new(),
     };
-    diff.push_str(&run_cpu_bound(bytes, || diff_of_undo(namespace, command, &undo_changes, &copies)));
+    diff.push_str(&run_cpu_bound(bytes, || diff_of_undo(namespace, command, &undo_changes, copies)));
 
     let mut blast = BlastRadius::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: MIN_VERIFY_S };
@@ -107,11 +124,9 @@ pub async fn compare(
     verify.conditions.extend(claim_conditions(context.cluster, &changes, &mut blast).await?);
     warn_of_undo(namespace, command, &undo_changes, &mut blast);
     blast.notes.extend(changes.iter().filter_map(|change| kept_by_undo(operation, change)));
-    // The dry runs are over. Their warnings can quote a manifest, as their errors can.
-    run_cpu_bound(bytes, || {
-        hide_in_warnings(&copies);
-        blast.notes.extend(copied_secrets_warning(namespace, &changes, &undo_changes, &hooks, &copies));
-    });
+    blast.notes.extend(run_cpu_bound(bytes, || {
+        copied_secrets_warning(namespace, &changes, &undo_changes, &hooks, copies)
+    }));
     let mut labels = old_objects.values().map(|object| &object["metadata"]["labels"]);
     if let Some(owner) = labels.find_map(|labels| labels["helm.toolkit.fluxcd.io/name"].as_str()) {
         blast.notes.push(format!("Flux will revert this; change HelmRelease {owner} instead"));
@@ -159,16 +174,6 @@ fn kept_by_undo(operation: HelmOperation, change: &ObjectChange) -> Option<Strin
     let is_kept = *policy == KEEP || operation == HelmOperation::Install && !policy.is_null();
     (change.creates() && is_kept)
         .then(|| format!("an undo keeps {kind} {name}, because of its resource policy"))
-}
-
-/// Hides secret values in the error of a dry run, in which the API server can quote a manifest.
-fn without_copies(error: PlanError, copies: &Secrets) -> PlanError {
-    let text = error.to_string();
-    // The error is already masked, but a mask may cover only the beginning of a secret.
-    // So drop everything after the first mask.
-    let start = text.split_once(HIDDEN).map_or(text.clone(), |(start, _)| format!("{start}{HIDDEN}…"));
-    let hidden = copies.hide(&start);
-    if hidden == text { error } else { PlanError::Invalid(hidden) }
 }
 
 /// Returns the objects of a release before the command, its objects afterwards, and the added
@@ -238,18 +243,4 @@ fn require_name(object: &ObjectRef) -> Result<()> {
         )));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn errors_of_dry_runs_contain_no_secret_values() {
-        let copies = Secrets::of([&json!({"password": "k@hunter2\"x"})]);
-        let error = PlanError::Invalid(r#"cannot use "login: k@hunter2\"x""#.into());
-        assert!(!without_copies(error, &copies).to_string().contains("hunter2"));
-        let cut = PlanError::Invalid(r#"cannot use "postgres://app:(hidden)@hunter2@a b""#.into());
-        assert!(!without_copies(cut, &copies).to_string().contains("hunter2"));
-    }
 }

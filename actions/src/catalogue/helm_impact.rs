@@ -6,7 +6,7 @@ use super::object_change::{
 };
 use super::pod_impact::REPLICATORS;
 use super::prelude::*;
-use crate::objects::{Secrets, diff, diff_removed, diff_with_copies};
+use crate::objects::{Secrets, diff, diff_removed, diff_with_copies, hides_copies};
 use ledger::PodChange;
 
 /// The diff line that stands for the existing object of another hook, which `helm` replaces.
@@ -62,12 +62,12 @@ pub fn copied_secrets_warning(
 ) -> Option<String> {
     let mut objects: Vec<&ObjectRef> = Vec::new();
     for change in changes.iter().chain(undo_changes) {
-        if !objects.contains(&&change.object) && copies.are_copied_into(&change.after) {
+        if !objects.contains(&&change.object) && hides_copies(Some(&change.before), &change.after, copies) {
             objects.push(&change.object);
         }
     }
     for hook in hooks {
-        if copies.are_copied_into(&hook.document) {
+        if hides_copies(None, &hook.document, copies) {
             objects.push(&hook.object);
         }
     }

@@ -1,6 +1,7 @@
 //! Interprets responses of API servers.
 //! A refused write did not happen. A write without a response may have happened.
 
+use super::copies::hide_copies;
 use super::error::ClusterError;
 use crate::compute::{TOO_LARGE, mask_or_omit};
 use crate::json::items;
@@ -24,7 +25,7 @@ pub fn refusal(
     writes: bool,
 ) -> ClusterError {
     // The body comes second, because a requester can choose its values.
-    let hide = |text: &str| Secrets::of([&Value::Null, sent]).hide(text);
+    let hide = |text: &str| Secrets::of([&Value::Null, sent]).hide(&hide_copies(text));
     let answer: Value = serde_json::from_slice(body).unwrap_or(Value::Null);
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();
     let message = match answer["message"].as_str() {

@@ -1,6 +1,7 @@
 //! Collects the warnings with which the API server answers dry runs, such as that Pod Security will
 //! refuse the new pods of a workload.
 
+use super::copies::hide_copies;
 use crate::objects::Secrets;
 use http::HeaderMap;
 use ledger::{Plan, PodChange, UndoWhen, action_name};
@@ -24,7 +25,7 @@ const REFUSES_PODS: &str = "if Pod Security is enforced, the cluster will refuse
 /// A warning of the API server about a dry run.
 #[derive(Debug, PartialEq, Eq)]
 pub struct DryRunWarning {
-    /// The original text. [`add_warnings`] hides its secrets, and only then shortens it.
+    /// The whole text. [`add_warnings`] hides the secrets of the plan, and only then shortens it.
     text: String,
     source: WarningSource,
 }
@@ -63,16 +64,6 @@ tokio::task_local! {
 /// Runs `work`. Returns its result, and the warnings about its dry runs.
 pub async fn with_warnings<T>(work: impl Future<Output = T>) -> (T, Vec<DryRunWarning>) {
     WARNINGS.scope(RefCell::default(), async { (work.await, WARNINGS.with(RefCell::take)) }).await
-}
-
-/// Hides secrets in the warnings so far. Use it for secrets that the steps of the plan do not show,
-/// such as the stored values of a Helm release.
-pub fn hide_in_warnings(secrets: &Secrets) {
-    let _ = WARNINGS.try_with(|all| {
-        for warning in all.borrow_mut().iter_mut() {
-            warning.text = secrets.hide(&warning.text);
-        }
-    });
 }
 
 /// Adds the API server's warnings from [`with_warnings`] to a plan as notes, without the secrets of
@@ -129,15 +120,16 @@ fn note(warning: &DryRunWarning, secrets: &Secrets) -> String {
 
 /// Remembers the warnings in the answer to a dry run. A header looks like `299 - "text"`.
 pub(super) fn remember(headers: &HeaderMap) {
-    let mut found = Vec::new();
+    let (mut found, mut chars) = (Vec::new(), 0);
     for header in headers.get_all(http::header::WARNING) {
         let header = String::from_utf8_lossy(header.as_bytes());
         let Some(Ok(text)) = header.strip_prefix("299 - ").map(serde_json::from_str::<String>) else {
             continue;
         };
-        found.push(DryRunWarning { source: WarningSource::of(&text), text });
+        chars += text.chars().count();
+        found.push(DryRunWarning { source: WarningSource::of(&text), text: hide_copies(&text) });
     }
-    if found.iter().map(|warning| warning.text.chars().count()).sum::<usize>() >= SERVER_LIMIT_CHARS {
+    if chars >= SERVER_LIMIT_CHARS {
         found.push(DryRunWarning { text: INCOMPLETE.into(), source: WarningSource::ServerLimit });
     }
     // Ignore warnings outside `with_warnings`.
@@ -153,6 +145,7 @@ pub(super) fn remember(headers: &HeaderMap) {
 
 #[cfg(test)]
 mod tests {
+    use super::super::copies::hiding_copies_of;
     use super::*;
 
     #[tokio::test]
@@ -171,11 +164,8 @@ mod tests {
     async fn a_warning_shows_no_secret_of_the_plan_or_of_a_release() {
         let header = r#"299 - "hunter2 and swordfish are weak, token=abc""#;
         let headers = HeaderMap::from_iter([(http::header::WARNING, header.parse().unwrap())]);
-        let ((), warnings) = with_warnings(async {
-            remember(&headers);
-            hide_in_warnings(&Secrets::of([&json!({"password": "swordfish"})]));
-        })
-        .await;
+        let stored = Secrets::of([&json!({"password": "swordfish"})]).into();
+        let ((), warnings) = with_warnings(hiding_copies_of(stored, async { remember(&headers) })).await;
         let mut plan = ledger::testing::plan("web");
         let Some(ledger::Step::Patch { body, .. }) = plan.steps.first_mut() else { panic!("no patch") };
         *body = json!({"password": "hunter2"});

@@ -4,8 +4,8 @@
 use super::annotations::STEP_ANNOTATION;
 use super::image::is_image;
 use super::mask::mask_with;
-use super::masked_diff::{MAY_RUN, compare};
-use super::secrets::Secrets;
+use super::masked_diff::{MAY_RUN, compare, keep_hidden};
+use super::secrets::{Secrets, free_texts};
 use crate::compute::run_cpu_bound;
 use crate::json;
 use crate::secret::{HIDDEN, may_run};
@@ -66,6 +66,19 @@ pub fn diff_new(object: &Value) -> String {
 /// Returns the diff of a new or changed object, and also hides the copies of these secrets.
 pub fn diff_with_copies(before: Option<&Value>, after: &Value, copies: &Secrets) -> String {
     unified(before.map(configured).as_ref(), Some(&configured(after)), copies)
+}
+
+/// Returns true if the object has a copy of a secret that a diff without `copies` would show.
+pub fn hides_copies(before: Option<&Value>, after: &Value, copies: &Secrets) -> bool {
+    let (after, mut found) = (configured(after), false);
+    free_texts(&mut after.clone(), &mut |text| found |= copies.are_cut_in(text));
+    // Search only what stays visible. Otherwise a requester's secrets could test the rest.
+    let mut visible = to_approve(&after);
+    if let Some(before) = before.map(configured) {
+        keep_hidden(&before, &to_approve(&before), &after, &mut visible);
+    }
+    free_texts(&mut visible, &mut |text| found |= copies.are_in(text));
+    found
 }
 
 /// Returns the diff for a deletion, which shows only `key_fields` of the object.
@@ -136,7 +149,6 @@ fn clean_annotations(metadata: &mut Map<String, Value>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::objects::masked_diff::keep_hidden;
     use crate::secret::growth::assert_linear;
     use serde_json::json;
 
@@ -291,6 +303,14 @@ mod tests {
         let copies = Secrets::of([&json!({ "passwords": invented })]);
         let shown = diff_with_copies(Some(&map(invented[0])), &map(invented[1]), &copies);
         assert!(shown.contains("+  URL: (hidden, changed)") && !shown.contains("hunter"), "{shown}");
+    }
+
+    #[test]
+    fn a_requester_cannot_search_a_renamed_secret() {
+        let with = |name: &str| json!({"spec": {"env": [{"name": name, "value": "Hn5cW8yQe3Ks"}]}});
+        let guess = Secrets::of([&Value::Null, &json!({"password": "Hn5cW8"})]);
+        assert!(!hides_copies(Some(&with("DB_PASSWORD")), &with("FOO"), &guess));
+        assert!(hides_copies(None, &with("FOO"), &guess));
     }
 
     #[test]

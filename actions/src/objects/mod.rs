@@ -37,8 +37,8 @@ pub(crate) use containers::{
 };
 pub use diff::diff;
 pub(crate) use diff::{
-    configured, diff_new, diff_removed, diff_with_copies, diff_without_replicas, hides_command, image_change,
-    to_approve, without_replicas,
+    configured, diff_new, diff_removed, diff_with_copies, diff_without_replicas, hides_command, hides_copies,
+    image_change, to_approve, without_replicas,
 };
 pub(crate) use events::{cluster_event, event_time, event_times, events_about, warnings_about};
 pub(crate) use ledger::Quantity;

@@ -106,15 +106,6 @@ impl Secrets {
         missing.into_iter().filter(|(_, count)| *count > 0).map(|(copy, _)| copy).take(MAX_EXAMINED).collect()
     }
 
-    /// Returns true if an object has a copy of a secret that no name or format marks as secret.
-    pub fn are_copied_into(&self, object: &Value) -> bool {
-        let (mut object, mut found) = (object.clone(), false);
-        free_texts(&mut object, &mut |text| found |= self.are_cut_in(text));
-        mask_with(&mut object, &mut |_| HIDDEN.into());
-        free_texts(&mut object, &mut |text| found |= self.are_in(text));
-        found
-    }
-
     /// Returns the copies of secrets that a diff of this object would show, for example in names.
     pub fn visible_in(&self, object: &Value) -> BTreeSet<String> {
         let mut object = object.clone();
@@ -342,7 +333,7 @@ mod tests {
                 let url = format!("postgres://app:{password}@db/?u=db://a:{marker}@h");
                 let object = json!({"kind": "ConfigMap", "data": {"url": url}});
                 let diff = super::super::masked_diff::compare(None, Some(&object), &secrets);
-                (secrets.hide(&url), secrets.are_copied_into(&object), diff)
+                (secrets.hide(&url), crate::objects::hides_copies(None, &object, &secrets), diff)
             });
             assert_eq!(right, wrong, "{guess}");
             assert!(!format!("{right:?}").contains("rdfish"), "{right:?}");

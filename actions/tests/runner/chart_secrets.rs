@@ -128,6 +128,36 @@ async fn an_error_of_a_chart_quotes_no_stored_secret() {
 }
 
 #[tokio::test]
+async fn a_requester_cannot_uncover_a_stored_secret_in_an_error_of_the_cluster() {
+    let Some(helm) = Helm::new("chart_secrets_overlap").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let text = json!({"type": "string", "pattern": "^[^X]*$"});
+    let spec = json!({"type": "object", "properties": {"login": text, "token": text}});
+    let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
+    helm.env.practice.apply(json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "apps.example.org"},
+        "spec": {
+            "group": "example.org", "scope": "Namespaced", "names": {"plural": "apps", "kind": "App"},
+            "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+        },
+    }));
+    let app = r#"
+apiVersion: example.org/v1
+kind: App
+metadata: {name: web}
+spec: {login: "app:{{ .Values.password }}@{{ .Values.image }}", token: "{{ .Values.token }}"}
+"#;
+    serve(&helm, app).await(false);
+    install(&helm, "{password: sw0rdfish, image: db}").await;
+    for guess in ["h@db-1", "i@db-1", "app:sw", "app:no"] {
+        let values = format!("{{image: db-1/X, token: '{guess}'}}");
+        let why = refused(upgrade(&helm.env, "repo/web", &values).await);
+        assert!(why.contains(r#""app:(hidden)@db-1/X""#), "{guess}: {why}");
+    }
+}
+
+#[tokio::test]
 async fn a_chart_gets_no_values_of_a_revision_that_petrel_has_not_checked() {
     let Some(helm) = Helm::new("chart_secrets_labels").await else { return };
     let _runner = helm.env.runner("w1").await;
