@@ -115,7 +115,7 @@ impl Faults {
     pub fn spare_reads(&self, on: bool) {
         self.spare_reads.store(on, SeqCst);
     }
-    /// Limits failing, late and hanging calls to paths that end with this text.
+    /// Limits failing, denied, late and hanging calls to paths that end with this text.
     pub fn fail_only(&self, path: &str) {
         *self.failing_path.lock().unwrap() = path.into();
     }
@@ -228,8 +228,8 @@ impl Faults {
     fn can_fail(&self, path: &str) -> bool {
         path.ends_with(&*self.failing_path.lock().unwrap())
     }
-    pub(crate) fn denial_code(&self) -> Option<u16> {
-        Some(self.deny_writes.load(SeqCst)).filter(|code| *code != 0)
+    pub(crate) fn denial_code(&self, path: &str) -> Option<u16> {
+        Some(self.deny_writes.load(SeqCst)).filter(|code| *code != 0 && self.can_fail(path))
     }
     pub(crate) fn take_dropped_answer(&self) -> bool {
         take_one(&self.drop_answers)

@@ -9,7 +9,7 @@ use crate::routes::{self, Answer, Call};
 use crate::service_account;
 use bytes::Bytes;
 use futures::StreamExt;
-use http::{HeaderMap, Request, Response, header};
+use http::{HeaderMap, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full, Limited, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
@@ -130,12 +130,14 @@ async fn handle(cluster: Arc<Cluster>, mut request: Request<Incoming>) -> io::Re
         Some("healthz" | "livez" | "readyz") => return Ok(answer(Answer::Text("ok".into()))),
         _ => {}
     }
-    let is_read = parts.method.is_safe() || parts.uri.query().is_some_and(|query| query.contains("dryRun="));
+    let is_dry_run = parts.uri.query().is_some_and(|query| query.contains("dryRun="))
+        || parts.method == Method::DELETE && String::from_utf8_lossy(&body).contains("dryRun");
+    let is_read = parts.method.is_safe() || is_dry_run;
     let delay = if is_read { None } else { cluster.faults.take_late_write(parts.uri.path()) };
     if let (Fate::Fail(code), None) = (cluster.faults.meet(parts.uri.path(), is_read).await, delay) {
         return Ok(refusal(&Failure::fault(code)));
     }
-    if let Some(code) = cluster.faults.denial_code().filter(|_| !parts.method.is_safe()) {
+    if let Some(code) = cluster.faults.denial_code(parts.uri.path()).filter(|_| !parts.method.is_safe()) {
         let message = r#"admission webhook "gate.example.com" denied the request: not now"#.into();
         return Ok(refusal(&Failure { message, ..Failure::fault(code) }));
     }

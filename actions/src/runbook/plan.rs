@@ -15,7 +15,9 @@ use crate::cluster::{ClusterError, Verb};
 use crate::objects::text;
 use crate::shorten::truncate_chars;
 use futures::future::BoxFuture;
-use ledger::{BlastRadius, Condition, Flow, Formula, ObjectRef, Plan, Risk, Step, Target, UndoWhen, Verify};
+use ledger::{
+    BlastRadius, Condition, Flow, Formula, ObjectRef, Plan, Read, Risk, Step, Target, UndoWhen, Verify,
+};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +33,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         scope: VariableScope::new(context),
         expected: BTreeMap::new(),
         can_dry_run: true,
+        has_changes: false,
         is_cleanup: false,
         blast: BlastRadius::default(),
         risk: runbook.risk,
@@ -110,9 +113,11 @@ pub struct Planner<'a> {
     /// The expected state of objects after the steps planned so far, by references without uid.
     pub expected: BTreeMap<ObjectRef, ExpectedObject>,
     /// True if the API server can test the next change with a dry run.
-    /// After a wait, the state of the cluster is unknown.
+    /// After most waits, the state of the cluster is unknown.
     /// In a `for each`, only the changes of the first item are tested.
     pub can_dry_run: bool,
+    /// True if a step that is already planned changes something.
+    has_changes: bool,
     /// True in an `on stop` block. Its steps can follow any earlier step, so their objects can
     /// differ from `expected`.
     pub is_cleanup: bool,
@@ -252,6 +257,7 @@ impl Planner<'_> {
                         planned.extend(self.call(name, arguments, binds.as_deref()).await?);
                     }
                 }
+                self.has_changes = self.has_changes || planned.iter().any(|one| one.step.is_change());
                 if planned.len() > MAX_STEPS {
                     let why =
                         format!("the plan would have more than {MAX_STEPS} steps; choose fewer objects");
@@ -274,9 +280,12 @@ impl Planner<'_> {
             fails: self.fold_optional(fails).await?,
             show: self.fold_optional(show).await?,
         };
-        let within_s = self.seconds(time).await?;
-        self.can_dry_run = false;
-        Ok(PlannedStep::new(wait_step(condition, within_s)))
+        let step = wait_step(condition, self.seconds(time).await?);
+        // Before the first change, a wait for a service is a check. It expects no other objects.
+        let reads = step.reads();
+        let is_check = !reads.is_empty() && reads.iter().all(|read| matches!(read, Read::Get(_)));
+        self.can_dry_run &= is_check && !self.has_changes;
+        Ok(PlannedStep::new(step))
     }
 
     async fn plan_approve(

@@ -94,6 +94,24 @@ fn asking_about_a_failed_step() {
 }
 
 #[test]
+fn people_are_warned_if_a_run_fails_between_the_deletions_of_a_claim_and_its_pod() {
+    let warns = |kinds: &[&str]| {
+        let deletion = |kind: &&str| ledger::Step::Delete {
+            object: ledger::ObjectRef::new("v1", *kind, Some("shop"), "db-0"),
+            grace_period_seconds: None,
+        };
+        let plan =
+            ledger::Plan { steps: kinds.iter().map(deletion).collect(), ..ledger::testing::plan("db") };
+        let mut view = with_failed_second_step();
+        view.request.plan.steps = ledger::testing::masked_plan(&plan).plan.steps;
+        shown(view).contains("db-0 will lose its disk")
+    };
+    let claim = "PersistentVolumeClaim";
+    assert!(warns(&[claim, "Pod"]) && warns(&["Job", claim, "Pod"]));
+    assert!(!warns(&["Job", "Job", claim, "Pod"]) && !warns(&["Pod", claim]));
+}
+
+#[test]
 fn people_are_warned_before_they_skip_a_step_that_later_changes_may_rely_on() {
     let mut view = with_failed_second_step();
     view.request.plan.steps.extend_from_within(..1);

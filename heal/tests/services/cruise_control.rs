@@ -240,13 +240,22 @@ async fn a_rebuilt_broker_gets_a_new_disk_and_nothing_starts_while_copies_are_mi
 }
 
 #[tokio::test]
+async fn a_rebuild_does_not_begin_if_the_cluster_would_refuse_to_delete_the_pod() {
+    let (env, _) = environment("cc_protected", &[]).await;
+    env.assert_refused_if_protected("kafka-1", "cruise-control-rebuild-broker pod/kafka-1").await;
+}
+
+#[tokio::test]
 async fn a_rebuild_that_stops_halfway_warns_and_can_be_repeated() {
     let (env, _) = environment("cc_halfway", &[]).await;
     // A real cluster adds this finalizer, and removes it when no pod uses the claim.
     let mut claim = env.get("PersistentVolumeClaim", "data-kafka-1");
     claim["metadata"]["finalizers"] = json!(["kubernetes.io/pvc-protection"]);
     env.practice.apply(claim);
-    env.refuse_writes_to_pod("kafka-1");
+    let faults = env.practice.faults();
+    faults.spare_reads(true);
+    faults.fail_only("/pods/kafka-1");
+    faults.fail_share(1.0, 422);
     let id = env.ask("cruise-control-rebuild-broker pod/kafka-1").await.unwrap();
     env.until(id, |view| view.steps.iter().any(|step| step.state == ledger::StepState::Failed)).await;
     env.ledger.cancel(id, &"console:ann".parse().unwrap(), None, None, jiff::Timestamp::now()).await.unwrap();

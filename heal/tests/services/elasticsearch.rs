@@ -153,9 +153,7 @@ async fn a_rebuilt_node_gets_a_new_disk_and_nothing_starts_while_copies_are_miss
 #[tokio::test]
 async fn a_rebuild_does_not_begin_if_the_cluster_would_refuse_to_delete_the_pod() {
     let (env, _) = environment("es_protected", Elasticsearch::default()).await;
-    env.refuse_writes_to_pod("es-1");
-    let refused = env.ask("elasticsearch-rebuild-pod pod/es-1").await.unwrap_err();
-    assert!(refused.contains("rejected this as invalid"), "{refused}");
+    env.assert_refused_if_protected("es-1", "elasticsearch-rebuild-pod pod/es-1").await;
 }
 
 #[tokio::test]

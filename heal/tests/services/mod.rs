@@ -197,11 +197,12 @@ impl Environment {
         }));
     }
 
-    fn refuse_writes_to_pod(&self, name: &str) {
-        let faults = self.practice.faults();
-        faults.spare_reads(true);
-        faults.fail_only(&format!("/pods/{name}"));
-        faults.fail_share(1.0, 422);
+    /// Asserts that a command gets no plan while an admission webhook protects this pod.
+    async fn assert_refused_if_protected(&self, pod: &str, line: &str) {
+        self.practice.faults().fail_only(&format!("/pods/{pod}"));
+        self.practice.faults().deny_writes(403);
+        let refused = self.ask(line).await.expect_err("a refusal");
+        assert!(refused.contains("denied the request"), "{refused}");
     }
 
     fn uid(&self, kind: &str, name: &str) -> Value {

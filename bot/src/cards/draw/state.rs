@@ -289,14 +289,27 @@ fn skip_warning(plan: &MaskedPlan, failed: u32) -> &'static str {
     }
 }
 
+/// Warns if a run has failed between the deletion of a claim and that of its pod.
+fn disk_warning(plan: &MaskedPlan, failed: u32) -> Option<String> {
+    let deleted = |at: u32, kind: &str| match plan.steps.get(at as usize)?.for_display() {
+        Step::Delete { object, .. } if object.kind == kind => Some(&object.name),
+        _ => None,
+    };
+    (failed.saturating_sub(1)..=failed).find_map(|at| {
+        let (claim, pod) = (deleted(at, "PersistentVolumeClaim")?, deleted(at + 1, "Pod")?);
+        Some(format!("\nDecide soon: if the claim {claim} is Terminating, {pod} will lose its disk at its next restart."))
+    })
+}
+
 /// Describes the decision that a started run needs. The buttons of the card are the possible
 /// answers.
 fn question_text(request: &Request, asked: &RunQuestion) -> String {
     match &asked.asks {
         QuestionKind::Failure { why } => {
             let (number, why) = (asked.step + 1, why.trim_end_matches('.'));
-            let warning = skip_warning(&request.plan, asked.step);
-            format!("Step {number} failed: {why}. How should the run continue?{warning}")
+            let disk = disk_warning(&request.plan, asked.step).unwrap_or_default();
+            let skip = skip_warning(&request.plan, asked.step);
+            format!("Step {number} failed: {why}. How should the run continue?{disk}{skip}")
         }
         QuestionKind::Denied { why } => {
             format!(
