@@ -183,14 +183,22 @@ fn pattern(values: &Value) -> CopyFinder {
     CopyFinder::new(texts)
 }
 
-/// Returns what the standard masking leaves of a secret: alone, after its name, and in a URL. For
-/// example, it leaves `(hidden) two` of `password=one two`.
+/// Returns what the standard masking leaves of a secret: alone, after its name, in a URL, and in a
+/// connection string. For example, it leaves `(hidden) two` of `password=one two`.
 fn remains_of(secret: &str) -> impl Iterator<Item = String> {
     let is_one_word = secret.chars().all(|one| one.is_ascii_alphanumeric());
     let places = if is_one_word {
         &[][..]
     } else {
-        &[("", ""), ("password=", ""), ("password=\"", "\""), ("password='", "'"), ("db://app:", "@db")]
+        &[
+            ("", ""),
+            ("password=", ""),
+            ("password=\"", "\""),
+            ("password='", "'"),
+            ("db://app:", "@db"),
+            ("Server=db;Password=", ";Port=1"),
+            ("db://db?password=", "&port=1"),
+        ]
     };
     let remains = places.iter().filter_map(move |(before, after)| {
         let masked = redact(&format!("{before}{secret}{after}"));
@@ -306,6 +314,17 @@ mod tests {
             let secrets = Secrets::of(values);
             assert!(secrets.remain_in(&redact(text)));
             assert_eq!(secrets.hide(text), "cannot parse postgres://app:(hidden)@db");
+        }
+    }
+
+    #[test]
+    fn a_password_with_a_separator_is_hidden_whole_in_a_connection_string() {
+        for password in ["Aa1;Zq7rT2mX", "Aa1&Zq7rT2mX", "Aa1,Zq7rT2mX", "Aa1#Zq7rT2mX"] {
+            let secrets = Secrets::of([&Value::Null, &json!({ "password": password })]);
+            for place in ["Host=db;Pwd=$;X=1", "mysql://db/shop?password=$&x=1", "user=app,password=$,x=1"] {
+                let shown = secrets.hide(&place.replace('$', password));
+                assert!(!shown.contains("Zq7"), "{shown}");
+            }
         }
     }
 
