@@ -23,7 +23,7 @@ const DEFINITION: Definition = Definition {
     risk: Risk::Medium,
     rights: &[
         (&[Get, Delete], &[PODS]),
-        (&[List], &[PODS, REPLICA_SETS, DISRUPTION_BUDGETS, QUOTAS]),
+        (&[List], &[PODS, REPLICA_SETS, DISRUPTION_BUDGETS, QUOTAS, LIMIT_RANGES]),
         (&[Get], &[DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, REPLICA_SETS, JOBS]),
     ],
 };

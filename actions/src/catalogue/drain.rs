@@ -31,7 +31,7 @@ const DEFINITION: Definition = Definition {
     risk: Risk::High,
     rights: &[
         (&[Get, List, Patch], &[NODES]),
-        (&[List], &[PODS, DISRUPTION_BUDGETS, QUOTAS]),
+        (&[List], &[PODS, DISRUPTION_BUDGETS, QUOTAS, LIMIT_RANGES]),
         (&[Create], &[POD_EVICTIONS]),
     ],
 };

@@ -5,7 +5,7 @@
 use super::hpa::{SCALABLE, conditions, dry_run};
 use super::prelude::*;
 use crate::autoscaler::{self, FLOORS, Floors};
-use crate::cluster::{LIMIT_RANGES, NODE_METRICS, NODES};
+use crate::cluster::{NODE_METRICS, NODES};
 use crate::objects::diff;
 use ledger::PodChange;
 

@@ -6,7 +6,7 @@ use super::{growth, loss, prelude::*};
 use crate::autoscaler::{
     self, ExplainedProposal, FLOORS, Floors, PREVIOUS, ProposalOptions, RESOURCE, compute_proposal,
 };
-use crate::cluster::{ClusterError, LIMIT_RANGES, NODE_METRICS, NODES, WriteMode};
+use crate::cluster::{ClusterError, NODE_METRICS, NODES, WriteMode};
 use crate::objects::{diff, diff_new, diff_removed, text};
 use forecast::capacity::hpa::{Proposal, ReasonToKeep};
 use forecast::capacity::replay::Autoscaler;

@@ -24,7 +24,10 @@ const RESUME: Definition = Definition {
     targets: Targets { kinds: &["Deployment"], refusal: "cannot be paused or resumed", many: false },
     parameters: &[],
     example: "resume deploy/checkout -n shop -c prod-eu --why \"fixed\"",
-    rights: &[(&[Get, Patch], &[DEPLOYMENTS]), (&[List], &[PODS, REPLICA_SETS, DISRUPTION_BUDGETS, QUOTAS])],
+    rights: &[
+        (&[Get, Patch], &[DEPLOYMENTS]),
+        (&[List], &[PODS, REPLICA_SETS, DISRUPTION_BUDGETS, QUOTAS, LIMIT_RANGES]),
+    ],
     ..PAUSE
 };
 

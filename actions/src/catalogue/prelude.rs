@@ -9,7 +9,8 @@ pub(super) use super::workload::{LiveTarget, ROLLOUT, pods};
 pub(super) use crate::argument::ArgumentError;
 pub(super) use crate::cluster::Verb::{Create, Delete, Get, List, Patch};
 pub(super) use crate::cluster::{
-    AUTOSCALERS, DAEMON_SETS, DEPLOYMENTS, DISRUPTION_BUDGETS, PODS, QUOTAS, REPLICA_SETS, STATEFUL_SETS,
+    AUTOSCALERS, DAEMON_SETS, DEPLOYMENTS, DISRUPTION_BUDGETS, LIMIT_RANGES, PODS, QUOTAS, REPLICA_SETS,
+    STATEFUL_SETS,
 };
 pub(super) use crate::objects::{KindAndName, WORKLOADS};
 pub(super) use futures::future::BoxFuture;

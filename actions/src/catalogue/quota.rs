@@ -1,8 +1,8 @@
-//! Warns if a ResourceQuota has no room for new pods, or if a LimitRange refuses them.
+//! Warns if a ResourceQuota or a LimitRange refuses new pods.
 //! The warnings are notes, which the digest of a plan ignores. So usage can change after approval.
 
 use super::limit_range;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
 use crate::objects::{amount, limits, requests, share_of, text};
 use ledger::BlastRadius;
@@ -13,7 +13,7 @@ const MAX_OBJECTS: u32 = 100;
 /// Maximum number of quotas that are read in a whole cluster.
 const MAX_IN_CLUSTER: u32 = 10_000;
 
-/// Adds a note for each quota that has no room for `added` more pods of a workload.
+/// Adds a note for each quota that refuses `added` more pods of a workload.
 pub async fn warn_of_more(
     cluster: &Cluster,
     workload: &Value,
@@ -23,6 +23,64 @@ pub async fn warn_of_more(
 ) {
     let quotas = list(cluster, "ResourceQuota", workload, blast).await;
     blast.notes.extend(quotas.iter().filter_map(|quota| shortage(quota, pod_spec, added)));
+    warn_of_missing_amount(cluster, &quotas, workload, pod_spec, blast).await;
+}
+
+/// Adds a note if a quota demands a request or limit that new pods lack. The warning is not
+/// serious, because a webhook may add what a template lacks.
+async fn warn_of_missing_amount(
+    cluster: &Cluster,
+    quotas: &[Value],
+    workload: &Value,
+    pod_spec: &Value,
+    blast: &mut BlastRadius,
+) {
+    let note = missing_amount_warning(cluster, quotas, workload, pod_spec, blast).await;
+    blast.notes.extend(note.filter(|note| !blast.notes.contains(note)));
+}
+
+async fn missing_amount_warning(
+    cluster: &Cluster,
+    quotas: &[Value],
+    workload: &Value,
+    pod_spec: &Value,
+    blast: &mut BlastRadius,
+) -> Option<String> {
+    // Read the LimitRanges only if their defaults matter.
+    quotas.iter().find_map(|quota| missing_amount(quota, &[], pod_spec))?;
+    let ranges = list(cluster, "LimitRange", workload, blast).await;
+    quotas.iter().find_map(|quota| missing_amount(quota, &ranges, pod_spec))
+}
+
+/// Returns a warning if a quota limits CPU or memory that a container does not set, and that no
+/// LimitRange has a default for. Kubernetes refuses such a pod, however much room the quota has.
+fn missing_amount(quota: &Value, ranges: &[Value], pod_spec: &Value) -> Option<String> {
+    // Kubernetes does not check the containers of a pod that has resources of its own.
+    if has_scopes(quota) || pod_spec["resources"].as_object().is_some_and(|own| !own.is_empty()) {
+        return None;
+    }
+    let all_bounds = || {
+        let all = ranges.iter().flat_map(|range| items(&range["spec"]["limits"]));
+        all.filter(|bounds| bounds["type"] == "Container")
+    };
+    quota["spec"]["hard"].as_object()?.keys().find_map(|name| {
+        // A limit also serves as the request.
+        let (fields, defaults, resource): (&[&str], &[&str], _) =
+            match name.split_once('.').unwrap_or(("requests", name)) {
+                ("requests", one @ ("cpu" | "memory")) => {
+                    (&["requests", "limits"], &["defaultRequest", "default"], one)
+                }
+                ("limits", one @ ("cpu" | "memory")) => (&["limits"], &["default"], one),
+                _ => return None,
+            };
+        let lacks = |parent: &Value, fields: &[&str]| fields.iter().all(|field| parent[field][resource].is_null());
+        let mut containers = items(&pod_spec["containers"]).chain(items(&pod_spec["initContainers"]));
+        let container = containers.find(|one| lacks(&one["resources"], fields))?;
+        let (quota, container) = (text(quota, "/metadata/name"), text(container, "/name"));
+        all_bounds().all(|bounds| lacks(bounds, defaults)).then(|| {
+            format!("quota {quota} demands {name}, which container {container} lacks, so Kubernetes may refuse new pods")
+        })
+    })
 }
 
 /// Returns true if a LimitRange has a default for a request that a workload's container lacks.
@@ -39,29 +97,48 @@ pub async fn may_get_default_requests(cluster: &Cluster, workload: &Value, blast
     })
 }
 
-/// Returns a warning for each quota that is already exceeded, and so refuses to replace a pod.
+/// Returns warnings about the quotas that refuse to replace a pod.
 pub async fn replacement_warnings(cluster: &Cluster, pod: &Value, blast: &mut BlastRadius) -> Vec<String> {
     let quotas = list(cluster, "ResourceQuota", pod, blast).await;
-    quotas.iter().filter_map(|quota| replacement_warning(quota, &pod["spec"])).collect()
+    let missing = missing_amount_warning(cluster, &quotas, pod, &pod["spec"], blast).await;
+    quotas.iter().filter_map(|quota| replacement_warning(quota, &pod["spec"])).chain(missing).collect()
 }
 
-/// Warns if a quota is exceeded in the namespace of any of these pods. Names neither, because some
-/// readers of the request may not see all namespaces (G13).
+/// Warns if a quota refuses to replace any of these pods. Names neither, because some readers of
+/// the request may not see all namespaces (G13).
 pub async fn warn_of_evictions(cluster: &Cluster, pods: &[Value], blast: &mut BlastRadius) {
-    let refuses = |quota: &Value| {
-        let mut own =
-            pods.iter().filter(|pod| pod["metadata"]["namespace"] == quota["metadata"]["namespace"]);
-        own.any(|pod| replacement_warning(quota, &pod["spec"]).is_some())
-    };
-    match cluster.list("v1", "ResourceQuota", None, None, None, MAX_IN_CLUSTER).await {
-        Ok(quotas) if quotas.iter().any(refuses) => {
-            blast.add_serious_warning("a quota is exceeded, so Kubernetes may not replace some pods".into());
+    match eviction_problem(cluster, pods).await {
+        Ok(Some(problem)) => {
+            blast.add_serious_warning(format!("{problem}, so Kubernetes may not replace some pods"));
         }
-        Ok(_) => {}
+        Ok(None) => {}
         Err(error) => {
             blast.notes.push(format!("it is unknown whether a ResourceQuota refuses new pods: {error}"))
         }
     }
+}
+
+async fn eviction_problem(cluster: &Cluster, pods: &[Value]) -> Result<Option<&'static str>, ClusterError> {
+    let list = |kind| cluster.list("v1", kind, None, None, None, MAX_IN_CLUSTER);
+    let is_beside =
+        |one: &Value, quota: &Value| one["metadata"]["namespace"] == quota["metadata"]["namespace"];
+    let quotas = list("ResourceQuota").await?;
+    let pairs = || {
+        quotas.iter().flat_map(|quota| {
+            pods.iter().filter(|pod| is_beside(pod, quota)).map(move |pod| (quota, &pod["spec"]))
+        })
+    };
+    if pairs().any(|(quota, spec)| replacement_warning(quota, spec).is_some()) {
+        return Ok(Some("a quota is exceeded"));
+    }
+    let lacking: Vec<_> =
+        pairs().filter(|(quota, spec)| missing_amount(quota, &[], spec).is_some()).collect();
+    let ranges = if lacking.is_empty() { Vec::new() } else { list("LimitRange").await? };
+    let is_refused = lacking.into_iter().any(|(quota, spec)| {
+        let own: Vec<Value> = ranges.iter().filter(|range| is_beside(range, quota)).cloned().collect();
+        missing_amount(quota, &own, spec).is_some()
+    });
+    Ok(is_refused.then_some("a quota demands requests or limits that are missing"))
 }
 
 /// Returns a warning if a resource that the pod uses is above its limit in the quota.
@@ -113,14 +190,16 @@ pub async fn warn_of_limit_ranges(cluster: &Cluster, workload: &Value, blast: &m
     }
 }
 
-/// Warns of each quota that is exceeded, or has no room for the surge pods of a rollout.
+/// Warns of each quota that refuses the new pods of a rollout, or has no room for its surge pods.
 /// `workload` is the object after the change. `blast` counts the pods that the rollout replaces.
 pub async fn warn_of_surge(cluster: &Cluster, workload: &Value, blast: &mut BlastRadius) {
     if blast.pods == 0 {
         return;
     }
     let (added, pod_spec) = (surge(workload, blast.pods), &workload["spec"]["template"]["spec"]);
-    for quota in list(cluster, "ResourceQuota", workload, blast).await {
+    let quotas = list(cluster, "ResourceQuota", workload, blast).await;
+    warn_of_missing_amount(cluster, &quotas, workload, pod_spec, blast).await;
+    for quota in quotas {
         if let Some(warning) = replacement_warning(&quota, pod_spec) {
             blast.add_serious_warning(warning);
         } else if let Some(note) = shortage(&quota, pod_spec, added) {
@@ -217,6 +296,27 @@ mod tests {
             assert_eq!(shortage(&quota, &pod, 2), room.map(note));
             quota["spec"]["scopes"] = json!(["BestEffort"]);
             assert_eq!(shortage(&quota, &pod, 2), None);
+        }
+    }
+
+    #[test]
+    fn a_quota_demands_the_amounts_that_it_limits_from_every_container() {
+        let (requests, limits) = (json!({"requests": {"cpu": "1"}}), json!({"limits": {"cpu": "1"}}));
+        for (name, resources, bounds, is_missing) in [
+            ("limits.cpu", &requests, json!({}), true),
+            ("limits.cpu", &requests, json!({"type": "Container", "defaultRequest": {"cpu": "1"}}), true),
+            ("limits.cpu", &requests, json!({"type": "Container", "default": {"cpu": "1"}}), false),
+            ("limits.cpu", &limits, json!({}), false),
+            ("requests.cpu", &limits, json!({}), false),
+            ("memory", &limits, json!({}), true),
+            ("requests.nvidia.com/gpu", &limits, json!({}), false),
+        ] {
+            let quota = json!({"spec": {"hard": {name: "9"}}});
+            let ranges = [json!({"spec": {"limits": [bounds]}})];
+            let mut pod = json!({"initContainers": [{"resources": resources}]});
+            assert_eq!(missing_amount(&quota, &ranges, &pod).is_some(), is_missing, "{name} {bounds}");
+            pod["resources"] = limits.clone();
+            assert_eq!(missing_amount(&quota, &ranges, &pod), None);
         }
     }
 

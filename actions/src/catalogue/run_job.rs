@@ -26,7 +26,7 @@ const DEFINITION: Definition = Definition {
     parameters: &[Parameter::option("unless-running", Kind::Switch, "Do nothing if it is running")],
     example: "run-job cj/nightly-report -n shop -c prod-eu --why \"last night's failed\"",
     risk: Risk::Medium,
-    rights: &[(&[Get], &[CRON_JOBS]), (&[Get, List, Create], &[JOBS])],
+    rights: &[(&[Get], &[CRON_JOBS]), (&[Get, List, Create], &[JOBS]), (&[List], &[QUOTAS, LIMIT_RANGES])],
 };
 
 impl Action for RunJob {
@@ -98,6 +98,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         }
         Err(error) => return Err(error.into()),
     }
+    super::quota::warn_of_more(&subject.cluster, source, &body["spec"]["template"]["spec"], pods, &mut blast)
+        .await;
     let created = subject.cluster.create(&object, &body, WriteMode::DryRun).await?;
     let summary = format!("run {} as Job {name}", subject.kind_and_name());
     Ok(Plan {

@@ -1,7 +1,7 @@
 //! `scale` sets or changes the number of replicas.
 
 use super::{growth, pod_impact::waits_for_deletion, prelude::*, workload::budgets};
-use crate::cluster::{ClusterError, LIMIT_RANGES, NODES};
+use crate::cluster::{ClusterError, NODES};
 use crate::json::{has_condition, items};
 use crate::objects::{container_statuses, in_trouble, is_lost};
 use futures::{

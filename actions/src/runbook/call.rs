@@ -75,24 +75,7 @@ impl Planner<'_> {
             ("create", [(None, Formula::Value(Value::String(kind))), (None, body)]) => {
                 self.create(kind, body, binds).await.map(|one| vec![one])
             }
-            ("delete", [(None, object)]) => {
-                let (seen, object) = self.scope.object(object).await?;
-                let is_new = self.expected.get(&object).is_some_and(|expected| expected.is_new);
-                if object.uid.is_none() && !is_new {
-                    return Err(PlanError::NotFound(format!(
-                        "{} {} does not exist",
-                        object.kind, object.name
-                    )));
-                }
-                // Skip the dry run if an earlier step may remove what protects the object.
-                let key = ObjectRef { uid: None, ..object.clone() };
-                if self.can_dry_run && !self.expected.contains_key(&key) {
-                    self.scope.context.cluster.delete(&object, None, WriteMode::DryRun).await?;
-                }
-                self.count_all(&object, &seen).await?;
-                loss::warn(&object, &seen, &Value::Null, &mut self.blast);
-                Ok(vec![PlannedStep::new(Step::Delete { object, grace_period_seconds: None })])
-            }
+            ("delete", [(None, object)]) => self.delete(object).await.map(|one| vec![one]),
             ("exec", [(None, pod), (None, command), rest @ ..]) => {
                 self.exec(pod, command, rest).await.map(|one| vec![one])
             }

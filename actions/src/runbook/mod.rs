@@ -17,6 +17,7 @@
 mod affected;
 mod call;
 mod change;
+mod delete;
 mod each;
 mod impact;
 mod load;

@@ -4,7 +4,7 @@ use super::{Precondition, Runbook, Statement};
 use crate::catalogue::built_in;
 use crate::cluster::Verb::{Create, Delete, Get, List, Patch};
 use crate::cluster::{BuiltInKind, KINDS, POD_EXEC, RbacResource, Right, Verb};
-use crate::cluster::{CONTROLLER_REVISIONS, PODS, REPLICA_SETS};
+use crate::cluster::{CONTROLLER_REVISIONS, LIMIT_RANGES, PODS, QUOTAS, REPLICA_SETS};
 use crate::objects::{WORKLOADS, can_adopt};
 use kube::core::{ApiResource, GroupVersionKind};
 use ledger::Formula;
@@ -191,6 +191,10 @@ impl RunbookRights {
             ("delete", [object, ..]) => {
                 if let Some(kind) = self.kind_of(object) {
                     self.add(&kind, &[Get, Delete]);
+                    if kind == "Pod" {
+                        self.rights
+                            .extend([QUOTAS, LIMIT_RANGES].map(|resource| Right { resource, verb: List }));
+                    }
                 }
             }
             // `Needed::by` adds the permissions for commands on a node's operating system.

@@ -165,6 +165,26 @@ async fn a_drain_and_a_rollout_without_surge_pods_warn_of_an_exceeded_quota() {
 }
 
 #[tokio::test]
+async fn plans_warn_if_a_quota_demands_a_limit_that_the_pods_lack() {
+    let environment = Environment::shop().await;
+    let delete = format!("delete-pod pod/{}", environment.pods("checkout").await[0]);
+    let lines = ["scale deploy/checkout 4", "restart sts/db", "drain node/node-1 --force", &delete];
+    let assert_warning = async |is_expected: bool| {
+        for line in lines.into_iter().chain(["run-job cj/nightly-report"]) {
+            let notes = environment.plan(line).await.unwrap().blast.notes;
+            assert_eq!(notes.concat().contains(" demands "), is_expected, "{line}: {notes:?}");
+        }
+    };
+    let metadata = json!({"name": "team", "namespace": "shop"});
+    environment.practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata,
+        "spec": {"hard": {"limits.cpu": "900"}}}));
+    assert_warning(true).await;
+    environment.practice.apply(json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata,
+        "spec": {"limits": [{"type": "Container", "default": {"cpu": "1"}}]}}));
+    assert_warning(false).await;
+}
+
+#[tokio::test]
 async fn a_plan_warns_if_a_webhook_changes_more_pods_than_the_action() {
     let environment = Environment::shop().await;
     environment.practice.mutate_writes(|object| {

@@ -84,12 +84,14 @@ fn the_rights_of_a_runbook_follow_from_the_kinds_in_its_file() {
     assert_eq!(
         rights,
         [
+            "list limitranges",
             "get pods",
             "list pods",
             "patch pods",
             "get pods/exec",
             "create pods/exec",
             "patch pods/resize",
+            "list resourcequotas",
             "get deployments.apps",
             "get cronjobs.batch",
             "get jobs.batch",

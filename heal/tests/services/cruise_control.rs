@@ -246,6 +246,16 @@ async fn a_rebuild_does_not_begin_if_the_cluster_would_refuse_to_delete_the_pod(
 }
 
 #[tokio::test]
+async fn people_are_warned_if_a_quota_would_refuse_a_restarted_broker() {
+    let (env, _) = environment("cc_quota", &[]).await;
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota",
+        "metadata": {"name": "team", "namespace": "default"}, "spec": {"hard": {"limits.cpu": "900"}}}));
+    let id = env.ask("cruise-control-rebuild-broker pod/kafka-1").await.unwrap();
+    let blast = env.until(id, |_| true).await.request.plan.blast.clone();
+    assert!(blast.serious_warnings.concat().contains("quota team demands limits.cpu"), "{blast:?}");
+}
+
+#[tokio::test]
 async fn a_rebuild_that_stops_halfway_warns_and_can_be_repeated() {
     let (env, _) = environment("cc_halfway", &[]).await;
     // A real cluster adds this finalizer, and removes it when no pod uses the claim.

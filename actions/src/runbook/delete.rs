@@ -1,0 +1,33 @@
+//! Plans the step `delete` of a runbook.
+
+use super::plan::Planner;
+use super::planned::PlannedStep;
+use crate::catalogue::{PlanError, Result, loss, replacement_warnings};
+use crate::cluster::WriteMode;
+use crate::objects::{controller, is_live};
+use ledger::{Formula, ObjectRef, Risk, Step};
+
+impl Planner<'_> {
+    pub(super) async fn delete(&mut self, object: &Formula) -> Result<PlannedStep> {
+        let cluster = self.scope.context.cluster;
+        let (seen, object) = self.scope.object(object).await?;
+        let is_new = self.expected.get(&object).is_some_and(|expected| expected.is_new);
+        if object.uid.is_none() && !is_new {
+            return Err(PlanError::NotFound(format!("{} {} does not exist", object.kind, object.name)));
+        }
+        // Skip the dry run if an earlier step may remove what protects the object.
+        let key = ObjectRef { uid: None, ..object.clone() };
+        if self.can_dry_run && !self.expected.contains_key(&key) {
+            cluster.delete(&object, None, WriteMode::DryRun).await?;
+        }
+        self.count_all(&object, &seen).await?;
+        loss::warn(&object, &seen, &serde_json::Value::Null, &mut self.blast);
+        if object.kind == "Pod" && is_live(&seen) && controller(&seen).is_some() {
+            for warning in replacement_warnings(cluster, &seen, &mut self.blast).await {
+                self.blast.add_serious_warning(warning);
+                self.risk = Risk::High;
+            }
+        }
+        Ok(PlannedStep::new(Step::Delete { object, grace_period_seconds: None }))
+    }
+}
