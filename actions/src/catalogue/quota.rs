@@ -5,15 +5,16 @@ use super::limit_range;
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
 use crate::objects::{amount, limits, requests, share_of, text};
-use ledger::BlastRadius;
-use serde_json::Value;
+use ledger::{BlastRadius, ObjectRef};
+use serde_json::{Value, json};
 
 /// Maximum number of objects of one kind that are read in a namespace.
 const MAX_OBJECTS: u32 = 100;
 /// Maximum number of quotas that are read in a whole cluster.
 const MAX_IN_CLUSTER: u32 = 10_000;
 
-/// Adds a note for each quota that refuses `added` more pods of a workload.
+/// Adds a note for each quota that refuses `added` more pods of a workload. `pod_spec` has the size
+/// of such a pod.
 pub async fn warn_of_more(
     cluster: &Cluster,
     workload: &Value,
@@ -22,8 +23,37 @@ pub async fn warn_of_more(
     blast: &mut BlastRadius,
 ) {
     let quotas = list(cluster, "ResourceQuota", workload, blast).await;
-    blast.notes.extend(quotas.iter().filter_map(|quota| shortage(quota, pod_spec, added)));
-    warn_of_missing_amount(cluster, &quotas, workload, pod_spec, blast).await;
+    for note in quotas.iter().filter_map(|quota| shortage(quota, pod_spec, added)) {
+        add_note(note, blast);
+    }
+    warn_of_missing_amount(cluster, &quotas, workload, blast).await;
+}
+
+/// Like [`warn_of_more`], for a new object that creates pods but has no replicas, such as a Job.
+pub async fn warn_of_new_object(cluster: &Cluster, object: &ObjectRef, new: &Value, blast: &mut BlastRadius) {
+    let spec = match object.kind.as_str() {
+        "Pod" => &json!({"template": new}),
+        "CronJob" => &new["spec"]["jobTemplate"]["spec"],
+        "Job" | "DaemonSet" => &new["spec"],
+        _ => return,
+    };
+    let pods = spec["parallelism"].as_f64().map_or(1, |count| count as u32);
+    let workload = json!({"metadata": {"namespace": object.namespace}, "spec": spec});
+    warn_of_more(cluster, &workload, &spec["template"]["spec"], pods, blast).await;
+}
+
+/// Warns if a quota would refuse to bring back the pods that a temporary change removes.
+pub async fn warn_of_return(cluster: &Cluster, workload: &Value, blast: &mut BlastRadius) {
+    let template = json!({"metadata": {"namespace": workload["metadata"]["namespace"]}, "spec": workload["spec"]["template"]["spec"]});
+    for warning in replacement_warnings(cluster, &template, blast).await {
+        blast.notes.push(format!("the removed pods may not return: {warning}"));
+    }
+}
+
+fn add_note(note: String, blast: &mut BlastRadius) {
+    if !blast.notes.contains(&note) {
+        blast.notes.push(note);
+    }
 }
 
 /// Adds a note if a quota demands a request or limit that new pods lack. The warning is not
@@ -32,11 +62,12 @@ async fn warn_of_missing_amount(
     cluster: &Cluster,
     quotas: &[Value],
     workload: &Value,
-    pod_spec: &Value,
     blast: &mut BlastRadius,
 ) {
-    let note = missing_amount_warning(cluster, quotas, workload, pod_spec, blast).await;
-    blast.notes.extend(note.filter(|note| !blast.notes.contains(note)));
+    let template = &workload["spec"]["template"]["spec"];
+    if let Some(note) = missing_amount_warning(cluster, quotas, workload, template, blast).await {
+        add_note(note, blast);
+    }
 }
 
 async fn missing_amount_warning(
@@ -160,10 +191,7 @@ fn has_scopes(quota: &Value) -> bool {
 async fn list(cluster: &Cluster, kind: &str, workload: &Value, blast: &mut BlastRadius) -> Vec<Value> {
     let namespace = workload["metadata"]["namespace"].as_str();
     cluster.list("v1", kind, namespace, None, None, MAX_OBJECTS).await.unwrap_or_else(|error| {
-        let note = format!("it is unknown whether a {kind} refuses new pods: {error}");
-        if !blast.notes.contains(&note) {
-            blast.notes.push(note);
-        }
+        add_note(format!("it is unknown whether a {kind} refuses new pods: {error}"), blast);
         Vec::new()
     })
 }
@@ -198,7 +226,7 @@ pub async fn warn_of_surge(cluster: &Cluster, workload: &Value, blast: &mut Blas
     }
     let (added, pod_spec) = (surge(workload, blast.pods), &workload["spec"]["template"]["spec"]);
     let quotas = list(cluster, "ResourceQuota", workload, blast).await;
-    warn_of_missing_amount(cluster, &quotas, workload, pod_spec, blast).await;
+    warn_of_missing_amount(cluster, &quotas, workload, blast).await;
     for quota in quotas {
         if let Some(warning) = replacement_warning(&quota, pod_spec) {
             blast.add_serious_warning(warning);
@@ -265,7 +293,6 @@ fn describe_shortage(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn a_full_quota_allows_a_replacement_but_an_exceeded_one_does_not() {

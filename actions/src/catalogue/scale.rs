@@ -100,12 +100,15 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let change = json!({"spec": {"replicas": wanted}});
     let dry_run = Draft::new(&subject, PatchKind::Merge, change);
     let impact = impact(&subject, now, wanted, Timestamp::now()).err_into::<PlanError>();
-    let ((blast, risk), draft) = try_join(impact, dry_run).await?;
+    let ((mut blast, risk), draft) = try_join(impact, dry_run).await?;
     if let Some(stored) = draft.after["spec"]["replicas"].as_u64().filter(|count| *count != u64::from(wanted))
     {
         return Err(PlanError::Invalid(format!(
             "an admission webhook or policy of the cluster would set the replicas to {stored} instead of {wanted}"
         )));
+    }
+    if wanted < now && !context.parameters["for_s"].is_null() {
+        super::quota::warn_of_return(&subject.cluster, &subject.object, &mut blast).await;
     }
     let object = subject.reference.clone();
     let replicas = Condition::Replicas { object: object.clone(), count: wanted };

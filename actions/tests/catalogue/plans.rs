@@ -170,7 +170,8 @@ async fn plans_warn_if_a_quota_demands_a_limit_that_the_pods_lack() {
     let delete = format!("delete-pod pod/{}", environment.pods("checkout").await[0]);
     let lines = ["scale deploy/checkout 4", "restart sts/db", "drain node/node-1 --force", &delete];
     let assert_warning = async |is_expected: bool| {
-        for line in lines.into_iter().chain(["run-job cj/nightly-report"]) {
+        for line in lines.into_iter().chain(["run-job cj/nightly-report", "scale deploy/checkout 1 --for 1h"])
+        {
             let notes = environment.plan(line).await.unwrap().blast.notes;
             assert_eq!(notes.concat().contains(" demands "), is_expected, "{line}: {notes:?}");
         }
@@ -182,6 +183,13 @@ async fn plans_warn_if_a_quota_demands_a_limit_that_the_pods_lack() {
     environment.practice.apply(json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata,
         "spec": {"limits": [{"type": "Container", "default": {"cpu": "1"}}]}}));
     assert_warning(false).await;
+
+    // Running pods keep the defaults of a LimitRange that no longer has them.
+    environment.release("Deployment", "checkout", "registry.example/checkout:1.43").await;
+    environment.practice.apply(
+        json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": {"limits": []}}),
+    );
+    assert!(environment.plan(lines[0]).await.unwrap().blast.notes.concat().contains(" demands "));
 }
 
 #[tokio::test]

@@ -325,6 +325,29 @@ async fn people_see_that_an_upgrade_changes_the_order_of_containers() {
 }
 
 #[tokio::test]
+async fn a_plan_warns_if_a_quota_refuses_the_pods_of_a_hook_or_a_new_object() {
+    let Some(helm) = Helm::new("charts_quota").await else { return };
+    helm.env.practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota",
+        "metadata": {"name": "team", "namespace": NAMESPACE}, "spec": {"hard": {"limits.cpu": "9"}}}));
+    let pod =
+        |name: &str| json!({"restartPolicy": "Never", "containers": [{"name": name, "image": "app:1"}]});
+    let job = |name: &str| json!({"template": {"spec": pod(name)}});
+    let hook = json!({"name": "hook", "annotations": {"helm.sh/hook": "pre-install"}});
+    let cron = json!({"schedule": "0 3 * * *", "jobTemplate": {"spec": job("cron")}});
+    let objects = [
+        json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": hook, "spec": job("hook")}),
+        json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "cron"}, "spec": cron}),
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "bare"}, "spec": {
+            "containers": [{"name": "bare", "image": "app:1", "resources": {"limits": {"cpu": "1"}}}]}}),
+    ];
+    let chart = helm.upload("1.0.0", &objects.map(|one| format!("---\n{one:#}\n")).concat()).await;
+    let id = helm.env.ask(&format!("helm-install web {chart}")).await;
+    let notes = helm.env.view(id).await.request.plan.blast.notes.concat();
+    let lacks = |container: &str| notes.contains(&format!("container {container} lacks"));
+    assert_eq!(["hook", "cron", "bare"].map(lacks), [true, true, false], "{notes}");
+}
+
+#[tokio::test]
 async fn secret_values_are_hidden_wherever_a_chart_copies_them() {
     let Some(helm) = Helm::new("charts_secrets").await else { return };
     let values = format!("password: {SECRET}\n");
