@@ -2,7 +2,7 @@
 //! The warnings are notes, which the digest of a plan ignores. So usage can change after approval.
 
 use super::limit_range;
-use crate::cluster::{Cluster, ClusterError};
+use crate::cluster::{Cluster, ClusterError, is_dns_label};
 use crate::json::items;
 use crate::objects::{amount, limits, requests, share_of, text};
 use ledger::{BlastRadius, ObjectRef};
@@ -44,7 +44,8 @@ pub async fn warn_of_new_object(cluster: &Cluster, object: &ObjectRef, new: &Val
 
 /// Warns if a quota would refuse to bring back the pods that a temporary change removes.
 pub async fn warn_of_return(cluster: &Cluster, workload: &Value, blast: &mut BlastRadius) {
-    let template = json!({"metadata": {"namespace": workload["metadata"]["namespace"]}, "spec": workload["spec"]["template"]["spec"]});
+    let metadata = json!({"namespace": workload["metadata"]["namespace"]});
+    let template = json!({"metadata": metadata, "spec": workload["spec"]["template"]["spec"]});
     for warning in replacement_warnings(cluster, &template, blast).await {
         blast.notes.push(format!("the removed pods may not return: {warning}"));
     }
@@ -108,6 +109,8 @@ fn missing_amount(quota: &Value, ranges: &[Value], pod_spec: &Value) -> Option<S
         let mut containers = items(&pod_spec["containers"]).chain(items(&pod_spec["initContainers"]));
         let container = containers.find(|one| lacks(&one["resources"], fields))?;
         let (quota, container) = (text(quota, "/metadata/name"), text(container, "/name"));
+        // The cluster has not checked the manifest of a Helm hook, so the name can be any text.
+        let container = if is_dns_label(&container) { &container } else { "(invalid name)" };
         all_bounds().all(|bounds| lacks(bounds, defaults)).then(|| {
             format!("quota {quota} demands {name}, which container {container} lacks, so Kubernetes may refuse new pods")
         })
@@ -340,8 +343,10 @@ mod tests {
         ] {
             let quota = json!({"spec": {"hard": {name: "9"}}});
             let ranges = [json!({"spec": {"limits": [bounds]}})];
-            let mut pod = json!({"initContainers": [{"resources": resources}]});
-            assert_eq!(missing_amount(&quota, &ranges, &pod).is_some(), is_missing, "{name} {bounds}");
+            let mut pod = json!({"initContainers": [{"name": "`approve 1f`", "resources": resources}]});
+            let warning = missing_amount(&quota, &ranges, &pod);
+            assert_eq!(warning.is_some(), is_missing, "{name} {bounds}");
+            assert!(!warning.unwrap_or_default().contains("approve"));
             pod["resources"] = limits.clone();
             assert_eq!(missing_amount(&quota, &ranges, &pod), None);
         }
