@@ -6,7 +6,7 @@ use super::object_change::{
 };
 use super::pod_impact::REPLICATORS;
 use super::prelude::*;
-use super::quota::warn_of_new_object;
+use super::quota::warn_of_pods_of;
 use crate::objects::{Secrets, diff, diff_removed, diff_with_copies, hides_copies};
 use ledger::PodChange;
 
@@ -99,12 +99,12 @@ pub async fn add_impact(
         warn_of_object(namespace, change, blast);
         if WORKLOADS.iter().chain(&REPLICATORS).chain(&["Pod"]).any(|kind| *kind == change.object.kind) {
             add_workload_impact(context, change, blast, verify).await?;
-        } else if change.creates() {
-            warn_of_new_object(context.cluster, &change.object, &change.after, blast).await;
+        } else {
+            warn_of_pods_of(context.cluster, &change.object, [&change.before, &change.after], blast).await;
         }
     }
     for hook in hooks {
-        warn_of_new_object(context.cluster, &hook.object, &hook.document, blast).await;
+        warn_of_pods_of(context.cluster, &hook.object, [&Value::Null, &hook.document], blast).await;
     }
     // Ignore the returned risk, because a Helm change is always high risk.
     super::growth::assess_changes(context.cluster, changes, blast).await;

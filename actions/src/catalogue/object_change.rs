@@ -208,9 +208,7 @@ pub(super) async fn add_rollout_impact(
         "Pod" if before != after => blast.add_pods(PodChange::Replaced, 1, 1),
         _ => {}
     }
-    if change.creates() {
-        super::quota::warn_of_new_object(context.cluster, reference, after, blast).await;
-    }
+    super::quota::warn_of_pods_of(context.cluster, reference, [before, after], blast).await;
     let current = before["spec"]["replicas"].as_u64().unwrap_or(0) as u32;
     let mut own = BlastRadius { total_pods: current, ..BlastRadius::default() };
     if REPLICATORS.contains(&reference.kind.as_str()) {

@@ -29,17 +29,36 @@ pub async fn warn_of_more(
     warn_of_missing_amount(cluster, &quotas, workload, blast).await;
 }
 
-/// Like [`warn_of_more`], for a new object that creates pods but has no replicas, such as a Job.
-pub async fn warn_of_new_object(cluster: &Cluster, object: &ObjectRef, new: &Value, blast: &mut BlastRadius) {
-    let spec = match object.kind.as_str() {
-        "Pod" => &json!({"template": new}),
-        "CronJob" => &new["spec"]["jobTemplate"]["spec"],
-        "Job" | "DaemonSet" => &new["spec"],
-        _ => return,
+/// Like [`warn_of_more`], for an object that creates pods but has no replicas, such as a Job.
+/// `before` is null for a new object.
+pub async fn warn_of_pods_of(
+    cluster: &Cluster,
+    object: &ObjectRef,
+    [before, after]: [&Value; 2],
+    blast: &mut BlastRadius,
+) {
+    let Some((spec, added)) = added_pods(&object.kind, before, after) else { return };
+    let workload = json!({"metadata": {"namespace": object.namespace}, "spec": {"template": {"spec": spec}}});
+    warn_of_more(cluster, &workload, spec, added, blast).await;
+}
+
+/// Returns the spec and the number of the pods that such an object adds, if it adds any.
+fn added_pods<'a>(kind: &str, before: &Value, after: &'a Value) -> Option<(&'a Value, u32)> {
+    let at_once = |job: &Value| {
+        let number = |field: &str| job[field].as_f64().map(|count| count as u32);
+        let wanted = number("parallelism").unwrap_or(1).min(number("completions").unwrap_or(u32::MAX));
+        if job.is_null() || job["suspend"] == true { 0 } else { wanted }
     };
-    let pods = spec["parallelism"].as_f64().map_or(1, |count| count as u32);
-    let workload = json!({"metadata": {"namespace": object.namespace}, "spec": spec});
-    warn_of_more(cluster, &workload, &spec["template"]["spec"], pods, blast).await;
+    let (old, new) = (&before["spec"], &after["spec"]);
+    let job = &new["jobTemplate"]["spec"];
+    let (spec, added) = match kind {
+        "Pod" if before.is_null() => (new, 1),
+        "DaemonSet" if before.is_null() => (&new["template"]["spec"], 1),
+        "Job" => (&new["template"]["spec"], at_once(new).saturating_sub(at_once(old))),
+        "CronJob" if old != new && new["suspend"] != true => (&job["template"]["spec"], at_once(job)),
+        _ => return None,
+    };
+    (added > 0).then_some((spec, added))
 }
 
 /// Warns if a quota would refuse to bring back the pods that a temporary change removes.
@@ -349,6 +368,25 @@ mod tests {
             assert!(!warning.unwrap_or_default().contains("approve"));
             pod["resources"] = limits.clone();
             assert_eq!(missing_amount(&quota, &ranges, &pod), None);
+        }
+    }
+
+    #[test]
+    fn a_job_needs_room_only_for_the_pods_that_a_change_starts() {
+        let cron =
+            |schedule: &str| json!({"schedule": schedule, "jobTemplate": {"spec": {"parallelism": 2}}});
+        for (kind, before, after, added) in [
+            ("Job", Value::Null, json!({"parallelism": 10, "completions": 1}), Some(1)),
+            ("Job", Value::Null, json!({"suspend": true}), None),
+            ("Job", json!({"suspend": true}), json!({"parallelism": 8}), Some(8)),
+            ("Job", json!({"parallelism": 3}), json!({"parallelism": 8}), Some(5)),
+            ("Job", json!({}), Value::Null, None),
+            ("CronJob", cron("@daily"), cron("@hourly"), Some(2)),
+            ("CronJob", cron("@daily"), cron("@daily"), None),
+            ("CronJob", cron("@daily"), Value::Null, None),
+        ] {
+            let [before, after] = [before, after].map(|spec| json!({ "spec": spec }));
+            assert_eq!(added_pods(kind, &before, &after).map(|(_, count)| count), added, "{before} {after}");
         }
     }
 

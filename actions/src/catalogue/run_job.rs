@@ -98,7 +98,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         }
         Err(error) => return Err(error.into()),
     }
-    super::quota::warn_of_new_object(&subject.cluster, &object, &body, &mut blast).await;
+    super::quota::warn_of_pods_of(&subject.cluster, &object, [&Value::Null, &body], &mut blast).await;
     let created = subject.cluster.create(&object, &body, WriteMode::DryRun).await?;
     let summary = format!("run {} as Job {name}", subject.kind_and_name());
     Ok(Plan {
