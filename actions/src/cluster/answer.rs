@@ -24,7 +24,7 @@ pub fn refusal(
     body: &[u8],
     writes: bool,
 ) -> ClusterError {
-    // The body comes second, because a requester can choose its values.
+    // Pass `null` first, because a requester can choose the values of `sent`. See `Secrets::of`.
     let hide = |text: &str| Secrets::of([&Value::Null, sent]).hide(&hide_copies(text));
     let answer: Value = serde_json::from_slice(body).unwrap_or(Value::Null);
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();

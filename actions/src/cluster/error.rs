@@ -66,7 +66,8 @@ pub enum ClusterError {
 
 impl ClusterError {
     /// Hides the secrets of the values that Petrel has sent. An error can quote a secret without
-    /// the name by which Petrel would recognise it.
+    /// the name by which Petrel would recognise it. The order of the values does not matter here,
+    /// because the error is already masked.
     pub(crate) fn without_secrets_of<'a>(
         mut self,
         sent: impl IntoIterator<Item = &'a Value>,

@@ -29,9 +29,9 @@ pub struct Secrets {
 impl Secrets {
     /// Finds the secrets in values, for example by the names of their fields.
     ///
-    /// The first value must be a stored one, or `null`. Petrel searches for the later ones only in
-    /// what the masks and the earlier values leave visible. Otherwise a requester could choose them
-    /// to uncover another secret, or to guess it letter by letter.
+    /// The first value must be `null`, or one that no requester can choose. Petrel searches for the
+    /// later ones only in what the masks and the earlier values leave visible. Otherwise a
+    /// requester could choose them to uncover another secret, or to guess it letter by letter.
     pub fn of<'a>(values: impl IntoIterator<Item = &'a Value>) -> Secrets {
         Secrets { patterns: values.into_iter().map(pattern).collect() }
     }

@@ -169,7 +169,7 @@ impl<'a> Attempt<'a> {
             self.lease.ensure_held()?;
             let called = match body {
                 Ok(FilledBody { body, sources }) => {
-                    // None of them comes first, because a requester can choose their values.
+                    // Pass `null` first, because a requester can choose the sources and the body.
                     let secrets = Secrets::of([&Value::Null].into_iter().chain(&sources).chain([&body]));
                     let given = self.cluster.call_service(method.clone(), &address, &body, &secrets).await;
                     given.map(|given| kept(json!({"headers": given.headers, "body": given.body}), &secrets))
