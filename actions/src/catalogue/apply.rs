@@ -175,7 +175,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         || changes.iter().any(is_high_risk);
     let growth_risk = super::growth::assess_changes(context.cluster, &changes, &mut blast).await;
     let risk = if is_high { Risk::High } else { growth_risk.max(Risk::Medium) };
-    blast.notes.extend(changes.iter().flat_map(new_privileges).chain(warnings));
+    // These warnings come first, because chats shorten long lists.
+    blast.notes.splice(..0, changes.iter().flat_map(new_privileges).chain(warnings));
     blast.facts.push((BlastRadius::OBJECTS.into(), format!("{new} new, {} changed", changes.len() - new)));
     Ok(Plan {
         steps,

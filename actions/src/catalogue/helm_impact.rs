@@ -95,8 +95,10 @@ pub async fn add_impact(
     verify: &mut Verify,
 ) -> Result<()> {
     let namespace = context.target.namespace.as_deref();
+    // Warnings about privileges come first, because chats shorten long lists.
+    changes.iter().for_each(|change| warn_of_object(namespace, change, blast));
+    warn_of_hooks(namespace, hooks, blast);
     for change in changes {
-        warn_of_object(namespace, change, blast);
         if WORKLOADS.iter().chain(&REPLICATORS).chain(&["Pod"]).any(|kind| *kind == change.object.kind) {
             add_workload_impact(context, change, blast, verify).await?;
         } else {
@@ -110,7 +112,6 @@ pub async fn add_impact(
     super::growth::assess_changes(context.cluster, changes, blast).await;
     blast.notes.extend(new_autoscaler_warnings(changes));
     blast.facts.push((BlastRadius::OBJECTS.into(), count_by_effect(changes)));
-    warn_of_hooks(namespace, hooks, blast);
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Predicts whether a LimitRange refuses a pod. A dry run of a workload does not show that, because
 //! Kubernetes applies a LimitRange only when it creates the pods.
 
+use crate::cluster::is_dns_label;
 use crate::json::items;
 use crate::objects::{amount, text};
 use serde_json::Value;
@@ -14,11 +15,16 @@ pub fn refusal(range: &Value, pod_spec: &Value) -> Option<String> {
         containers().find_map(|container| {
             let why =
                 ["cpu", "memory"].iter().find_map(|name| violation(bounds, &container["resources"], name))?;
-            Some((text(container, "/name"), why))
+            Some((container_name(container), why))
         })
     })?;
     let name = text(range, "/metadata/name");
     Some(format!("LimitRange {name} will refuse the new pods: in container {container}, {why}"))
+}
+
+/// Returns the name of a container for a warning. In a chart, it can be any text.
+pub(super) fn container_name(container: &Value) -> &str {
+    container["name"].as_str().filter(|name| is_dns_label(name)).unwrap_or("(invalid name)")
 }
 
 /// Returns how the request or the limit of one resource violates the bounds.

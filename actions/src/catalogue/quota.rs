@@ -2,7 +2,7 @@
 //! The warnings are notes, which the digest of a plan ignores. So usage can change after approval.
 
 use super::limit_range;
-use crate::cluster::{Cluster, ClusterError, is_dns_label};
+use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
 use crate::objects::{amount, limits, requests, share_of, text};
 use ledger::{BlastRadius, ObjectRef};
@@ -127,9 +127,7 @@ fn missing_amount(quota: &Value, ranges: &[Value], pod_spec: &Value) -> Option<S
         let lacks = |parent: &Value, fields: &[&str]| fields.iter().all(|field| parent[field][resource].is_null());
         let mut containers = items(&pod_spec["containers"]).chain(items(&pod_spec["initContainers"]));
         let container = containers.find(|one| lacks(&one["resources"], fields))?;
-        let (quota, container) = (text(quota, "/metadata/name"), text(container, "/name"));
-        // The cluster has not checked the manifest of a Helm hook, so the name can be any text.
-        let container = if is_dns_label(&container) { &container } else { "(invalid name)" };
+        let (quota, container) = (text(quota, "/metadata/name"), limit_range::container_name(container));
         all_bounds().all(|bounds| lacks(bounds, defaults)).then(|| {
             format!("quota {quota} demands {name}, which container {container} lacks, so Kubernetes may refuse new pods")
         })

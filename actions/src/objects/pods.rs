@@ -218,9 +218,11 @@ fn amounts(resources: &Value) -> BTreeMap<String, i128> {
     all.map(|(resource, quantity)| (resource.clone(), amount(quantity))).collect()
 }
 
-/// Returns a quantity in thousandths of its unit, or 0 if it is missing.
-pub fn amount(quantity: &Value) -> i128 {
-    quantity.as_str().and_then(|text| text.parse::<Quantity>().ok()).map_or(0, Quantity::millis)
+/// Returns a quantity in thousandths of its unit, or 0 if it is missing. Like the API server, it
+/// accepts numbers and surrounding spaces, which a manifest can contain.
+pub fn amount(value: &Value) -> i128 {
+    let trimmed = value.as_str().map(|text| Value::from(text.trim()));
+    quantity(trimmed.as_ref().unwrap_or(value)).map_or(0, Quantity::millis)
 }
 
 /// Parses a quantity for comparisons, because the API server rewrites `0.5` as `500m`.
@@ -253,6 +255,13 @@ pub fn text(object: &Value, pointer: &str) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn an_amount_of_a_manifest_can_be_a_number_or_have_spaces() {
+        for cpu in [json!("400"), json!(400), json!(400.0), json!(" 400 "), json!("4e2")] {
+            assert_eq!(amount(&cpu), 400_000, "{cpu}");
+        }
+    }
 
     #[test]
     fn a_reference_with_free_text_is_no_controller() {

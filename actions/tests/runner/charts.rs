@@ -333,9 +333,11 @@ async fn a_plan_warns_if_a_quota_refuses_the_pods_of_a_hook_or_a_new_object() {
         |name: &str| json!({"restartPolicy": "Never", "containers": [{"name": name, "image": "app:1"}]});
     let job = |name: &str| json!({"template": {"spec": pod(name)}});
     let hook = json!({"name": "hook", "annotations": {"helm.sh/hook": "pre-install"}});
+    let mut privileged = job("hook");
+    privileged["template"]["spec"]["hostPID"] = true.into();
     let cron = json!({"schedule": "0 3 * * *", "jobTemplate": {"spec": job("cron")}});
     let objects = [
-        json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": hook, "spec": job("hook")}),
+        json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": hook, "spec": privileged}),
         json!({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "cron"}, "spec": cron}),
         json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "bare"}, "spec": {
             "containers": [{"name": "bare", "image": "app:1", "resources": {"limits": {"cpu": "1"}}}]}}),
@@ -345,6 +347,7 @@ async fn a_plan_warns_if_a_quota_refuses_the_pods_of_a_hook_or_a_new_object() {
     let notes = helm.env.view(id).await.request.plan.blast.notes.concat();
     let lacks = |container: &str| notes.contains(&format!("container {container} lacks"));
     assert_eq!(["hook", "cron", "bare"].map(lacks), [true, true, false], "{notes}");
+    assert!(notes.starts_with("Job hook can take over its node"), "{notes}");
 }
 
 #[tokio::test]
