@@ -347,7 +347,7 @@ async fn a_plan_warns_if_a_quota_refuses_the_pods_of_a_hook_or_a_new_object() {
     let notes = helm.env.view(id).await.request.plan.blast.notes.concat();
     let lacks = |container: &str| notes.contains(&format!("container {container} lacks"));
     assert_eq!(["hook", "cron", "bare"].map(lacks), [true, true, false], "{notes}");
-    assert!(notes.starts_with("Job hook can take over its node"), "{notes}");
+    assert!(notes.find("hostPID").expect("a warning") < notes.find("quota").expect("a note"), "{notes}");
 }
 
 #[tokio::test]
