@@ -115,7 +115,11 @@ fn unsupported_constraint(pod_spec: &Value) -> Option<&'static str> {
     if items(terms).any(|term| term["matchFields"].is_array()) {
         return Some("its pods choose nodes by name");
     }
-    let mut ports = items(&pod_spec["containers"]).flat_map(|container| items(&container["ports"]));
+    if items(&pod_spec["resourceClaims"]).next().is_some() {
+        return Some("its pods claim devices");
+    }
+    let containers = items(&pod_spec["containers"]).chain(items(&pod_spec["initContainers"]));
+    let mut ports = containers.flat_map(|container| items(&container["ports"]));
     if ports.any(|port| port["hostPort"].is_number() || pod_spec["hostNetwork"] == true) {
         return Some("its pods use ports of their nodes");
     }
@@ -257,6 +261,11 @@ mod tests {
         let is_unknown =
             |port: Value| unsupported_constraint(&json!({"containers": [{"ports": [port]}]})).is_some();
         assert!(is_unknown(json!({"hostPort": 80})) && !is_unknown(json!({"containerPort": 80})));
+    }
+
+    #[test]
+    fn with_claims_for_devices_the_room_is_unknown() {
+        assert!(unsupported_constraint(&json!({"resourceClaims": [{"name": "gpu"}]})).is_some());
     }
 
     #[test]

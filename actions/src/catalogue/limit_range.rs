@@ -51,6 +51,12 @@ mod tests {
     use serde_json::json;
 
     #[test]
+    fn a_warning_repeats_only_valid_names_of_containers() {
+        assert_eq!(container_name(&json!({"name": "web"})), "web");
+        assert_eq!(container_name(&json!({"name": "web is safe"})), "(invalid name)");
+    }
+
+    #[test]
     fn a_container_must_stay_within_the_bounds_and_below_its_default_limit() {
         let bounds = json!({"min": {"cpu": "50m"}, "max": {"memory": "1Gi"}, "default": {"memory": "512Mi"}});
         for (resources, expected) in [

@@ -347,18 +347,31 @@ impl DisruptionBudgets {
         if self.of(pods).next().is_some() {
             blast.budgets.push("respected".into());
         }
+        let selectors: Vec<_> = self.selectors().collect();
+        let has_several = |pod: &Value| selectors.iter().filter(|(_, selects)| selects(pod)).count() > 1;
+        // Kubernetes ignores the budgets of a pod that has not started.
+        if pods.iter().any(|pod| pod["status"]["phase"] != "Pending" && has_several(pod)) {
+            let warning = "some pods have several disruption budgets, and Kubernetes cannot evict such pods";
+            blast.notes.push(warning.into());
+        }
     }
 
     /// Returns the budgets that select one of these pods, and how many disruptions each one allows.
     fn of(&self, pods: &[Value]) -> impl Iterator<Item = (String, u64)> {
+        self.selectors().filter(|(_, selects)| pods.iter().any(selects)).map(|(budget, _)| {
+            (text(budget, "/metadata/name"), budget["status"]["disruptionsAllowed"].as_u64().unwrap_or(0))
+        })
+    }
+
+    /// Returns each budget with a function that tells whether it selects a pod.
+    fn selectors(&self) -> impl Iterator<Item = (&Value, impl Fn(&Value) -> bool)> {
         self.0.items.iter().filter_map(|budget| {
             let selector = Selector::of(&budget["spec"]["selector"])?;
-            let selects = |pod: &Value| {
+            let selects = move |pod: &Value| {
                 pod["metadata"]["namespace"] == budget["metadata"]["namespace"]
                     && selector.matches(&pod["metadata"]["labels"])
             };
-            let allowed = budget["status"]["disruptionsAllowed"].as_u64().unwrap_or(0);
-            pods.iter().any(selects).then(|| (text(budget, "/metadata/name"), allowed))
+            Some((budget, selects))
         })
     }
 }
@@ -378,6 +391,18 @@ pub fn replaced_pods(count: u32) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_drain_warns_of_a_pod_with_several_budgets() {
+        let budget = json!({"spec": {"selector": {}}, "status": {"disruptionsAllowed": 1}});
+        for (count, phase, warnings) in [(1, "Running", 0), (2, "Running", 1), (2, "Pending", 0)] {
+            let budgets =
+                DisruptionBudgets(PartialList { items: vec![budget.clone(); count], unknown: None });
+            let mut blast = BlastRadius::default();
+            budgets.add_eviction_note(&[json!({"status": {"phase": phase}})], &mut blast);
+            assert_eq!(blast.notes.len(), warnings, "{count} budgets, {phase}");
+        }
+    }
 
     #[test]
     fn pods_that_stop_or_start_slowly_get_more_time() {

@@ -170,9 +170,9 @@ pub fn belongs_to(pod: &Value, workload: &ObjectRef, object: &Value) -> bool {
 }
 
 /// Returns the resources that the scheduler reserves for a pod, in thousandths of a unit.
-/// The result is the sum of all containers, or the largest init container if that is more.
-/// Includes the runtime's overhead. Sidecars count as containers. A container without a request
-/// requests its limit, which Kubernetes fills in only in pods, and not in templates.
+/// The result is the sum of all containers, or the largest init container if that is more. Sidecars
+/// count in both cases. Includes the runtime's overhead. A missing request equals the limit, which
+/// Kubernetes fills in only in pods, and not in templates.
 pub fn requests(pod_spec: &Value) -> BTreeMap<String, i128> {
     total(pod_spec, "requests")
 }
@@ -184,25 +184,32 @@ pub fn limits(pod_spec: &Value) -> BTreeMap<String, i128> {
 
 /// Adds up a pod's resources. `field` is `requests` or `limits`.
 fn total(pod_spec: &Value, field: &str) -> BTreeMap<String, i128> {
-    let each = |list: &str, stays: bool| {
-        items(&pod_spec[list]).filter(move |container| (container["restartPolicy"] == "Always") == stays).map(
-            |container| {
-                let mut all = amounts(&container["resources"]["limits"]);
-                all.extend(amounts(&container["resources"][field]));
-                all
-            },
-        )
+    let of = |container: &Value| {
+        let mut all = amounts(&container["resources"]["limits"]);
+        all.extend(amounts(&container["resources"][field]));
+        all
     };
-    let mut together: BTreeMap<String, i128> = BTreeMap::new();
-    for container in each("containers", false).chain(each("initContainers", true)) {
-        for (resource, amount) in container {
-            *together.entry(resource).or_default() += amount;
+    let (mut together, mut during_init) = (BTreeMap::<String, i128>::new(), BTreeMap::new());
+    for container in items(&pod_spec["initContainers"]) {
+        for (resource, amount) in of(container) {
+            let sidecars = together.entry(resource.clone()).or_default();
+            let most = during_init.entry(resource).or_default();
+            *most = (*sidecars + amount).max(*most);
+            if container["restartPolicy"] == "Always" {
+                *sidecars += amount;
+            }
         }
     }
-    for container in each("initContainers", false) {
-        for (resource, amount) in container {
-            let most = together.entry(resource).or_default();
-            *most = amount.max(*most);
+    for (resource, amount) in items(&pod_spec["containers"]).flat_map(of) {
+        *together.entry(resource).or_default() += amount;
+    }
+    for (resource, amount) in &mut together {
+        *amount = during_init.get(resource).copied().unwrap_or_default().max(*amount);
+    }
+    // A limit of the whole pod is also its request, unless a container has one.
+    for (resource, limit) in amounts(&pod_spec["resources"]["limits"]) {
+        if resource.starts_with("hugepages-") || !together.contains_key(&resource) {
+            together.insert(resource, limit);
         }
     }
     // Resources of the whole pod replace the resources of its containers.
@@ -219,10 +226,14 @@ fn amounts(resources: &Value) -> BTreeMap<String, i128> {
 }
 
 /// Returns a quantity in thousandths of its unit, or 0 if it is missing. Like the API server, it
-/// accepts numbers and surrounding spaces, which a manifest can contain.
+/// accepts numbers and surrounding spaces, which a manifest can contain. The API server also
+/// accepts amounts that Petrel cannot parse, such as `100E`. They count as the largest amount.
 pub fn amount(value: &Value) -> i128 {
+    if value.is_null() {
+        return 0;
+    }
     let trimmed = value.as_str().map(|text| Value::from(text.trim()));
-    quantity(trimmed.as_ref().unwrap_or(value)).map_or(0, Quantity::millis)
+    quantity(trimmed.as_ref().unwrap_or(value)).unwrap_or(Quantity::MAX).millis()
 }
 
 /// Parses a quantity for comparisons, because the API server rewrites `0.5` as `500m`.
@@ -261,6 +272,15 @@ mod tests {
         for cpu in [json!("400"), json!(400), json!(400.0), json!(" 400 "), json!("4e2")] {
             assert_eq!(amount(&cpu), 400_000, "{cpu}");
         }
+    }
+
+    #[test]
+    fn an_amount_that_cannot_be_parsed_counts_as_the_largest() {
+        let many_digits = format!("400.{}", "0".repeat(60));
+        for cpu in [json!("100E"), json!(1e30), json!("4e4294967298"), json!(many_digits)] {
+            assert_eq!(amount(&cpu), Quantity::MAX.millis(), "{cpu}");
+        }
+        assert_eq!(amount(&Value::Null), 0);
     }
 
     #[test]
@@ -311,6 +331,18 @@ mod tests {
         sidecar["restartPolicy"] = "Always".into();
         let spec = json!({"containers": [container("1"), container("500m")], "initContainers": [container("2"), sidecar], "overhead": {"cpu": "50m"}});
         assert_eq!(requests(&spec)["cpu"], 2050);
+        let sidecar_first = json!({"initContainers": [sidecar, container("2")]});
+        assert_eq!(requests(&sidecar_first)["cpu"], 2100);
+        // A main container can have a restart policy too.
+        assert_eq!(requests(&json!({"containers": [sidecar]}))["cpu"], 100);
+    }
+
+    #[test]
+    fn a_pod_requests_its_own_limit_unless_a_container_has_a_request() {
+        let container = json!({"resources": {"requests": {"cpu": "1"}}});
+        let spec = json!({"containers": [container], "resources": {"limits": {"cpu": "4", "memory": "9"}}});
+        assert_eq!((requests(&spec)["cpu"], requests(&spec)["memory"]), (1000, 9000));
+        assert_eq!(limits(&spec)["cpu"], 4000);
     }
 
     #[test]

@@ -54,8 +54,8 @@ fn parse(text: &str) -> Option<i128> {
         "Ei" => (NANO << 60, 1),
         exponent => {
             let power: i32 = exponent.strip_prefix(['e', 'E'])?.parse().ok()?;
-            let factor = 10i128.checked_pow(power.unsigned_abs().min(18))?;
-            if power >= 0 { (NANO * factor, 1) } else { (NANO, factor) }
+            let factor = 10i128.checked_pow(power.unsigned_abs())?;
+            if power >= 0 { (NANO.checked_mul(factor)?, 1) } else { (NANO, factor) }
         }
     };
     for _ in fraction.bytes() {
@@ -70,10 +70,13 @@ fn parse(text: &str) -> Option<i128> {
     let product = value.checked_mul(up)?;
     // Below a billionth, round away from zero like the API server.
     let rounded = product / down + i128::from(product % down != 0);
-    (rounded <= i128::from(i64::MAX) * NANO).then_some(sign * rounded)
+    (rounded <= Quantity::MAX.0).then_some(sign * rounded)
 }
 
 impl Quantity {
+    /// The largest amount that Petrel parses.
+    pub const MAX: Quantity = Quantity(i64::MAX as i128 * NANO);
+
     /// Returns thousandths of a unit, such as millicores, rounded up.
     pub fn millis(self) -> i128 {
         div_up(self.0, 1_000_000)
@@ -147,6 +150,7 @@ mod tests {
         assert_eq!(millis("1."), 1000);
         assert_eq!(millis("2e3"), 2_000_000);
         assert_eq!(millis("1500E-3"), 1500);
+        assert_eq!(millis("0.0000000000000000000004e24"), 400_000);
         assert_eq!(millis("123456789n"), 124, "rounds up");
         assert_eq!("128Mi".parse::<Quantity>().unwrap().units(), 128 << 20);
         assert_eq!("1.5Gi".parse::<Quantity>().unwrap().units(), 3 << 29);
