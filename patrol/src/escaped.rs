@@ -92,20 +92,28 @@ pub fn with_gaps_as_spaces(text: &str) -> Option<String> {
 
 /// Like [`without_colours`], but keeps the positions. Returns `None` if the text has no colours.
 pub fn decode_colours(original: &str) -> Option<DecodedText> {
-    remove(&COLOUR, original)
+    remove(COLOUR.find_iter(original).map(|colour| colour.range()), original)
 }
 
 /// Like [`decode_colours`], but also removes control characters, except tabs and line feeds.
 pub fn decode_gaps(original: &str) -> Option<DecodedText> {
-    remove(&GAP, original)
+    remove(GAP.find_iter(original).map(|gap| gap.range()), original)
 }
 
-fn remove(pattern: &Regex, original: &str) -> Option<DecodedText> {
+/// Removes the backslashes before quotes, however often a program has quoted the text. Returns
+/// `None` if there are none.
+pub fn decode_quotes(original: &str) -> Option<DecodedText> {
+    let quotes = original.match_indices(['"', '\'']).map(|(at, _)| at);
+    let backslashes = quotes.map(|at| original[..at].trim_end_matches('\\').len()..at);
+    remove(backslashes.filter(|range| !range.is_empty()), original)
+}
+
+fn remove(ranges: impl Iterator<Item = Range<usize>>, original: &str) -> Option<DecodedText> {
     let (mut text, mut positions, mut done) = (String::new(), Vec::new(), 0);
-    for removed in pattern.find_iter(original) {
-        text.push_str(&original[done..removed.start()]);
-        positions.extend(done..removed.start());
-        done = removed.end();
+    for removed in ranges {
+        text.push_str(&original[done..removed.start]);
+        positions.extend(done..removed.start);
+        done = removed.end;
     }
     if done == 0 {
         return None;

@@ -122,7 +122,7 @@ static PAIRS: LazyLock<Regex> = LazyLock::new(|| {
         // XML attributes: `<add key="ApiToken" value="abc"/>`, `<entry key="token">abc</entry>`.
         // Of a CDATA section, the pattern matches only the start.
         // An empty group stands for the content of an element, whose closing tag may be missing.
-        r"<name>NAME</name>[ \t\r\n]*<value>(?:[ \t\r\n]*(<!\[CDATA\[)|([^<]+))",
+        r"<name>NAME</name>(?:[ \t\r\n]|\\+[nrt])*<value>(?:[ \t\r\n]*(<!\[CDATA\[)|([^<]+))",
         r#"(?:<(?:[a-z]+:)?NAME(?: Type="[^"<>]*")?|(?-u:\b)(?:key|name)=["']NAME["'])>(?:[ \t\r\n]*(<!\[CDATA\[)|())"#,
         r#"(?-u:\b)(?:key|name)=["']NAME["'][ \t\r\n]+value=["']([^"']+)"#,
         // A function call with a name and a value, as in PHP: `define('DB_PASSWORD', 'abc')`.

@@ -51,6 +51,13 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
 
 /// Runs `search` on the text, and again after decoding what JSON has escaped. Merges the results.
 fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usize>> {
+    let search = |text: &str| {
+        let mut found = search(text);
+        if let Some(plain) = escaped::decode_quotes(text) {
+            found.extend(search(&plain.text).into_iter().map(|secret| plain.original(secret)));
+        }
+        found
+    };
     let mut found = find_across_gaps(text, search);
     if let Some(decoded) = escaped::decode_unprintable(text) {
         let mut secrets = find_across_gaps(&decoded.text, search);
@@ -63,7 +70,7 @@ fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usi
 }
 
 /// Runs `search` on the text as it is, with spaces for control characters, and without colours.
-fn find_across_gaps(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usize>> {
+fn find_across_gaps(text: &str, search: impl Fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usize>> {
     let spaced = escaped::with_gaps_as_spaces(text);
     let mut found = Vec::new();
     for text in std::iter::once(text).chain(spaced.as_deref()) {
@@ -150,6 +157,7 @@ fn in_escaped_words(text: &str, found: &mut Vec<Range<usize>>) {
     for word in text.split([' ', '\t', '\r', '\n']) {
         if let Some(decoded) = escaped::decode(word) {
             let mut secrets = in_line(&decoded.text, None);
+            form::pairs(&decoded.text, &mut secrets);
             form::tokens(&decoded.text, &mut secrets);
             let original = |at: usize| offset + decoded.positions[at];
             found.extend(secrets.into_iter().map(|secret| original(secret.start)..original(secret.end)));

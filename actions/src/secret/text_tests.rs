@@ -4,6 +4,14 @@ use super::*;
 use crate::secret::{growth::assert_linear, hide_typed};
 use proptest::prelude::*;
 
+/// Checks that a password also stays hidden if loggers quote the text, once or twice.
+fn assert_hidden_in_quotes(text: &str) {
+    let once = serde_json::json!({"msg": text}).to_string();
+    for quoted in [format!("log={}", serde_json::json!(once)), once] {
+        assert!(!hide(&quoted).contains("hunter2"), "{quoted}");
+    }
+}
+
 #[test]
 fn only_secrets_are_hidden_in_text() {
     for (text, shown) in [
@@ -33,7 +41,7 @@ fn only_secrets_are_hidden_in_text() {
         (r"ok\f--password hunter2", r"ok\f--password (hidden)"),
         (r"with pass\u0001word=hunter2", r"with pass\u0001word=(hidden)"),
         ("keytool -storepass hunter2 -list", "keytool -storepass (hidden) -list"),
-        (r#"args: ["--token", "abc"]"#, r#"args: ["--token", "(hidden)"]"#),
+        (r#"args: ["--token", "hunter2"]"#, r#"args: ["--token", "(hidden)"]"#),
         ("curl -u admin:hunter2 http://x", "curl -u admin:(hidden) http://x"),
         (r#"{"auths":{"r.io":{"auth":"YTpodW50ZXIy"}}}"#, r#"{"auths":{"r.io":{"auth":"(hidden)"}}}"#),
         ("machine db login ann password hunter2", "machine db login ann password (hidden)"),
@@ -139,6 +147,7 @@ fn only_secrets_are_hidden_in_text() {
         ),
     ] {
         assert_eq!(hide(text), shown);
+        assert_hidden_in_quotes(text);
     }
     let end = format!("started\n{}\nabc=\n-----END PRIVATE KEY-----\n", "M".repeat(64));
     assert_eq!(hide(&end), "started\n(hidden)-----END PRIVATE KEY-----\n");
@@ -169,6 +178,7 @@ fn secrets_are_hidden_in_the_formats_of_programming_languages_and_urls() {
         r#":password => "{}""#,
         r#"{"url":"postgres:\/\/app:{}@db\/x"}"#,
         r#"{"url":"/cb?a\u003d1\u0026token\u003d{}"}"#,
+        r#"{"xml":"\u003cpassword\u003e{}\u003c/password\u003e"}"#,
         "jdbc:oracle:thin:app/{}@db:1521",
         r"body={\x22password\x22:\x22{}\x22}",
         r"body={\x22password\x22: \x22{}\x22}",
@@ -181,6 +191,10 @@ fn secrets_are_hidden_in_the_formats_of_programming_languages_and_urls() {
         let shown = place.replace("{}", HIDDEN);
         assert_eq!(hide(&place.replace("{}", "hunter2")), shown);
         assert_eq!(hide(&shown), shown);
+        // docs/GUARANTEES.md lists the limits for nginx's escapes.
+        if !place.contains(r"\x09") {
+            assert_hidden_in_quotes(&place.replace("{}", "hunter2"));
+        }
     }
     assert!(!hide("Config {\n  password: Some(\n    \"hunter2\",\n  ),\n}").contains("hunter2"));
 }
@@ -218,6 +232,7 @@ fn secrets_are_hidden_in_configuration_files() {
             assert_eq!(hide(&shown), shown);
         }
     }
+    phrases.iter().for_each(|place| assert_hidden_in_quotes(&place.replace("{}", "hunter2")));
 }
 
 #[test]
@@ -397,6 +412,7 @@ fn hostile_text_takes_linear_time() {
         "tokens=[1 ",
         "--token ",
         "--token\"x",
+        "--token\\\"x",
         "a://b:x/",
         "u:p@",
         "curl -u a:\"x ",
