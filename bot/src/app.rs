@@ -2,7 +2,7 @@
 
 use crate::{
     cards::Card,
-    commands::names::NameCache,
+    commands::{late::LateCommands, names::NameCache},
     config::{Config, Notice},
     metrics::Metrics,
     snapshots::Snapshots,
@@ -33,6 +33,7 @@ pub struct App {
     /// Rate limits for each webhook intake, API token, agent and cluster user.
     pub rates: Arc<Rates>,
     pub metrics: Arc<Metrics>,
+    pub late_commands: LateCommands,
     /// Names of Kubernetes objects, for completion.
     pub names: NameCache,
     /// The last known state of each cluster, for console pages.
@@ -77,6 +78,7 @@ impl App {
             worker,
             rates: Arc::default(),
             metrics,
+            late_commands: LateCommands::default(),
             names: NameCache::default(),
             snapshots: Snapshots::default(),
             on_call: Arc::default(),

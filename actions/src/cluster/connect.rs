@@ -362,9 +362,10 @@ pub fn sign_in_failed(error: &AuthError) -> String {
 }
 
 fn certificates(file: &std::path::Path) -> Result<Vec<Vec<u8>>, String> {
-    use rustls::pki_types::{CertificateDer, pem::PemObject};
-    let read = |error: rustls::pki_types::pem::Error| {
-        format!("cannot read certificates {}: {error}", file.display())
+    use rustls::pki_types::{CertificateDer, pem::Error, pem::PemObject};
+    let read = |error: Error| match error {
+        Error::MissingSectionEnd { .. } => format!("{} is incomplete: a line END is missing", file.display()),
+        error => format!("cannot read certificates {}: {error}", file.display()),
     };
     let mut found = Vec::new();
     for certificate in CertificateDer::pem_file_iter(file).map_err(read)? {
@@ -502,6 +503,8 @@ VUmb5Dy6BcO1U88hjOE2poIwk0bwiskgLScGqJfCM8aK8wwl8wk=
         let dir = tempfile::tempdir().unwrap();
         let (good, empty) = (dir.path().join("ca.pem"), dir.path().join("empty.pem"));
         std::fs::write(&good, format!("{CERTIFICATE}{CERTIFICATE}")).unwrap();
+        std::fs::write(&empty, "-----BEGIN CERTIFICATE-----\nMIIB\n").unwrap();
+        assert!(certificates(&empty).unwrap_err().ends_with("is incomplete: a line END is missing"));
         std::fs::write(&empty, "").unwrap();
         assert_eq!(certificates(&good).unwrap().len(), 2);
         let runtime = tokio::runtime::Handle::current();

@@ -1,4 +1,5 @@
-//! Stops a request that would overwrite an emergency change that its approvers have not seen (G3).
+//! Stops a request that would overwrite a newer change (G3): an emergency change that its approvers
+//! have not seen, or the requester's own correction.
 
 use super::attempt::Attempt;
 use super::lease::{Exit, Result};
@@ -6,55 +7,88 @@ use super::messages;
 use crate::catalogue::write_the_same;
 use jiff::Timestamp;
 use ledger::{
-    Decision, PatchKind, Phase, Plan, RequestFilter, RequestState, RequestView, RunOutcome, Step, StepState,
+    Decision, PatchKind, Phase, Plan, Request, RequestFilter, RequestState, RequestView, RunOutcome, Step,
+    StepState,
 };
 use serde_json::json;
 
-/// Maximum number of break-glass requests that Petrel compares with a plan.
+/// Maximum number of requests of each kind that Petrel compares with a plan.
 const MAX_COMPARED: u32 = 1_000;
 
-const OVERTAKEN: &str = "it could overwrite a newer break-glass change";
-
 impl Attempt<'_> {
-    /// Ends the run if `plan` may overwrite a break-glass change that is newer than its approval.
+    /// Ends the run if `plan` may overwrite a change that is newer than its approval.
     pub async fn ensure_not_overtaken(&self, plan: &Plan) -> Result<()> {
-        if self.is_overtaken(plan).await? {
-            let note = messages::nothing_done(OVERTAKEN, "Request the change again if it is still needed.");
+        if let Some(why) = self.why_overtaken(plan).await? {
+            let note = messages::nothing_done(why, "Request the change again if it is still needed.");
             return Err(Exit::Ended(RunOutcome::Failed(note)));
         }
         Ok(())
     }
 
     /// Like [`Attempt::why_must_not_send`], for a change that may follow a crash or a lost answer.
-    /// Also refuses the run's first change if the plan could overwrite a newer break-glass change.
+    /// Also refuses the run's first change if the plan could overwrite a newer change.
     pub async fn why_must_not_repeat(&self, phase: Phase) -> Result<Option<String>> {
         let is_first_change = phase == Phase::Act && !self.has_changed();
-        if is_first_change && Box::pin(self.is_overtaken(self.plan())).await? {
-            return Ok(Some(OVERTAKEN.into()));
+        if is_first_change && let Some(why) = Box::pin(self.why_overtaken(self.plan())).await? {
+            return Ok(Some(why.into()));
         }
         self.why_must_not_send(phase).await
     }
 
-    async fn is_overtaken(&self, plan: &Plan) -> Result<bool> {
-        use RequestState::{Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
+    async fn why_overtaken(&self, plan: &Plan) -> Result<Option<&'static str>> {
+        Ok(if self.may_overwrite_any(plan, self.break_glass_requests(plan).await?).await? {
+            Some("it could overwrite a newer break-glass change")
+        } else if self.may_overwrite_any(plan, self.later_commands(plan).await?).await? {
+            Some("it could overwrite a command that the requester has sent later")
+        } else {
+            None
+        })
+    }
+
+    async fn break_glass_requests(&self, plan: &Plan) -> Result<Vec<Request>> {
         let (ledger, request) = (&self.runner.ledger, self.request());
         // Search the whole cluster, because requests with different targets can change one object.
         let filter = RequestFilter {
-            states: vec![Running, Verifying, Succeeded, Failed, Unknown, Cancelled],
             cluster: Some(plan.target.cluster.clone()),
             break_glass_since: Some(request.asked_at()),
-            limit: MAX_COMPARED,
-            ..RequestFilter::default()
+            ..started()
         };
         let mut others = self.lease.write(|| ledger.requests(&filter)).await?;
         // Of two break-glass requests, the newer one wins.
         others.retain(|other| !request.ask.break_glass || other.asked_at() > request.asked_at());
+        Ok(others)
+    }
+
+    /// Returns the requests for the same target that the requester has sent after this one. They
+    /// can run first if a chat delivers this command late, or if its planning is slow.
+    async fn later_commands(&self, plan: &Plan) -> Result<Vec<Request>> {
+        let (ledger, request) = (&self.runner.ledger, self.request());
+        let ask = &request.ask;
+        // People expect a request with votes or a planned start to run after later commands.
+        let runs_at_once = matches!(request.decision, Decision::Allow { .. }) && ask.not_before.is_none();
+        if !runs_at_once || ask.room.is_none() || !ask.actor.is_in_chat() {
+            return Ok(Vec::new());
+        }
+        let filter = RequestFilter {
+            targets: vec![plan.target.key()],
+            person: Some(ask.person.clone()),
+            after: Some(request.asked_at()),
+            ..started()
+        };
+        let mut others = self.lease.write(|| ledger.requests(&filter)).await?;
+        // The times of other identities come from other clocks.
+        others.retain(|other| other.ask.actor == ask.actor && other.asked_at() > request.asked_at());
+        Ok(others)
+    }
+
+    /// Returns true if `plan` may overwrite what one of `others` has written since the approval.
+    async fn may_overwrite_any(&self, plan: &Plan, others: Vec<Request>) -> Result<bool> {
         if others.is_empty() {
             return Ok(false);
         }
         let approved_at = self.approved_at().await?;
         for other in others {
-            let Some(view) = self.lease.write(|| ledger.view(other.id)).await? else { continue };
+            let Some(view) = self.lease.write(|| self.runner.ledger.view(other.id)).await? else { continue };
             let conflicts = |theirs: &Step| plan.steps.iter().any(|ours| may_overwrite(ours, theirs));
             if steps_executed_after(&view, approved_at).any(conflicts) {
                 return Ok(true);
@@ -72,6 +106,13 @@ impl Attempt<'_> {
         let view = self.lease.write(|| ledger.view(request.id)).await?;
         Ok(view.and_then(|view| Some(view.votes.first()?.at)).unwrap_or(request.asked_at()))
     }
+}
+
+/// Returns a filter for the requests that may have changed something.
+fn started() -> RequestFilter {
+    use RequestState::{Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
+    let states = vec![Running, Verifying, Succeeded, Failed, Unknown, Cancelled];
+    RequestFilter { states, limit: MAX_COMPARED, ..RequestFilter::default() }
 }
 
 /// Returns the steps of a request's plan that took effect after `time`, or may still do so.

@@ -147,12 +147,13 @@ async fn execute(
         return Ok(Reply::private(refusal));
     }
     // An `Operation` has `sent_at` but no room, and may wait longer.
-    if caller.room.is_some()
-        && let Some((line, sent_at)) = must_be_recent(&command).zip(caller.sent_at)
+    let change = must_be_recent(&command).filter(|_| caller.room.is_some());
+    if let Some((line, sent_at)) = change.zip(caller.sent_at)
         && let Some(refusal) = app.gate.refuse_late_change(&caller.actor, line, sent_at, caller.now).await?
     {
         return Ok(Reply::Refused(refusal));
     }
+    let _turn = if change.is_some() { app.late_commands.wait_for_turn(caller).await } else { None };
     match command {
         ParsedCommand::Ask(command) => submit_change(app, id, caller, command, text).await,
         ParsedCommand::Query(command) => {

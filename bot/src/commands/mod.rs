@@ -15,6 +15,7 @@ pub mod grammar;
 mod incidents;
 pub mod inspect;
 pub mod intervene;
+pub mod late;
 pub mod line;
 pub mod names;
 pub(crate) mod nearest;

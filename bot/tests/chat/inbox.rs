@@ -158,6 +158,51 @@ async fn a_change_that_arrives_long_after_it_was_sent_does_not_run() {
     assert_eq!(env.records("ask.rejected").await.len(), 2);
 }
 
+async fn where_ann_may_scale(name: &str) -> Environment {
+    let policy = environment::POLICY.replace(r#"["restart"]"#, r#"["restart", "scale"]"#);
+    Environment::under(&policy, name, environment::ROOM).await
+}
+
+/// Handles a command that ann has sent some seconds ago. Returns the id of its request.
+async fn deliver_late(env: &Environment, line: &str, seconds: i64) -> RequestId {
+    let sent_at = Some(Timestamp::now() - SignedDuration::from_secs(seconds));
+    let arrival = Arrival { sent_at, ..typed_by_ann(line, line) };
+    let inbound = inbox::receive(&env.app, &arrival, Timestamp::now()).await.unwrap().unwrap();
+    Box::pin(inbox::handle(&env.app, &inbound)).await;
+    RequestId(inbound.id.0)
+}
+
+async fn ends_as(env: &Environment, id: RequestId, state: RequestState) -> Request {
+    let read = async || env.app.ledger.view(id).await.unwrap().expect("a request").request;
+    eventually(state.as_str(), async || read().await.state == state).await;
+    read().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_commands_that_arrive_together_run_in_the_order_in_which_they_were_sent() {
+    let env = where_ann_may_scale("chat_late_order").await;
+    let (second, first) = tokio::join!(deliver_late(&env, "scale deploy/checkout 1", 30), async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        deliver_late(&env, "scale deploy/checkout 6", 33).await
+    });
+    ends_as(&env, first, RequestState::Succeeded).await;
+    ends_as(&env, second, RequestState::Succeeded).await;
+    assert_eq!(env.replicas(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_command_does_not_overwrite_its_own_correction() {
+    let env = where_ann_may_scale("chat_late_overtaken").await;
+    let correction = deliver_late(&env, "scale deploy/checkout 1", 0).await;
+    ends_as(&env, correction, RequestState::Succeeded).await;
+    let late = deliver_late(&env, "scale deploy/checkout 6", 60).await;
+    let note = ends_as(&env, late, RequestState::Failed).await.note.unwrap();
+    assert!(note.contains("a command that the requester has sent later"), "{note}");
+    // A restart writes other fields, so it still runs.
+    ends_as(&env, deliver_late(&env, RESTART, 60).await, RequestState::Succeeded).await;
+    assert_eq!(env.replicas(), 1);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_command_of_a_dead_process_delays_no_other() {
     let env = Environment::new("chat_rescue_slow").await;
