@@ -74,15 +74,20 @@ async fn warnings(
     Ok(others.iter().filter_map(warning).collect())
 }
 
-/// Returns a warning if an older request for the target is approved, but has not started yet.
+/// Returns a warning if an older request for the target is approved, but has not ended yet.
 async fn queue_warning(context: &PlanContext<'_>) -> Result<Option<String>> {
     let Some(ledger) = context.ledger else { return Ok(None) };
-    let (states, targets) = (vec![RequestState::Approved], vec![context.target.key()]);
+    let states = vec![RequestState::Approved, RequestState::Running, RequestState::Verifying];
+    let targets = vec![context.target.key()];
     let filter =
         RequestFilter { states, targets, before: Some(context.at), limit: 1, ..RequestFilter::default() };
     Ok(ledger.requests(&filter).await?.first().map(|other| {
         let (request, _) = describe(other, &context.target.namespace);
-        format!("{request} for this target has not started yet; cancel it if the target must stay as it is")
+        let advice = match other.state {
+            RequestState::Approved => "has not started yet; cancel it if the target must stay as it is",
+            _ => "is still running; check the target when it has ended",
+        };
+        format!("{request} for this target {advice}")
     }))
 }
 

@@ -5,7 +5,7 @@ use super::attempt::Attempt;
 use super::lease::{Exit, Result};
 use super::messages;
 use crate::catalogue::write_the_same;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Decision, PatchKind, Phase, Plan, Request, RequestFilter, RequestState, RequestView, RunOutcome, Step,
     StepState,
@@ -76,8 +76,9 @@ impl Attempt<'_> {
             ..started()
         };
         let mut others = self.lease.write(|| ledger.requests(&filter)).await?;
+        let times = |one: &Request| (one.ask.sent_at, one.created_at);
         // The times of other identities come from other clocks.
-        others.retain(|other| other.ask.actor == ask.actor && other.asked_at() > request.asked_at());
+        others.retain(|other| other.ask.actor == ask.actor && is_clearly_later(times(other), times(request)));
         Ok(others)
     }
 
@@ -106,6 +107,16 @@ impl Attempt<'_> {
         let view = self.lease.write(|| ledger.view(request.id)).await?;
         Ok(view.and_then(|view| Some(view.votes.first()?.at)).unwrap_or(request.asked_at()))
     }
+}
+
+/// Compares two commands by the time of their chat, or by their arrival if neither has such a time.
+/// Ignores differences of less than a second, because Slack's slash commands have whole seconds.
+fn is_clearly_later(one: (Option<Timestamp>, Timestamp), other: (Option<Timestamp>, Timestamp)) -> bool {
+    let (one, other) = match (one, other) {
+        ((Some(one), _), (Some(other), _)) | ((None, one), (None, other)) => (one, other),
+        _ => return false,
+    };
+    one.duration_since(other) >= SignedDuration::from_secs(1)
 }
 
 /// Returns a filter for the requests that may have changed something.
@@ -158,6 +169,15 @@ fn needed_cordons(step: &Step) -> impl Iterator<Item = Step> {
 mod tests {
     use super::*;
     use ledger::ObjectRef;
+
+    #[test]
+    fn commands_are_compared_only_by_the_same_clock() {
+        let at = |millis| Timestamp::from_millisecond(millis).unwrap();
+        assert!(is_clearly_later((Some(at(3_000)), at(0)), (Some(at(1_000)), at(9_000))));
+        assert!(is_clearly_later((None, at(3_000)), (None, at(1_000))));
+        assert!(!is_clearly_later((Some(at(1_700)), at(1_700)), (Some(at(1_000)), at(1_800))));
+        assert!(!is_clearly_later((None, at(20_000)), (Some(at(6_000)), at(26_000))));
+    }
 
     #[test]
     fn an_uncordon_overwrites_a_drain_of_a_node_that_was_already_cordoned() {

@@ -81,6 +81,18 @@ async fn a_break_glass_request_warns_of_a_file_that_is_changing_its_object() {
 }
 
 #[tokio::test]
+async fn the_answer_that_there_is_nothing_to_do_mentions_a_running_request() {
+    let env = Environment::new("runner_nothing_running").await;
+    let mut stuck = deployment("checkout", 2, "shop/app:1");
+    stuck["spec"]["template"]["spec"]["nodeSelector"] = json!({"pool": "none"});
+    env.practice.apply(stuck);
+    let _runner = env.runner("w1").await;
+    env.until(env.ask("restart deploy/checkout").await, &[RequestState::Verifying]).await;
+    let why = env.refused("scale deploy/checkout 2").await;
+    assert!(why.contains("(restart) for this target is still running"), "{why}");
+}
+
+#[tokio::test]
 async fn a_queued_request_is_mentioned_and_does_not_overwrite_a_newer_break_glass_change() {
     let env = Environment::new("runner_overtaken").await;
     env.deployment("checkout", 2).await;

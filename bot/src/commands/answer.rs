@@ -153,7 +153,14 @@ async fn execute(
     {
         return Ok(Reply::Refused(refusal));
     }
-    let _turn = if change.is_some() { app.late_commands.wait_for_turn(caller).await } else { None };
+    let (mut caller, mut _turn) = (caller.clone(), None);
+    if change.is_some() {
+        let (sent_at, began) = (caller.sent_at.unwrap_or(caller.now), Instant::now());
+        _turn = app.late_commands.wait_for_turn(&caller.actor, sent_at).await;
+        // The time of a request decides its place in the queue, so it must follow the same order.
+        caller.now += began.elapsed();
+    }
+    let caller = &caller;
     match command {
         ParsedCommand::Ask(command) => submit_change(app, id, caller, command, text).await,
         ParsedCommand::Query(command) => {

@@ -181,12 +181,22 @@ async fn ends_as(env: &Environment, id: RequestId, state: RequestState) -> Reque
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_commands_that_arrive_together_run_in_the_order_in_which_they_were_sent() {
     let env = where_ann_may_scale("chat_late_order").await;
-    let (second, first) = tokio::join!(deliver_late(&env, "scale deploy/checkout 1", 30), async {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        deliver_late(&env, "scale deploy/checkout 6", 33).await
-    });
-    ends_as(&env, first, RequestState::Succeeded).await;
-    ends_as(&env, second, RequestState::Succeeded).await;
+    // The first command arrives last, and the newest is not late.
+    env.app.late_commands.note_arrival(Timestamp::now() - SignedDuration::from_secs(33));
+    let after = async |millis, line, seconds| {
+        tokio::time::sleep(Duration::from_millis(millis)).await;
+        deliver_late(&env, line, seconds).await
+    };
+    let (third, second, first) = tokio::join!(
+        after(0, "scale deploy/checkout 1", 0),
+        after(50, "scale deploy/checkout 4", 30),
+        after(100, "scale deploy/checkout 6", 33),
+    );
+    let mut times = Vec::new();
+    for id in [first, second, third] {
+        times.push(ends_as(&env, id, RequestState::Succeeded).await.created_at);
+    }
+    assert!(times.is_sorted(), "the queue uses these times: {times:?}");
     assert_eq!(env.replicas(), 1);
 }
 

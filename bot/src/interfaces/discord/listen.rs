@@ -207,6 +207,10 @@ impl gateway::Listener for GatewayListener {
     }
 
     fn dispatch(&self, kind: &str, data: Value, seq: Option<u64>) {
+        let is_input = matches!(kind, "INTERACTION_CREATE" | "MESSAGE_CREATE");
+        if let Some(sent_at) = data["id"].as_str().filter(|_| is_input).and_then(snowflake::created_at) {
+            self.discord.app.late_commands.note_arrival(sent_at);
+        }
         match kind {
             "INTERACTION_CREATE" => {
                 let (discord, pending) = (self.discord.clone(), self.pending.begin(seq));
