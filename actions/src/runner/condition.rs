@@ -283,8 +283,8 @@ fn replicas(seen: &Value, count: i64) -> ConditionState {
         return Waiting("waiting for the controller to see the change".into());
     }
     let (ready, all) = (number(seen, "/status/readyReplicas"), number(seen, "/status/replicas"));
-    // A Deployment that is paused during a rollout keeps its surge pods until it resumes.
-    let has_surge = seen["spec"]["paused"] == true && number(seen, "/status/updatedReplicas") < all;
+    // A Deployment keeps its surge pods while its rollout is paused or stuck.
+    let has_surge = has_old_pods(seen);
     let surge = share_of(&seen["spec"]["strategy"]["rollingUpdate"]["maxSurge"], count);
     let most = count + surge.filter(|_| has_surge && count > 0).unwrap_or(0);
     if ready >= count && all <= most {
@@ -294,6 +294,11 @@ fn replicas(seen: &Value, count: i64) -> ConditionState {
     } else {
         Waiting(format!("{ready} of {count} pods ready"))
     }
+}
+
+/// Returns true if a Deployment still has pods with an older template.
+pub(super) fn has_old_pods(seen: &Value) -> bool {
+    number(seen, "/status/updatedReplicas") < number(seen, "/status/replicas")
 }
 
 fn no_surplus_pods(seen: &Value) -> ConditionState {

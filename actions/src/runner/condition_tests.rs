@@ -194,9 +194,9 @@ fn the_number_of_replicas_must_be_exact_and_all_ready() {
 }
 
 #[test]
-fn a_deployment_that_is_paused_during_a_rollout_is_scaled_with_its_surge_pods() {
+fn a_deployment_in_a_rollout_is_scaled_with_its_surge_pods() {
     let scaled = |updated: u32, all: u32, ready: u32| {
-        let spec = json!({"replicas": 6, "paused": true, "strategy": {"rollingUpdate": {"maxSurge": "25%"}}});
+        let spec = json!({"replicas": 6, "strategy": {"rollingUpdate": {"maxSurge": "25%"}}});
         let status = json!({"observedGeneration": 2, "updatedReplicas": updated, "replicas": all, "readyReplicas": ready});
         let condition = Condition::Replicas { object: object("Deployment"), count: 6 };
         look(&condition, Some(&workload(2, spec, status)))

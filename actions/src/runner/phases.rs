@@ -1,7 +1,7 @@
 //! Executes the phases of a run (act, verify, undo), and stores its result.
 
 use super::attempt::{Attempt, UndoReason, is_short_lived};
-use super::condition::VerifyOutcome;
+use super::condition::{VerifyOutcome, has_old_pods};
 use super::lease::RunLease;
 use super::worker::Runner;
 use crate::runner::lease::{Exit, Result};
@@ -9,7 +9,10 @@ use crate::runner::messages;
 use crate::shorten::truncate_chars;
 use crate::{catalogue, trace, watcher};
 use jiff::Timestamp;
-use ledger::{Claim, Phase, Plan, RunFailure, RunOutcome, Step, StepRecord, StepState, UndoCause};
+use ledger::{
+    Claim, Phase, Plan, PodChange, RunFailure, RunOutcome, Step, StepRecord, StepState, UndoCause,
+    action_name,
+};
 use std::sync::atomic::AtomicBool;
 
 /// Maximum number of times that workers try to execute one run. A run that needs more attempts
@@ -172,6 +175,11 @@ impl Attempt<'_> {
                 let note = messages::surplus_pods(self.plan(), &self.records, &why);
                 return Ok(RunOutcome::FailedWith(RunFailure::Unverified, note));
             }
+            VerifyOutcome::Fails(why) if Box::pin(self.has_added_pods_during_rollout()).await => {
+                let obstacle = "a rollout has not ended, and an undo could remove healthy pods".to_string();
+                let note = messages::not_undone(self.plan(), &self.records, &why, &[obstacle]);
+                return Ok(RunOutcome::FailedWith(RunFailure::Unverified, note));
+            }
             VerifyOutcome::Fails(why) | VerifyOutcome::Halted(why) | VerifyOutcome::SurplusPods(why) => {
                 UndoReason {
                     cause: UndoCause::VerificationFailed,
@@ -196,6 +204,16 @@ impl Attempt<'_> {
             }
         };
         Box::pin(self.undo(reason)).await
+    }
+
+    /// Returns true for a lasting `scale` to more replicas, if its Deployment is in a rollout.
+    /// Kubernetes gives some of the added pods the new template, so a bad release fails the check.
+    async fn has_added_pods_during_rollout(&self) -> bool {
+        let plan = self.plan();
+        let adds_pods = plan.action == action_name::SCALE && plan.blast.change == PodChange::Added;
+        let object = plan.steps.iter().filter_map(Step::object).find(|object| object.kind == "Deployment");
+        let Some(object) = object.filter(|_| adds_pods && !self.is_temporary()) else { return false };
+        self.cluster.get(object).await.is_ok_and(|seen| has_old_pods(&seen))
     }
 }
 

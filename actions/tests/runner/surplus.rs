@@ -1,4 +1,4 @@
-//! Tests that a run waits until a smaller StatefulSet has removed its surplus pods.
+//! Tests surplus pods: those that a smaller StatefulSet must remove, and those of a stuck rollout.
 
 use super::apply::apply;
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
@@ -18,6 +18,25 @@ async fn the_undo_of_a_scale_up_waits_for_the_surplus_pods_of_a_stateful_set() {
     waits_for(&env, id, "must still terminate").await;
     set_finalizers(&env, "db-1", &[]);
     env.ends(id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn a_stuck_rollout_does_not_undo_a_scale_up() {
+    let env = Environment::new("surplus_stuck_rollout").await;
+    env.deployment("checkout", 2).await;
+    let _runner = env.runner("w1").await;
+    let mut stuck = deployment("checkout", 2, "shop/app:2");
+    stuck["spec"]["template"]["spec"]["nodeSelector"] = json!({"pool": "none"});
+    env.practice.apply(stuck);
+    let read = || env.practice.get("apps/v1", "Deployment", Some(NAMESPACE), "checkout").unwrap();
+    eventually("the surge pod", async || read()["status"]["replicas"] == 3).await;
+    env.ends(env.ask("scale deploy/checkout 3").await, RequestState::Succeeded).await;
+
+    // Kubernetes now lets two pods be unavailable, and replaces them with stuck ones.
+    let larger = env.planned("scale deploy/checkout 10", |plan| plan.verify.within_s = 5).await;
+    let note = env.ends(env.submit(&larger).await, RequestState::Failed).await;
+    assert!(note.contains("an undo could remove healthy pods"), "{note}");
+    assert_eq!(env.replicas("checkout"), 10);
 }
 
 #[tokio::test]
