@@ -155,10 +155,8 @@ async fn execute(
     }
     let (mut caller, mut _turn) = (caller.clone(), None);
     if change.is_some() {
-        let (sent_at, began) = (caller.sent_at.unwrap_or(caller.now), Instant::now());
-        _turn = app.late_commands.wait_for_turn(&caller.actor, sent_at).await;
-        // The time of a request decides its place in the queue, so it must follow the same order.
-        caller.now += began.elapsed();
+        (caller.now, _turn) =
+            app.late_commands.wait_for_turn(&caller.actor, caller.sent_at, caller.now).await;
     }
     let caller = &caller;
     match command {

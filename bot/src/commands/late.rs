@@ -22,15 +22,28 @@ pub struct LateCommands(watch::Sender<Backlog>);
 
 #[derive(Default)]
 struct Backlog {
-    /// Who has sent each command, and when.
-    commands: Vec<(Actor, Timestamp)>,
+    commands: Vec<SentCommand>,
     last_late_arrival: Option<Instant>,
+}
+
+#[derive(Clone, PartialEq)]
+struct SentCommand {
+    sender: Actor,
+    sent_at: Timestamp,
+    arrived_at: Timestamp,
+}
+
+impl Backlog {
+    /// Returns the commands that the same identity has sent earlier.
+    fn before(&self, command: &SentCommand) -> impl Iterator<Item = &SentCommand> {
+        self.commands.iter().filter(|other| other.sender == command.sender && other.sent_at < command.sent_at)
+    }
 }
 
 /// Newer commands of the same identity wait until shortly after this guard is dropped.
 pub(super) struct Turn {
     all: LateCommands,
-    command: (Actor, Timestamp),
+    command: SentCommand,
 }
 
 impl LateCommands {
@@ -42,21 +55,35 @@ impl LateCommands {
         }
     }
 
-    /// Waits for the commands of the backlog that `sender` has sent before `sent_at`. Returns a
-    /// guard if this command belongs to the backlog, too.
-    pub(super) async fn wait_for_turn(&self, sender: &Actor, sent_at: Timestamp) -> Option<Turn> {
-        self.note_arrival(sent_at);
-        let mut turn = None;
+    /// Waits for the commands of the backlog that `sender` has sent earlier. Returns the time for
+    /// the command's request, and a guard if the command belongs to the backlog, too.
+    pub(super) async fn wait_for_turn(
+        &self,
+        sender: &Actor,
+        sent_at: Option<Timestamp>,
+        arrived_at: Timestamp,
+    ) -> (Timestamp, Option<Turn>) {
+        let command =
+            SentCommand { sender: sender.clone(), sent_at: sent_at.unwrap_or(arrived_at), arrived_at };
+        self.note_arrival(command.sent_at);
+        let (mut time, mut turn) = (arrived_at, None);
         if self.0.borrow().last_late_arrival.is_some_and(|at| at.elapsed() < PAUSE) {
-            let command = (sender.clone(), sent_at);
             self.0.send_modify(|backlog| backlog.commands.push(command.clone()));
-            turn = Some(Turn { all: self.clone(), command });
+            turn = Some(Turn { all: self.clone(), command: command.clone() });
             sleep(PAUSE).await;
         }
-        let is_first =
-            |backlog: &Backlog| !backlog.commands.iter().any(|(actor, at)| actor == sender && *at < sent_at);
+        // The time of a request decides its place in the queue, so it must follow earlier commands.
+        // Without `sent_at`, it must not move, because it also decides which break-glass changes
+        // are newer (G3).
+        if sent_at.is_some() {
+            let earlier: Vec<Timestamp> =
+                self.0.borrow().before(&command).map(|one| one.arrived_at).collect();
+            let gap = SignedDuration::from_micros(earlier.len() as i64);
+            time = earlier.into_iter().fold(time, Timestamp::max) + gap;
+        }
+        let is_first = |backlog: &Backlog| backlog.before(&command).next().is_none();
         drop(timeout(MAX_WAIT, self.0.subscribe().wait_for(is_first)).await);
-        turn
+        (time, turn)
     }
 }
 
@@ -71,5 +98,20 @@ impl Drop for Turn {
                 }
             });
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_command_with_a_time_of_its_chat_gets_a_later_time() {
+        let (all, ann, now) = (LateCommands::default(), "slack:T1:U1".parse().unwrap(), Timestamp::now());
+        let ago = |seconds| now - SignedDuration::from_secs(seconds);
+        let time = async |sent_at, arrived_at| all.wait_for_turn(&ann, sent_at, arrived_at).await.0;
+        let (first, second, button) =
+            tokio::join!(time(Some(ago(60)), now), time(Some(ago(30)), ago(1)), time(None, ago(1)));
+        assert_eq!((first, second, button), (now, now + SignedDuration::from_micros(1), ago(1)));
     }
 }
