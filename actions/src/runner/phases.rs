@@ -1,7 +1,7 @@
 //! Executes the phases of a run (act, verify, undo), and stores its result.
 
 use super::attempt::{Attempt, UndoReason, is_short_lived};
-use super::condition::{VerifyOutcome, has_old_pods};
+use super::condition::{VerifyOutcome, desired_replicas, has_old_pods};
 use super::lease::RunLease;
 use super::worker::Runner;
 use crate::runner::lease::{Exit, Result};
@@ -10,7 +10,7 @@ use crate::shorten::truncate_chars;
 use crate::{catalogue, trace, watcher};
 use jiff::Timestamp;
 use ledger::{
-    Claim, Phase, Plan, PodChange, RunFailure, RunOutcome, Step, StepRecord, StepState, UndoCause,
+    Claim, Condition, Phase, Plan, PodChange, RunFailure, RunOutcome, Step, StepRecord, StepState, UndoCause,
     action_name,
 };
 use std::sync::atomic::AtomicBool;
@@ -211,9 +211,15 @@ impl Attempt<'_> {
     async fn has_added_pods_during_rollout(&self) -> bool {
         let plan = self.plan();
         let adds_pods = plan.action == action_name::SCALE && plan.blast.change == PodChange::Added;
-        let object = plan.steps.iter().filter_map(Step::object).find(|object| object.kind == "Deployment");
-        let Some(object) = object.filter(|_| adds_pods && !self.is_temporary()) else { return false };
-        self.cluster.get(object).await.is_ok_and(|seen| has_old_pods(&seen))
+        let Some(Condition::Replicas { object, count }) = plan.verify.conditions.first() else {
+            return false;
+        };
+        if !adds_pods || self.is_temporary() || object.kind != "Deployment" {
+            return false;
+        }
+        // If somebody else has changed the replicas, the undo reports that and changes nothing.
+        let seen = self.cluster.get(object).await;
+        seen.is_ok_and(|seen| has_old_pods(&seen) && desired_replicas(&seen) == i64::from(*count))
     }
 }
 

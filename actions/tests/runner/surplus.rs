@@ -27,7 +27,7 @@ async fn a_stuck_rollout_does_not_undo_a_scale_up() {
     let _runner = env.runner("w1").await;
     let mut stuck = deployment("checkout", 2, "shop/app:2");
     stuck["spec"]["template"]["spec"]["nodeSelector"] = json!({"pool": "none"});
-    env.practice.apply(stuck);
+    env.practice.apply(stuck.clone());
     let read = || env.practice.get("apps/v1", "Deployment", Some(NAMESPACE), "checkout").unwrap();
     eventually("the surge pod", async || read()["status"]["replicas"] == 3).await;
     env.ends(env.ask("scale deploy/checkout 3").await, RequestState::Succeeded).await;
@@ -37,6 +37,14 @@ async fn a_stuck_rollout_does_not_undo_a_scale_up() {
     let note = env.ends(env.submit(&larger).await, RequestState::Failed).await;
     assert!(note.contains("an undo could remove healthy pods"), "{note}");
     assert_eq!(env.replicas("checkout"), 10);
+
+    let overruled = env.ask("scale deploy/checkout 16").await;
+    env.until(overruled, &[RequestState::Verifying]).await;
+    stuck["spec"]["replicas"] = 20.into();
+    env.practice.apply(stuck);
+    let note = env.ends(overruled, RequestState::Failed).await;
+    assert!(note.contains("can discard the later change"), "{note}");
+    assert_eq!(env.replicas("checkout"), 20);
 }
 
 #[tokio::test]
