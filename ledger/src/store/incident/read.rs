@@ -212,6 +212,19 @@ impl Ledger {
         Ok(self.alert_row(fingerprint).await?.and_then(|row| row.event(self)))
     }
 
+    /// Returns those of these alerts that Petrel knows, whether they fire or have ended.
+    pub async fn known_alerts(&self, fingerprints: &[Fingerprint]) -> Result<Vec<Alert>> {
+        let query = sqlx::query_scalar(
+            "select row_to_json(alert)::text from trouble as alert where fingerprint = any ($1)",
+        )
+        .bind(fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>());
+        let rows: Vec<String> = query.fetch_all(&self.pool).await.map_err(sql("read alerts"))?;
+        Ok(rows
+            .iter()
+            .filter_map(|row| self.parse_or_ignore::<AlertRow>("alert", row)?.alert(self))
+            .collect())
+    }
+
     async fn alert_row(&self, fingerprint: Fingerprint) -> Result<Option<AlertRow>> {
         let query = sqlx::query_scalar!(
             r#"select row_to_json(alert)::text as "alert!" from trouble as alert where fingerprint = $1"#,

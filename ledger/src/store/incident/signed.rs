@@ -182,7 +182,7 @@ impl BreakerRow {
 
 #[derive(Deserialize)]
 pub(super) struct AttemptRow {
-    id: Uuid,
+    pub id: Uuid,
     #[serde(deserialize_with = "text")]
     doc: String,
     signature: String,
