@@ -188,6 +188,7 @@ impl Policy {
             by: String::new(),
             why: String::new(),
             ends: None,
+            incident: None,
         };
         [vec![maintenance], Vec::new()].map(|maintenance| Policy {
             budgets: Arc::default(),

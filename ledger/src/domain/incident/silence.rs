@@ -2,6 +2,7 @@
 
 use super::group::Group;
 use super::refusal::IncidentRefusal;
+use crate::IncidentId;
 use crate::event::Event;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,12 @@ impl Matcher {
             }
         }
     }
+
+    /// Returns what the matcher selects within its cluster and namespace, or `None` for everything.
+    pub fn target(&self) -> Option<String> {
+        let node = self.node.as_ref().map(|node| format!("Node/{node}"));
+        self.workload.clone().or(node).or_else(|| self.name.clone())
+    }
 }
 
 /// During a silence, incidents still open and close, but Petrel submits no requests for them and
@@ -58,6 +65,9 @@ pub struct Silence {
     /// attacker with database access cannot extend one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ends: Option<Uuid>,
+    /// The incident that a person has silenced. `None` for maintenance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incident: Option<IncidentId>,
 }
 
 impl Silence {
@@ -82,7 +92,8 @@ impl Silence {
             return Err(IncidentRefusal::Silence("a silence lasts at most 7 days"));
         }
         let until = from.saturating_add(lasts).unwrap_or(Timestamp::MAX);
-        Ok(Silence { id, matcher, from, until, by: by.to_string(), why: why.to_string(), ends: None })
+        let (by, why) = (by.to_string(), why.to_string());
+        Ok(Silence { id, matcher, from, until, by, why, ends: None, incident: None })
     }
 
     /// Returns a new silence with the id `id`, which ends `self` early.
@@ -121,9 +132,29 @@ impl Silence {
         is_covered && (self.from..self.until).contains(&now)
     }
 
-    /// Whether this is a silence of this target at `now`. The group of an incident can differ from
-    /// that of its newest event, because Petrel does not always find the workload of a pod.
+    /// Whether this silence or maintenance covers this target at `now`. The group of an incident
+    /// can differ from that of its newest event, because Petrel does not always find the workload
+    /// of a pod.
     pub fn covers_group(&self, group: &Group, now: Timestamp) -> bool {
-        self.matcher == Matcher::of(group) && (self.from..self.until).contains(&now)
+        let is_covered = match self.maintenance() {
+            Some((cluster, namespace)) => {
+                group.cluster() == Some(cluster) && (namespace.is_none() || namespace == group.namespace())
+            }
+            None => self.matcher == Matcher::of(group),
+        };
+        is_covered && (self.from..self.until).contains(&now)
+    }
+
+    /// Returns the silence or maintenance that covers a target now and ends last.
+    pub fn covering<'a>(silences: &'a [Silence], group: &Group, now: Timestamp) -> Option<&'a Silence> {
+        silences.iter().filter(|one| one.covers_group(group, now)).max_by_key(|one| one.until)
+    }
+
+    /// Returns the state of a covered incident, for lists.
+    pub fn words(&self) -> String {
+        match self.maintenance() {
+            Some(_) => "in maintenance".into(),
+            None => format!("silenced by {}", self.by),
+        }
     }
 }
