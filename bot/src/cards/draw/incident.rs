@@ -229,7 +229,7 @@ fn storm(cluster: &str, labels: &BTreeMap<String, String>, begins: bool) -> Card
         true => (
             Tone::Urgent,
             format!("Alert storm in {cluster}"),
-            "Until it ends, every fix needs an approval, and new incidents get no card. `incidents` lists them.",
+            "Until it ends, every fix needs an approval, and only critical incidents get a card. `incidents` lists all.",
         ),
         false => (
             Tone::Good,
