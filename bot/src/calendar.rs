@@ -1,4 +1,4 @@
-//! The calendar: planned changes, schedules, freezes and maintenance in all clusters.
+//! The calendar: planned changes, schedules, freezes, maintenance and silences in all clusters.
 
 use crate::access::{Guard, guard};
 use crate::app::App;
@@ -8,6 +8,7 @@ use actions::policy::{Access, Principal, Scope};
 use actions::secret::hide_typed;
 use chrono::DateTime;
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::{Matcher, Silence};
 use ledger::{LedgerError, Request, RequestFilter, RequestState};
 use std::collections::BTreeMap;
 
@@ -24,7 +25,7 @@ pub const MAINTENANCE: &str = "maintenance";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct CalendarEntry {
-    /// The kind of entry: `change`, `schedule`, `freeze` or `maintenance`.
+    /// The kind of entry: `change`, `schedule`, `freeze`, `maintenance` or `silence`.
     pub kind: &'static str,
     pub from: Timestamp,
     pub until: Option<Timestamp>,
@@ -37,6 +38,30 @@ pub struct CalendarEntry {
 }
 
 impl CalendarEntry {
+    pub fn of_silence(silence: Silence) -> CalendarEntry {
+        let Matcher { cluster, namespace, .. } = silence.matcher.clone();
+        let cluster = cluster.unwrap_or_default();
+        let why = format!("{} (by {})", silence.why, silence.by);
+        let (kind, text, access) = match silence.matcher.target() {
+            None => (MAINTENANCE, why, maintenance_access(&cluster, namespace.as_deref())),
+            Some(target) => {
+                let incident = silence.incident.map(|id| format!(", incident {}", id.short()));
+                let text = format!("{target}{}: {}", incident.unwrap_or_default(), why.trim_start());
+                ("silence", text, Access::events(&cluster, Scope::of(namespace.as_deref())))
+            }
+        };
+        CalendarEntry {
+            kind,
+            from: silence.from,
+            until: Some(silence.until),
+            text,
+            clusters: vec![cluster],
+            namespace,
+            link: silence.incident.map(|id| format!("/incidents/{id}")),
+            guard: access.into(),
+        }
+    }
+
     /// Returns the affected place, such as `prod-eu/shop` or `12 clusters`.
     pub fn place(&self) -> String {
         match (self.clusters.as_slice(), &self.namespace) {
@@ -74,7 +99,7 @@ impl App {
     ) -> Result<Vec<CalendarEntry>, LedgerError> {
         let until = now + AHEAD;
         let mut all = self.coming_changes(who, now).await?;
-        all.extend(self.coming_maintenance(who, now).await?);
+        all.extend(self.silences_for(who, now).await?);
         all.extend(self.coming_schedules(who, now, until));
         all.extend(self.coming_freezes(who, now, until));
         all.sort_by_key(|one| one.from);
@@ -107,29 +132,14 @@ impl App {
         Ok(open.into_iter().filter_map(planned).collect())
     }
 
-    async fn coming_maintenance(
+    /// Returns the silences and maintenance that have not ended and that `who` may see.
+    pub async fn silences_for(
         &self,
         who: &Principal,
         now: Timestamp,
     ) -> Result<Vec<CalendarEntry>, LedgerError> {
-        let mut all = Vec::new();
-        for silence in self.ledger.silences(now).await? {
-            let Some((cluster, namespace)) = silence.maintenance() else { continue };
-            let guard = Guard::from(maintenance_access(cluster, namespace));
-            if self.may_read(who, &guard, now) {
-                all.push(CalendarEntry {
-                    kind: MAINTENANCE,
-                    from: silence.from,
-                    until: Some(silence.until),
-                    text: format!("{} (by {})", silence.why, silence.by),
-                    clusters: vec![cluster.into()],
-                    namespace: namespace.map(String::from),
-                    link: None,
-                    guard,
-                });
-            }
-        }
-        Ok(all)
+        let entries = self.ledger.silences(now).await?.into_iter().map(CalendarEntry::of_silence);
+        Ok(entries.filter(|entry| self.may_read(who, &entry.guard, now)).collect())
     }
 
     fn coming_schedules(&self, who: &Principal, now: Timestamp, until: Timestamp) -> Vec<CalendarEntry> {

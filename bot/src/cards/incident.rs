@@ -13,7 +13,6 @@ use crate::{
     timeline::{self, TimelineLine, TimelineObject, TimelineSubject},
 };
 use actions::{objects::WORKLOADS, policy::Access};
-use heal::react::people::silence_of;
 use jiff::Timestamp;
 use ledger::{
     ActionSuccessRate, IncidentId, LedgerError, RequestFilter, RequestId, RequestState, RequestView, Target,
@@ -57,8 +56,16 @@ pub async fn incident(
     card.fields.extend(objective::budgets(app, &objective::workload(&incident.group)));
     let picture = picture::ensure_for_incident(app, &incident, &handling).await;
     let mut card = Card { picture, ..with_past(card, &incident, [&before, &since], &helped, needs) };
-    if let Some(silence) = silence_of(&incident.group, &app.ledger.silences(now).await?) {
-        show_silence(&mut card, id, silence);
+    let (maintenance, silences): (Vec<_>, Vec<_>) =
+        app.ledger.silences(now).await?.into_iter().partition(|one| one.maintenance().is_some());
+    if let Some(silence) = Silence::covering(&silences, &incident.group, now) {
+        show_silence(&mut card, id, silence, details);
+    }
+    if let Some(maintenance) = Silence::covering(&maintenance, &incident.group, now)
+        && incident.end.is_none()
+    {
+        let (by, until) = (&maintenance.by, draw::time(maintenance.until));
+        card.prepend_text(format!("Maintenance by {by} until {until}: no fixes, and nobody is called."));
     }
     if !details {
         let [before, since] = [&before, &since].map(|all| all.iter().any(|change| change.is_release));
@@ -84,13 +91,21 @@ async fn resolved_by_hand(app: &App, incident: &Incident) -> Result<Option<Reque
     Ok(fixes.iter().find(|fix| in_effect.contains(&fix.state)).map(|fix| fix.id))
 }
 
-/// Says who has silenced an incident, and replaces the button that silences it.
-fn show_silence(card: &mut Card, id: IncidentId, silence: &Silence) {
+/// Says who has silenced the target of an incident, and how to end that. The silence outlasts the
+/// incident.
+fn show_silence(card: &mut Card, id: IncidentId, silence: &Silence, details: bool) {
     let until = draw::time(silence.until);
     let note = format!("Silenced by {} until {until}: no fixes, and nobody is called.", silence.by);
+    let end = format!("silence {} --end", id.short());
+    if details {
+        card.prepend_text(format!("{note} `{end}` ends the silence."));
+        return;
+    }
     card.prepend_text(note);
-    if let Some(button) = card.buttons.iter_mut().find(|button| button.is(ButtonAction::Silence)) {
-        *button = Button::command("end-silence", "End silence", format!("silence {} --end", id.short()));
+    let end = Button::command("end-silence", "End silence", end);
+    match card.buttons.iter_mut().find(|button| button.is(ButtonAction::Silence)) {
+        Some(button) => *button = end,
+        None => card.buttons.insert(0, end),
     }
 }
 

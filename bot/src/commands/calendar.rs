@@ -6,16 +6,20 @@ use crate::access::Guard;
 use crate::app::App;
 use crate::calendar::{CalendarEntry, maintenance_access};
 use crate::cards::{Card, CardField, FieldRole, Table, Tone, draw, visible::without_markup};
+use actions::cluster::ClusterError;
 use actions::policy::{Access, IncidentAction, PlannedStart, Scope};
 use actions::secret::hide_typed;
+use actions::similar::nearest;
 use jiff::SignedDuration;
 use ledger::incident::{Matcher, Silence};
-use ledger::{Digest, HealingEntry, LedgerError, entry_kind};
+use ledger::{Digest, HealingEntry, InventoryFilter, LedgerError, ObjectRef, entry_kind};
 use serde_json::json;
 use uuid::Uuid;
 
 /// Maximum number of table rows. The console shows all entries.
 const MAX_ROWS: usize = 40;
+/// Maximum number of namespaces to read from the inventory.
+const MAX_NAMESPACES: u32 = 10_000;
 
 pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let mut all = app.calendar_for(&caller.who, caller.now).await?;
@@ -68,9 +72,13 @@ pub async fn handle_maintenance(app: &App, caller: &Caller, command: &OwnLine) -
         guard: maintenance_access(&cluster, namespace.as_deref()).into(),
         ..Card::titled(Tone::Neutral, format!("Maintenance of {place}"))
     };
-    let matcher = Matcher { cluster: Some(cluster), namespace, ..Matcher::default() };
+    let matcher =
+        Matcher { cluster: Some(cluster.clone()), namespace: namespace.clone(), ..Matcher::default() };
     if command.matches.get_flag("end") {
         return end_maintenance(app, caller, command, &matcher, &place, card).await;
+    }
+    if let Some(namespace) = &namespace {
+        require_namespace(app, caller, &cluster, namespace).await?;
     }
     let lasts = command.matches.get_one::<SignedDuration>("lasts").copied().unwrap_or_default();
     let planned = command.matches.get_one::<PlannedStart>(AT).map(|at| policy.planned_start(*at, caller.now));
@@ -90,6 +98,36 @@ pub async fn handle_maintenance(app: &App, caller: &Caller, command: &OwnLine) -
         fields: begins.into_iter().chain(fields).collect(),
         ..card
     }))
+}
+
+/// Refuses a namespace that does not exist, because its maintenance would protect nothing. The
+/// inventory decides while the cluster does not answer. If that is empty too, the name is accepted.
+async fn require_namespace(app: &App, caller: &Caller, cluster: &str, namespace: &str) -> Result<(), Stop> {
+    let filter = InventoryFilter {
+        clusters: vec![cluster.into()],
+        kinds: vec!["Namespace".into()],
+        limit: MAX_NAMESPACES,
+        ..InventoryFilter::default()
+    };
+    let known = app.ledger.inventory(&filter).await?;
+    if known.iter().any(|one| one.name == namespace) {
+        return Ok(());
+    }
+    let object = ObjectRef::new("v1", "Namespace", None, namespace);
+    let found = async { app.clusters.get(cluster)?.get(&object).await };
+    match found.await {
+        Ok(_) => return Ok(()),
+        Err(ClusterError::NotFound { .. }) => {}
+        Err(_) if known.is_empty() => return Ok(()),
+        Err(_) => {}
+    }
+    let may_see = |name: &&str| {
+        app.may_query(&caller.who, &maintenance_access(cluster, Some(name)), caller.now).is_ok()
+    };
+    let similar = nearest(namespace, known.iter().map(|one| one.name.as_str())).filter(may_see);
+    let hint = similar.map(|name| format!(" Did you mean {name}?")).unwrap_or_default();
+    let title = format!("There is no namespace '{namespace}' in {cluster}");
+    Err(error_reply(title, format!("No maintenance was announced.{hint}")))
 }
 
 /// Ends the current maintenance of a cluster or namespace. If no maintenance has begun, cancels the

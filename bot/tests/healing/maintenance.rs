@@ -1,7 +1,8 @@
 //! Tests maintenance windows, during which no rule acts.
 
 use super::{Simulation, alert_labels};
-use crate::environment::{self, actor};
+use crate::browser::Browser;
+use crate::environment::{self, Environment, actor};
 use heal::react::people::Intervention;
 use jiff::SignedDuration;
 use ledger::{Entry, EntryFilter};
@@ -60,6 +61,36 @@ async fn nothing_is_healed_during_maintenance_until_somebody_ends_it() {
     let entries = audit_entries(&sim).await;
     assert_eq!(entries.len(), 4, "two beginnings and two ends");
     assert!(!format!("{entries:?}").contains("hunter22"), "the audit log keeps no secret");
+}
+
+#[tokio::test]
+async fn an_incident_shows_the_maintenance_that_covers_it() {
+    let mut sim = Simulation::with_firing_alert("healing_maintenance_shown").await;
+    sim.say("bob", "maintenance 1h -c dead -n other --why disks").await;
+    sim.say("bob", r#"maintenance 1h --at "in 2h" -c dead -n shop --why disks"#).await;
+    assert!(!sim.incident_card().await.text.unwrap().contains("Maintenance"));
+    sim.advance_minutes(121);
+    let text = sim.incident_card().await.text.unwrap();
+    assert!(text.starts_with("Maintenance by bob until 2026-03-01 15:00"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn maintenance_needs_a_namespace_that_exists_and_shows_on_its_pages() {
+    let console = "[[console.person]]\nperson = \"bob\"\ntoken_env = \"bob\"\n";
+    let env = Environment::under(super::POLICY, "healing_maintenance_typo", console).await;
+    env.is_known().await;
+    let reply = env.said("bob", "maintenance 1h -c prod-eu -n shpo --why disks").await;
+    assert!(reply.contains("no namespace 'shpo'") && reply.contains("Did you mean shop?"), "{reply}");
+    assert!(env.records("maintenance.").await.is_empty());
+
+    env.said("bob", "maintenance 1h -c prod-eu -n shop --why disks").await;
+    let bob = Browser::sign_in(bot::serve::router(env.app.clone()), "bob").await;
+    for (path, is_covered) in
+        [("", true), ("/shop", true), ("/shop/deployment/checkout", true), ("/default", false)]
+    {
+        let page = bob.get(&format!("/clusters/prod-eu{path}")).await.text;
+        assert_eq!(page.contains("disks (by bob)"), is_covered, "{path}: {page}");
+    }
 }
 
 #[tokio::test]

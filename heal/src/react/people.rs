@@ -52,6 +52,7 @@ pub async fn intervene(
     let resolves = matches!(intervention, Intervention::Resolve { .. });
     let events = if resolves { lost_end::ends_of_external_alerts(healer, id).await? } else { Vec::new() };
     let command = Digest::of(&json!([key, format!("{intervention:?}")]));
+    let mut after_end = None;
     let decide = |mut state: HealingState| {
         let commands = &mut state.handling.commands;
         if commands.contains(&command) {
@@ -62,13 +63,24 @@ pub async fn intervene(
         }
         commands.drain(..commands.len().saturating_sub(MAX_INTERVENTIONS - 1));
         commands.push(command);
-        match apply(state, actor, person, intervention, now) {
+        let has_ended = state.incident.end.is_some();
+        match apply(state, actor, person, intervention, command, now) {
+            // An ended incident never changes, but silences belong to its target.
+            Ok(change) if has_ended => {
+                after_end = Some(change);
+                (None, InterventionOutcome::Done)
+            }
             Ok(change) => (Some(HealingChange { events, ..change }), InterventionOutcome::Done),
             Err(refusal) => (None, InterventionOutcome::Refused(refusal)),
         }
     };
     let none = history_window(&healer.rules.current(), Vec::new(), now);
     let done = healer.ledger.change_incident(id, &none, now, decide).await?;
+    if let Some(change) = after_end
+        && !healer.ledger.store_silences(&change.silences, &change.entries, now).await?
+    {
+        return Ok(InterventionOutcome::Repeated);
+    }
     Ok(done.unwrap_or(InterventionOutcome::NotFound))
 }
 
@@ -77,9 +89,15 @@ fn apply(
     actor: &Actor,
     Person(person): &Person,
     intervention: &Intervention,
+    command: Digest,
     now: Timestamp,
 ) -> Result<HealingChange, IncidentRefusal> {
     let id = incident.id;
+    // A repeated command computes the same ids, so it stores nothing.
+    let silence_id = |index: usize| {
+        let Digest(hash) = Digest::of(&json!([id, command, index]));
+        Uuid::from_bytes(std::array::from_fn(|at| hash[at]))
+    };
     let entry = |kind, body| HealingEntry { kind, actor: actor.to_string(), request: None, body };
     let by_person = json!({ "incident": id, "person": person });
     let (incident, entry, silences) = match intervention {
@@ -91,18 +109,21 @@ fn apply(
         }
         Intervention::Silence { lasts, why } => {
             let silence =
-                Silence::new(Uuid::now_v7(), Matcher::of(&incident.group), now, *lasts, person, why)?;
+                Silence::new(silence_id(0), Matcher::of(&incident.group), now, *lasts, person, why)?;
+            let silence = Silence { incident: Some(id), ..silence };
             let body = json!({ "incident": id, "silence": silence });
             (incident, entry(entry_kind::INCIDENT_SILENCED, body), vec![silence])
         }
         Intervention::EndSilence => {
             let own = silences_of(&incident.group, &silences);
-            let ends: Vec<Silence> = own.map(|silence| silence.ended(Uuid::now_v7(), person)).collect();
+            let ends: Vec<Silence> =
+                own.enumerate().map(|(index, silence)| silence.ended(silence_id(index), person)).collect();
             if ends.is_empty() {
                 return Err(IncidentRefusal::NotSilenced);
             }
             (incident, entry(entry_kind::INCIDENT_SILENCE_ENDED, by_person), ends)
         }
+        Intervention::Resolve { .. } if incident.end.is_some() => return Err(IncidentRefusal::Ended),
         // The rule would take the end of the alerts for its own success (G8).
         Intervention::Resolve { .. } if handling.execution.is_some() => {
             return Err(IncidentRefusal::RuleIsRunning);

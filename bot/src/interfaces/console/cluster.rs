@@ -14,12 +14,14 @@ use super::query::ask;
 use super::rooms::rooms;
 use super::viewer::Viewer;
 use super::{address, clusters};
+use crate::calendar::CalendarEntry;
 use crate::{app::App, timeline::TimelineSubject};
 use actions::cluster::{Cluster, is_dns_label};
 use actions::objects::WORKLOADS;
 use actions::policy::Principal;
 use axum::extract::{Path, Query, State};
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::Silence;
 use ledger::{IncidentFilter, InventoryFilter, KnownObject, LedgerError, Target};
 use maud::{Markup, html};
 
@@ -171,6 +173,19 @@ fn split(objects: Vec<KnownObject>) -> (Vec<KnownObject>, Vec<KnownObject>) {
     objects.into_iter().partition(|one| WORKLOADS.contains(&one.kind.as_str()))
 }
 
+/// Whether a silence or a maintenance covers a place or an object now, or a part of that place.
+fn acts_on(silence: &Silence, subject: &TimelineSubject, now: Timestamp) -> bool {
+    let matcher = &silence.matcher;
+    let is_in_place = subject.namespace.is_none() || matcher.namespace == subject.namespace;
+    let acts = match (matcher.target(), &subject.object) {
+        (None, _) if matcher.namespace.is_none() => true,
+        (None, Some(_)) => matcher.namespace == subject.namespace,
+        (Some(target), Some(object)) => is_in_place && target == format!("{}/{}", object.kind, object.name),
+        (_, None) => is_in_place,
+    };
+    acts && matcher.cluster.as_ref() == Some(&subject.cluster) && silence.from <= now
+}
+
 /// Returns recent changes and events of a place or an object that `who` may see.
 pub(super) async fn recent_history(
     app: &App,
@@ -186,5 +201,8 @@ pub(super) async fn recent_history(
         app.timeline_for(who, subject, now - TIMELINE_PERIOD, now)
     )?;
     let is_production = app.clusters.get(&subject.cluster).is_ok_and(|cluster| cluster.is_production());
-    Ok(RecentHistory { incidents, awaiting, silences, lines, is_production })
+    let in_force =
+        silences.iter().filter(|one| acts_on(one, subject, now)).cloned().map(CalendarEntry::of_silence);
+    let in_force = in_force.filter(|entry| app.may_read(who, &entry.guard, now)).collect();
+    Ok(RecentHistory { incidents, awaiting, silences, in_force, lines, is_production })
 }

@@ -190,9 +190,9 @@ async fn write_silence(tx: &mut PgConnection, keys: &Keys, silence: &Silence) ->
 }
 
 impl Ledger {
-    /// Stores silences of a cluster that belong to no single incident, with their log entries.
-    /// Makes the cluster's open incidents due at once. Stores nothing and returns false if one of
-    /// the ids exists.
+    /// Stores silences of a cluster with their log entries, without changing an incident. Makes the
+    /// cluster's open incidents due at once. Stores nothing and returns false if one of the ids
+    /// exists.
     pub async fn store_silences(
         &self,
         silences: &[Silence],
@@ -221,7 +221,15 @@ impl Ledger {
         .bind(cluster)
         .bind(utc(now));
         query.execute(&mut *tx).await.map_err(db_error)?;
+        // The card of an ended incident shows its silence too.
+        let query = sqlx::query(
+            "update card set version = version + 1
+             where incident in (select id from incident where id = any ($1) and ended_at is not null)",
+        )
+        .bind(silences.iter().filter_map(|silence| Some(silence.incident?.0)).collect::<Vec<_>>());
+        query.execute(&mut *tx).await.map_err(db_error)?;
         tx.commit().await.map_err(db_error)?;
+        self.wake(Wake::Card);
         self.wake(Wake::Incident);
         Ok(true)
     }

@@ -2,7 +2,7 @@
 
 use super::incident;
 use super::parts::{local, time, tone};
-use crate::{cards::visible, timeline::TimelineLine};
+use crate::{calendar::CalendarEntry, cards::visible, timeline::TimelineLine};
 use ledger::RequestId;
 use ledger::incident::{Handling, Incident, Silence};
 use maud::{Markup, html};
@@ -13,6 +13,8 @@ pub struct RecentHistory {
     /// Requests that need an approval.
     pub awaiting: Vec<RequestId>,
     pub silences: Vec<Silence>,
+    /// The silences and maintenance that act here now.
+    pub in_force: Vec<CalendarEntry>,
     pub lines: Vec<TimelineLine>,
     pub is_production: bool,
 }
@@ -24,6 +26,13 @@ impl RecentHistory {
 
     pub fn open_incidents(&self) -> Markup {
         html! {
+            @if !self.in_force.is_empty() {
+                section aria-labelledby="silences" {
+                    h2 id="silences" { "Silences and maintenance" }
+                    p { "Petrel runs no automatic fixes for these, and pages nobody." }
+                    ul.list { @for one in &self.in_force { (draw_silence(one)) } }
+                }
+            }
             @if !self.incidents.is_empty() {
                 section aria-labelledby="incidents" {
                     h2 id="incidents" { "Open incidents" }
@@ -44,6 +53,18 @@ impl RecentHistory {
                 @if self.lines.is_empty() { p.empty { "Nothing happened here in the last two days." } }
                 ol.timeline { @for line in &self.lines { (draw_line(line)) } }
             }
+        }
+    }
+}
+
+fn draw_silence(one: &CalendarEntry) -> Markup {
+    html! {
+        li {
+            span {
+                a href=(one.link.as_deref().unwrap_or("/calendar")) { (visible::line(&one.text)) }
+                " " span.pill.tone-neutral { (one.kind) }
+            }
+            p.small { (visible::line(&one.place())) @if let Some(until) = one.until { " · until " (time(until)) } }
         }
     }
 }
