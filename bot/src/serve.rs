@@ -309,6 +309,7 @@ fn start_messaging(app: &App, tasks: &TaskTracker) {
 fn start_cluster_workers(app: &App, tasks: &TaskTracker) {
     spawn_worker(app, tasks, maintenance::work);
     heal::start(&app.healer, tasks);
+    spawn_worker(app, tasks, webhooks::alert_list::work);
     spawn_worker(app, tasks, drill::work);
     spawn_worker(app, tasks, clusters::work);
     spawn_worker(app, tasks, clusters::report_unreachable);

@@ -2,6 +2,7 @@
 
 use super::secret::Sources;
 use super::value::{TOKEN_CHARS, is_name};
+use actions::endpoint::Login;
 use ledger::RoomId;
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
@@ -24,6 +25,48 @@ pub struct Intake {
     pub clusters: Vec<String>,
     pub per_minute: u32,
     pub max_bytes: usize,
+    pub alertmanager: Option<AlertmanagerApi>,
+}
+
+/// `[intake.alertmanager]`: where Petrel reads the present state of the intake's alerts.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AlertmanagerApi {
+    /// The URL, including any path before `/api/v2`.
+    pub url: String,
+    /// A regular expression for the name of Petrel's receiver. Petrel then reads only its alerts.
+    pub receiver: Option<String>,
+    /// The tenant of Mimir or Cortex, which Petrel sends in the header `X-Scope-OrgID`.
+    pub tenant: Option<String>,
+    token_file: Option<PathBuf>,
+    token_env: Option<String>,
+    user: Option<String>,
+    password_file: Option<PathBuf>,
+    ca_file: Option<PathBuf>,
+}
+
+impl AlertmanagerApi {
+    pub fn login(&self) -> Login<'_> {
+        Login {
+            url: &self.url,
+            token_file: self.token_file.as_deref(),
+            token_env: self.token_env.as_deref(),
+            user: self.user.as_deref(),
+            password_file: self.password_file.as_deref(),
+            ca_file: self.ca_file.as_deref(),
+        }
+    }
+
+    fn resolve(mut self, kind: IntakeKind, base: &Path) -> Result<AlertmanagerApi, String> {
+        if kind != IntakeKind::Alertmanager {
+            return Err("the intake needs kind = \"alertmanager\"".into());
+        }
+        self.login().check()?;
+        for file in [&mut self.token_file, &mut self.password_file, &mut self.ca_file].into_iter().flatten() {
+            *file = base.join(&file);
+        }
+        Ok(self)
+    }
 }
 
 /// The format of an intake's messages.
@@ -86,6 +129,7 @@ pub(super) struct RawIntake {
     clusters: Vec<String>,
     per_minute: Option<u32>,
     max_mib: Option<u32>,
+    alertmanager: Option<AlertmanagerApi>,
 }
 
 #[derive(Clone, Default, Deserialize)]
@@ -168,7 +212,9 @@ pub(super) fn intakes(
                 return Err(format!("{table}: per_minute must be at least 1, and max_mib 1 to 64"));
             }
             let max_bytes = max_mib as usize * 1024 * 1024;
-            Ok(Intake { name, kind: raw.kind, proof, clusters: raw.clusters, per_minute, max_bytes })
+            let alertmanager = raw.alertmanager.map(|api| api.resolve(raw.kind, from.base)).transpose();
+            let alertmanager = alertmanager.map_err(|why| format!("[intake.alertmanager] of {name}: {why}"))?;
+            Ok(Intake { name, kind: raw.kind, proof, clusters: raw.clusters, per_minute, max_bytes, alertmanager })
         })
         .collect()
 }

@@ -34,7 +34,7 @@ pub use cluster_names::{check_clusters, cluster_references};
 pub use company::{AgentLimits, AiAgent, AuditStream, ComplianceCheck, Oidc};
 pub use cost::Prices;
 pub use external::{ExternalMetrics, TlsFiles};
-pub use heal::{Heal, Intake, IntakeKind, Proof};
+pub use heal::{AlertmanagerApi, Heal, Intake, IntakeKind, Proof};
 pub use investigate::LanguageModel;
 pub use load::{CLUSTER_FILE, ConfigError};
 pub use metrics::MetricsEndpoint;

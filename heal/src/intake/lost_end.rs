@@ -1,8 +1,10 @@
 //! Ends alerts whose end Petrel has never received. Otherwise their incident stays open for ever.
 //!
-//! Alertmanager reports no end while it silences an alert. Restoring a backup loses ends too.
+//! Restoring a backup loses ends. So does a silence in an Alertmanager whose list of alerts Petrel
+//! cannot read (see `alert_state`).
 //! An agent of log patrol reports no ends if it disappears with its node.
 
+use super::alert_state::Suppression;
 use super::kubernetes::watcher_event;
 use crate::healer::Healer;
 use jiff::{SignedDuration, Timestamp};
@@ -42,7 +44,9 @@ pub async fn end_expired(healer: &Healer, now: Timestamp) -> Result<()> {
     let is_old = |at: Timestamp| now.duration_since(at) > EXPIRES_AFTER;
     for (alert, event) in healer.ledger.firing_alerts(None).await? {
         let Some(id) = alert.incident else { continue };
-        let why = if alert.origin == Origin::Alert && alert.reported_at.is_some_and(is_old) {
+        // Alertmanager does not repeat a suppressed alert, so missing repetitions prove nothing.
+        let is_repeated = alert.origin == Origin::Alert && Suppression::of(&event).is_none();
+        let why = if is_repeated && alert.reported_at.is_some_and(is_old) {
             format!("its sender has not repeated it for {EXPIRES_AFTER:#}")
         } else if alert.origin == Origin::Log && is_pod_or_node_deleted(healer, &event).await? {
             "the pod or node of its log was deleted".into()

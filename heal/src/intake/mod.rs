@@ -5,8 +5,11 @@
 //! that convert bytes to a [`Batch`]. Then [`store_events()`] stores them. [`patrol`] reads the
 //! reports of log patrol and remembers log messages. [`otlp`] reads data from OpenTelemetry.
 //!
+//! [`alert_state`] corrects known alerts with the list that Alertmanager serves.
+//!
 //! [`watch`] reports problems in all clusters with `watch = true`.
 
+pub mod alert_state;
 pub mod alertmanager;
 mod batch;
 pub mod cloud_event;

@@ -9,7 +9,7 @@ mod secrets;
 
 use crate::config::{ComplianceCheck, Config, Notice, Proof, TlsFiles};
 use crate::interfaces::tls::{is_out_of_date, tls};
-use crate::interfaces::{console, discord, slack};
+use crate::interfaces::{console, discord, slack, webhooks::alert_list};
 use crate::workers::investigate;
 use actions::policy::Compliance;
 use anyhow::Result;
@@ -44,6 +44,7 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
     rooms(&config, &report);
     let rules = RulesHandle::new(config.heal.rules.clone());
     healing(&config, &rules, &mut report);
+    alertmanagers(&config, &mut report).await;
     report.add(metrics::check(&config.clusters, &rules.current()));
     if config.slack.is_some() {
         report.add(slack::check(&config).await);
@@ -84,6 +85,19 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
     database::check(&config, &mut report).await;
     cluster::check(&config, &mut report).await;
     Ok(if report.errors == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn alertmanagers(config: &Config, report: &mut CheckReport) {
+    for intake in &config.intakes {
+        let Some(api) = &intake.alertmanager else { continue };
+        match alert_list::check(intake, api).await {
+            Ok(()) => report.ok("alertmanager", &format!("{} lists its alerts", api.url)),
+            Err(why) => {
+                let fix = format!("correct [intake.alertmanager] of {}; see docs/HEALING.md", intake.name);
+                report.error("alertmanager", &format!("{}: {why}", api.url), &fix);
+            }
+        }
+    }
 }
 
 /// Warns if a proxy is missing from `trusted_proxies`. An https address means that there is a

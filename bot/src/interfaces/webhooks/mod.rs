@@ -7,6 +7,7 @@
 //! OpenTelemetry.
 
 mod accept;
+pub mod alert_list;
 mod otlp;
 mod signature;
 
@@ -98,7 +99,9 @@ async fn store_body(
     let now = Timestamp::now();
     let scope = AllowedClusters::Intake { name: &intake.name, clusters: &intake.clusters };
     let context = IntakeContext { scope, received: now };
-    let batch = read_batch(app, intake, headers, body, context).await?;
+    let mut batch = read_batch(app, intake, headers, body, context).await?;
+    let accepted = batch.events.len() as u64;
+    alert_list::drop_false_ends(intake, &mut batch, now).await;
     let left_out = batch.truncated;
     if left_out > 0 {
         tracing::warn!(
@@ -113,9 +116,10 @@ async fn store_body(
         IntakeKind::CloudEvents | IntakeKind::Patrol => Deduplicate::ById,
         IntakeKind::Alertmanager | IntakeKind::Grafana | IntakeKind::Otlp => Deduplicate::ByContent,
     };
-    let StoredEvents { new, known, refused } =
+    let StoredEvents { new, refused, .. } =
         store_events(&app.healer, &intake.name, deduplicate, batch, now).await.map_err(unavailable)?;
-    if new + known == 0
+    let known = accepted - new;
+    if accepted == 0
         && let Some(refusal) = all_refused(&refused)
     {
         return Err(refusal);
