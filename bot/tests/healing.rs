@@ -1,9 +1,11 @@
 //! Tests healing with a real database and a simulated clock. The submodules share [`Simulation`].
 
+mod alert_state;
 mod interventions;
 mod limits;
 mod maintenance;
 mod rules;
+mod verify;
 mod watchers;
 
 use crate::environment::{self, actor};

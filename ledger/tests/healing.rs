@@ -99,6 +99,7 @@ async fn a_fix_that_helped_is_known_for_its_target_and_for_the_same_alert_nearby
                 result: Some(*result),
                 has_no_request: false,
                 is_partial: false,
+                awaits: None,
             });
         }
         healings

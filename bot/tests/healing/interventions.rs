@@ -113,6 +113,43 @@ async fn a_card_shows_a_silence_and_has_a_button_that_ends_it() {
 }
 
 #[tokio::test]
+async fn a_silence_stays_visible_and_can_be_ended_after_its_incident() {
+    let mut sim = Simulation::with_firing_alert("healing_silence_after_end").await;
+    let id = sim.open_incident().await.id;
+    let (begin, end) = (format!("silence {id} 8h --why known"), format!("silence {} --end", id.short()));
+    sim.say("bob", &begin).await;
+    sim.advance_minutes(1);
+    sim.resolve_alert().await;
+    assert!(sim.say_with_key("bob", &end, "1").await.contains("no longer silenced"));
+    assert_eq!(sim.app.ledger.silences(sim.now).await.unwrap(), []);
+
+    sim.expect_reply("bob", &begin, "is silenced for 8h").await;
+    assert!(sim.say_with_key("bob", &end, "1").await.contains("has already run this command"));
+    let card = bot::cards::incident::incident(&sim.app, id, false, sim.now).await.unwrap().unwrap();
+    assert_eq!(card.buttons.iter().filter(|button| button.line.as_ref() == Some(&end)).count(), 1);
+    sim.expect_reply("bob", "calendar", &format!("Deployment/checkout, incident {}", id.short())).await;
+    sim.expect_reply("eve", "calendar", "Nothing is planned").await;
+}
+
+#[tokio::test]
+async fn a_takeover_passes_only_to_the_same_problem() {
+    let mut sim = Simulation::with_firing_alert("healing_other_problem").await;
+    sim.intervene(&actor("bob"), TakeOver).await;
+    sim.advance_minutes(1);
+    sim.resolve_alert().await;
+    sim.advance_minutes(1);
+    let mut labels = alert_labels("dead");
+    labels["alertname"] = "Slow".into();
+    let slow = json!({"status": "firing", "labels": labels, "startsAt": sim.now});
+    environment::report(&sim.app, json!([slow]), sim.now).await;
+    assert_eq!(sim.open_incident().await.taken, None);
+
+    sim.advance_minutes(1);
+    report_replicas(&sim, &[(1, "firing")]).await;
+    assert_eq!(sim.open_incident().await.taken.unwrap().0, "bob", "the first problem is back");
+}
+
+#[tokio::test]
 async fn a_rule_acts_when_the_silence_ends() {
     let mut sim = Simulation::with_firing_alert("healing_silence").await;
     sim.fail_healings().await;

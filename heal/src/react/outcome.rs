@@ -9,7 +9,8 @@ use super::update::{await_next_request, escalate, escalate_block};
 use crate::healer::{Healer, Rooms};
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{
-    Handling, HealingAttempt, HealingResult, Incident, Next, ProposedStep, RuleExecution, StepEnd, Task,
+    AwaitedEnd, Handling, HealingAttempt, HealingResult, Incident, Next, ProposedStep, RuleExecution,
+    StepEnd, Task,
 };
 use ledger::{
     Decision, HealingChange, HealingEntry, HealingState, IncidentId, RequestId, RequestState, RequestView,
@@ -342,9 +343,12 @@ fn conclude(
     // If a person has unblocked the rule in the meantime, do not change the circuit breaker.
     let breaker = breaker.ok();
     let blocked = breaker.as_ref().filter(|breaker| breaker.blocked.is_some() && !was_blocked).cloned();
+    let is_active = state.alerts.iter().any(|(alert, _)| alert.fingerprint == execution.fingerprint);
+    let is_unproven = result == HealingResult::Effective && execution.verify.is_none() && is_active;
     let mut incident = state.incident;
     for healing in incident.healings.iter_mut().filter(|healing| healing.request == execution.id) {
         healing.is_partial = result == HealingResult::NotDone && execution.acted;
+        healing.awaits = is_unproven.then(|| AwaitedEnd::new(execution.fingerprint, now));
     }
     let incident = incident.clone().record_result(execution.id, result, now).unwrap_or(incident);
     let attempt = ended_attempt(state.attempts, &incident, execution, result, now);
@@ -402,7 +406,7 @@ fn conclusion_entries(
         kind,
         json!({
             "incident": id, "rule": rule, "where": target, "result": result.as_str(),
-            "note": note, "end": incident.end,
+            "verified": execution.verify.is_some(), "note": note, "end": incident.end,
         }),
     )];
     if blocks_rule {

@@ -1,27 +1,24 @@
 //! Runs the current step of a rule.
 //! The step can submit a request and wait for it, notify people, pause, or verify the healing.
 
+mod verify;
+
 use super::audit::{actor, matched_name};
-use super::condition;
 use super::outcome::{NextMove, REQUEST_POLL, RETRY_FOR, StepEvent, pause, record};
 use super::request::{StepRequest, build_step_request, rollback_approval_reason};
 use crate::healer::Healer;
 use crate::incident::Reason;
-use crate::language::ast::{List, VerifyCheck};
-use crate::rules::Truth;
 use actions::catalogue::PlanError;
 use actions::gate::{Rejection, SubmitOutcome};
 use jiff::{SignedDuration, Timestamp};
-use ledger::incident::{Alert, Incident, ProposedStep, RuleExecution, StepEnd, Storm, Task};
+use ledger::incident::{Incident, ProposedStep, RuleExecution, StepEnd, Storm, Task};
 use ledger::{
-    Ask, CATCH_UP_TIME, Decision, DecisionOutcome, IncidentId, LedgerError, QuestionKind, Request, RequestId,
+    Ask, CATCH_UP_TIME, Decision, DecisionOutcome, IncidentId, QuestionKind, Request, RequestId,
     RequestOrigin, RequestState, RequestView, Result, Run, RunFailure, Target, WAIT_FOR_MISSED_ALERTS,
     WaitingIncident, request_note,
 };
 use serde_json::{Map, Value};
 
-/// Time between two evaluations of `verify`.
-const VERIFY_EVERY: SignedDuration = SignedDuration::from_secs(2);
 /// Workers normally claim an approved request within this time. After that, Petrel assumes that the
 /// request is waiting, usually for a busy target.
 const USUAL_CLAIM_DELAY: SignedDuration = SignedDuration::from_secs(5);
@@ -53,15 +50,8 @@ pub async fn run(
             pause(healer, incident.id, execution, execution.clone(), until, now).await
         }
         Task::Wait { .. } => record(healer, incident, execution, done(StepEnd::Done), now).await,
-        Task::Verify { .. } => {
-            let failed = verify(healer, execution).await?;
-            let next = execution.clone().after_outage(healer.ledger.recovery().await?, now);
-            match next.task {
-                Task::Verify { until } if !failed.is_empty() && now < until => {
-                    pause(healer, incident.id, execution, next, (now + VERIFY_EVERY).min(until), now).await
-                }
-                _ => record(healer, incident, execution, StepEvent::Verified { failed }, now).await,
-            }
+        Task::Verify { .. } | Task::AwaitEnd { .. } => {
+            Box::pin(verify::run(healer, incident, execution, now)).await
         }
     }
 }
@@ -331,41 +321,4 @@ fn waits_to_start(view: &RequestView, now: Timestamp) -> bool {
         RequestState::Running => waits_for == Some(WAIT_FOR_MISSED_ALERTS),
         _ => false,
     }
-}
-
-/// Returns the failed checks of `verify`. A check that cannot be evaluated counts as failed.
-async fn verify(healer: &Healer, execution: &RuleExecution) -> Result<Vec<String>> {
-    let Some(verify) = &execution.verify else { return Ok(Vec::new()) };
-    let checks: List<VerifyCheck> = serde_json::from_value(verify.checks.clone()).map_err(|error| {
-        LedgerError::Corrupt { what: "read the checks of a rule", why: error.to_string() }
-    })?;
-    let alert = healer.ledger.alert(execution.fingerprint).await?;
-    let event = healer.ledger.alert_event(execution.fingerprint).await?;
-    let mut failed = Vec::new();
-    for check in &checks.items {
-        let (what, answer) = match (&check.value, &event) {
-            (VerifyCheck::AlertResolved(_), _) => {
-                if alert.as_ref().is_some_and(Alert::is_active) {
-                    failed.push("the alert is still active".to_string());
-                }
-                continue;
-            }
-            (_, None) => {
-                failed.push("the event has been deleted".to_string());
-                continue;
-            }
-            (VerifyCheck::RolloutHealthy(_), Some(event)) => (
-                "rollout healthy",
-                condition::rollout(healer, event, execution.id.created_at().unwrap_or_default()).await,
-            ),
-            (VerifyCheck::Holds(condition), Some(event)) => {
-                ("condition", condition::answer(healer, condition, event).await)
-            }
-        };
-        if answer.outcome != Truth::Yes {
-            failed.push(format!("{what}: {}", answer.why));
-        }
-    }
-    tracing::debug!(rule = execution.rule, ?failed, "verified a healing");
-    Ok(failed)
 }

@@ -290,6 +290,7 @@ mod tests {
             names: ["HighErrorRate".to_string()].into(),
             taken: None,
             denied: false,
+            inheritance: None,
             escalated: None,
             healings: Vec::new(),
             end: None,

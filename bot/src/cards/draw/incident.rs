@@ -12,12 +12,13 @@ use crate::{
     },
 };
 use actions::policy::Access;
+use heal::intake::alert_state::Suppression;
 use heal::react::HealingNotice;
 use jiff::Timestamp;
 use ledger::event::Event;
 use ledger::incident::{Alert, End, Handling, Healing, HealingResult, Incident, Task};
 use ledger::{RequestId, RequestState, RequestView, SubjectId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const MAX_EVIDENCE: usize = 6;
 
@@ -90,6 +91,18 @@ fn unguarded_fields(incident: &Incident, handling: &Handling, alerts: &[(Alert, 
             "Flapping".to_string(),
             "the alert keeps firing and resolving, so every fix needs an approval".into(),
         ));
+    }
+    for (suppression, label) in [
+        (Suppression::Silenced, "Silenced in Alertmanager"),
+        (Suppression::Inhibited, "Inhibited in Alertmanager"),
+    ] {
+        let is_suppressed =
+            |event: &&Event| Suppression::of(event).is_some_and(|(one, _)| one == suppression);
+        let events = alerts.iter().map(|(_, event)| event).filter(is_suppressed);
+        let names: BTreeSet<String> = events.map(|event| without_backticks(&event.name)).collect();
+        if !names.is_empty() {
+            fields.push((label.to_string(), format!("{} (still firing)", Vec::from_iter(names).join(" + "))));
+        }
     }
     if let Some((by, at)) = &incident.taken {
         let earlier = if incident.attended_by().is_some() { "" } else { ", in an earlier incident" };
@@ -288,7 +301,7 @@ fn status(incident: &Incident, handling: &Handling, fix: Fix) -> String {
         (.., Some(execution)) => match execution.task {
             Task::Ask { .. } if matches!(fix, Some((_, RequestState::Awaiting))) => "Needs approval".into(),
             Task::Ask { .. } if !is_approved(fix) => "Fix requested".into(),
-            Task::Verify { .. } => "Verifying".into(),
+            Task::Verify { .. } | Task::AwaitEnd { .. } => "Verifying".into(),
             Task::Ask { .. } | Task::Wait { .. } | Task::Tell => "Healing".into(),
         },
         _ if incident.escalated.is_some() => "Escalated".into(),
@@ -352,8 +365,12 @@ pub fn fix_result(
     match (healing.result, task) {
         (None, _) if state == Some(RequestState::Awaiting) => (Tone::Waiting, "needs approval"),
         (None, Some(Task::Verify { .. })) => (Tone::Working, "waiting for the alerts to end"),
+        (None, Some(Task::AwaitEnd { .. })) => (Tone::Working, "waiting for Alertmanager to report the end"),
         (None, Some(Task::Wait { .. })) => (Tone::Working, "waiting before the rule continues"),
         (None, _) => (Tone::Working, "in progress"),
+        (Some(HealingResult::Effective), _) if healing.awaits.is_some() => {
+            (Tone::Working, "done, but the alert has not ended")
+        }
         (Some(HealingResult::Effective), _) => (Tone::Good, "helped"),
         (Some(HealingResult::Ineffective), _) if state == Some(RequestState::Cancelled) => {
             (Tone::Bad, "cancelled, and the problem remained")

@@ -6,6 +6,10 @@ use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 
+/// How long an alert of Alertmanager or Grafana can outlive its problem. Rules such as
+/// `KubePodCrashLooping` look back five minutes, and Alertmanager reports an end only with its next
+/// `group_interval`, by default up to five minutes later.
+pub const ALERT_LAG: SignedDuration = SignedDuration::from_mins(10);
 /// If Alertmanager or Grafana report an alert as firing this long after its end, it still fires.
 const MAX_DELAY: SignedDuration = SignedDuration::from_hours(1);
 /// An alert is flapping if it changes between firing and resolved this many times within

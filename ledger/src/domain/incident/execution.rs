@@ -4,6 +4,7 @@
 //! Before a step starts, Petrel stores the execution with the id of the step's request. After a
 //! crash, another replica submits the same request again, and the gate recognises it.
 
+use super::alert::ALERT_LAG;
 use super::incident::HealingResult;
 use crate::{CATCH_UP_TIME, Recovery, RequestId, Target, event::Fingerprint};
 use jiff::{SignedDuration, Timestamp};
@@ -114,6 +115,11 @@ pub enum Task {
     Verify {
         until: Timestamp,
     },
+    /// The time of `verify` is up, and only the end of the alert is missing. Wait for that end
+    /// until this time.
+    AwaitEnd {
+        until: Timestamp,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -180,8 +186,17 @@ impl RuleExecution {
     /// Gives `verify` more time after an outage. Otherwise `else` would run before the sender of
     /// the alert could report its end again.
     pub fn after_outage(mut self, recovery: Recovery, now: Timestamp) -> RuleExecution {
-        if let Task::Verify { until } = &mut self.task {
+        if let Task::Verify { until } | Task::AwaitEnd { until } = &mut self.task {
             *until = recovery.postpone(*until, CATCH_UP_TIME, now);
+        }
+        self
+    }
+
+    /// Gives the alert the time that it needs to follow a recovery. Call this when the time of
+    /// `verify` is up.
+    pub fn awaiting_end(mut self) -> RuleExecution {
+        if let Task::Verify { until } = self.task {
+            self.task = Task::AwaitEnd { until: until + ALERT_LAG };
         }
         self
     }
@@ -191,8 +206,8 @@ impl RuleExecution {
     pub fn after_verification(self, holds: bool, fresh: RequestId, now: Timestamp) -> Next {
         match self.task {
             Task::Verify { .. } if holds && self.heals() && !self.acted => Next::Over(HealingResult::NotDone),
-            Task::Verify { .. } if holds => Next::Over(HealingResult::Effective),
-            Task::Verify { until } if now >= until => self.give_up(fresh, now),
+            Task::Verify { .. } | Task::AwaitEnd { .. } if holds => Next::Over(HealingResult::Effective),
+            Task::Verify { until } | Task::AwaitEnd { until } if now >= until => self.give_up(fresh, now),
             _ => Next::Go(self),
         }
     }

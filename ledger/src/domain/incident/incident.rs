@@ -1,19 +1,19 @@
 //! An incident: the alerts that belong to it, what rules tried, and how it ended.
 
-use super::alert::{Alert, AlertChange};
+use super::alert::{ALERT_LAG, Alert, AlertChange};
 use super::group::Group;
+use super::inheritance::Inheritance;
 use super::refusal::IncidentRefusal;
-use crate::{IncidentId, RequestId, event::Severity};
+use crate::event::{Fingerprint, Severity};
+use crate::{IncidentId, RequestId};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// Maximum number of alert names that an incident stores.
 const MAX_NAMES: usize = 50;
-/// A new incident inherits a takeover or a denial from its group's last incident, if that one ended
-/// within this time. The fault may be the same: replacing a pod ends its alert without repairing
-/// anything.
-pub const INHERITANCE_WINDOW: SignedDuration = SignedDuration::from_mins(15);
+/// The time that the fix of a rule without `verify` has to take effect.
+const TIME_TO_TAKE_EFFECT: SignedDuration = SignedDuration::from_mins(5);
 
 /// All alerts of a group, from the first event until all are resolved. An ended incident never
 /// changes.
@@ -37,6 +37,9 @@ pub struct Incident {
     /// Whether a person denied a rule's fix. Rules then request nothing until a hand-back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub denied: bool,
+    /// A takeover or denial of an earlier incident whose problem has not returned so far.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inheritance: Option<Box<Inheritance>>,
     /// The chat room that the incident was escalated to.
     pub escalated: Option<String>,
     /// Attempts of rules to heal the incident, oldest first.
@@ -60,6 +63,23 @@ pub struct Healing {
     /// cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_partial: bool,
+    /// Set while nothing shows that a rule without `verify` has helped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaits: Option<AwaitedEnd>,
+}
+
+/// A fix that nothing has verified counts as effective only if its alert ends in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AwaitedEnd {
+    pub alert: Fingerprint,
+    pub until: Timestamp,
+}
+
+impl AwaitedEnd {
+    /// Waits for the end of an alert whose fix has finished at `now`.
+    pub fn new(alert: Fingerprint, now: Timestamp) -> AwaitedEnd {
+        AwaitedEnd { alert, until: now + TIME_TO_TAKE_EFFECT + ALERT_LAG }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,6 +144,18 @@ pub struct Times {
 type IncidentResult = Result<Incident, IncidentRefusal>;
 
 impl Healing {
+    /// Returns the result for statistics, or `None` while nobody knows it.
+    pub fn proven_result(&self) -> Option<HealingResult> {
+        self.result.filter(|_| self.awaits.is_none())
+    }
+
+    /// Decides whether an unverified fix has helped, if it was waiting for the end of this alert.
+    fn record_end_of(&mut self, alert: Fingerprint, now: Timestamp) {
+        if self.awaits.take_if(|awaited| awaited.alert == alert).is_some_and(|awaited| now > awaited.until) {
+            self.result = Some(HealingResult::Ineffective);
+        }
+    }
+
     /// Returns the rule with its request, such as `rule "back", request 1a2b3c4d`.
     pub fn words(&self) -> String {
         match self.has_no_request {
@@ -144,9 +176,7 @@ impl Incident {
 
     /// Opens an incident for an alert whose group has none. `last` is the group's last incident.
     fn open(id: IncidentId, group: Group, last: Option<Incident>, began: Timestamp, now: Timestamp) -> Self {
-        let is_recent = |ended| now.duration_since(ended) < INHERITANCE_WINDOW;
-        let last = last.filter(|last| last.ended_at().is_some_and(is_recent));
-        let (taken, denied) = last.map_or((None, false), |last| (last.taken, last.denied));
+        let inheritance = last.and_then(Incident::bequest).filter(|one| one.is_valid(now));
         let times =
             Times { began, detected: now, proposed: None, approved: None, acted: None, recovered: None };
         Incident {
@@ -156,13 +186,23 @@ impl Incident {
             alerts: 0,
             active: 0,
             names: BTreeSet::new(),
-            taken,
-            denied,
+            taken: None,
+            denied: false,
+            inheritance,
             escalated: None,
             healings: Vec::new(),
             end: None,
             times,
         }
+    }
+
+    /// Returns what this ended incident passes to the next one of its group.
+    fn bequest(self) -> Option<Box<Inheritance>> {
+        let ended = self.ended_at()?;
+        if self.taken.is_none() && !self.denied {
+            return self.inheritance;
+        }
+        Some(Box::new(Inheritance { taken: self.taken, denied: self.denied, names: self.names, ended }))
     }
 
     /// Applies a change of an alert that already belongs to this incident. Returns `None` if the
@@ -182,10 +222,15 @@ impl Incident {
                 if self.names.len() < MAX_NAMES {
                     self.names.insert(alert.name.clone());
                 }
+                if let Some(earlier) = self.inheritance.take_if(|one| one.applies_to(&alert.name, now)) {
+                    self.taken = self.taken.or(earlier.taken);
+                    self.denied |= earlier.denied;
+                }
                 self
             }
             AlertChange::Over => {
                 self.active = self.active.saturating_sub(1);
+                self.healings.iter_mut().for_each(|healing| healing.record_end_of(alert.fingerprint, now));
                 self.end_if_resolved(now)
             }
             AlertChange::Again | AlertChange::Worse | AlertChange::Flaps | AlertChange::Stale => self,
@@ -243,6 +288,7 @@ impl Incident {
         let mut incident = self.check_not_ended()?;
         incident.taken.take().ok_or(IncidentRefusal::NotTaken)?;
         incident.denied = false;
+        incident.inheritance = None;
         Ok(incident)
     }
 
@@ -255,6 +301,7 @@ impl Incident {
             result: None,
             has_no_request: false,
             is_partial: false,
+            awaits: None,
         });
         incident.times.proposed.get_or_insert(now);
         Ok(incident)

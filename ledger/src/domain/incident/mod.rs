@@ -26,16 +26,18 @@ mod group;
 mod handling;
 #[expect(clippy::module_inception)]
 mod incident;
+mod inheritance;
 mod refusal;
 mod silence;
 mod storm;
 
-pub use alert::{Alert, AlertChange};
+pub use alert::{ALERT_LAG, Alert, AlertChange};
 pub use breaker::{BreakerRefusal, CircuitBreaker, HealingAttempt};
 pub use execution::{Next, ProposedStep, RuleExecution, StepEnd, TO_PEOPLE, Task, VerifyClause};
 pub use group::Group;
 pub use handling::{Handling, IncidentEvidence, MetricEvidence};
-pub use incident::{End, Healing, HealingResult, INHERITANCE_WINDOW, Incident, Times, assign_to_incident};
+pub use incident::{AwaitedEnd, End, Healing, HealingResult, Incident, Times, assign_to_incident};
+pub use inheritance::{INHERITANCE_WINDOW, Inheritance};
 pub use refusal::IncidentRefusal;
 pub use silence::{LONGEST_SILENCE, Matcher, Silence};
 pub use storm::{STORM_INCIDENTS, Storm, StormCounts, StormTransition};

@@ -1,7 +1,7 @@
 //! Statistics about healing. They ignore incidents and healings without a valid signature.
 
 use super::signed::AttemptRow;
-use crate::incident::{End, HealingResult, Incident};
+use crate::incident::{End, Healing, HealingResult, Incident};
 use crate::store::time::{timestamp, utc};
 use crate::{Ledger, RequestId, Result, sql};
 use futures::TryStreamExt;
@@ -64,7 +64,7 @@ impl Ledger {
         let rows = query.fetch_all(&self.pool).await.map_err(db_error)?;
         let earlier = self.signed_incidents(&rows).into_iter().map(|(earlier, _)| earlier);
         let healings = earlier.filter(|earlier| is_similar(earlier, incident)).flat_map(|one| one.healings);
-        let results = healings.filter_map(|healing| match healing.result? {
+        let results = healings.filter_map(|healing| match healing.proven_result()? {
             HealingResult::Effective => Some((healing.request.0, true)),
             HealingResult::Ineffective => Some((healing.request.0, false)),
             HealingResult::NotDone => None,
@@ -104,13 +104,16 @@ impl Ledger {
         let mut rules: BTreeMap<String, (RuleFigures, [Vec<f64>; 4])> = BTreeMap::new();
         while let Some(row) = rows.try_next().await.map_err(sql("read statistics about rules"))? {
             let attempt = self.parse_or_ignore::<AttemptRow>("attempt", &row.attempt);
-            let attempt = attempt.and_then(|attempt| attempt.attempt(self));
+            let attempt = attempt.and_then(|row| Some((RequestId(row.id), row.attempt(self)?)));
             let incident = self.signed_incidents(row.incident.as_slice()).pop();
-            let Some((attempt, (incident, _))) = attempt.zip(incident) else { continue };
+            let Some(((id, attempt), (incident, _))) = attempt.zip(incident) else { continue };
             let (figures, durations) = rules.entry(attempt.rule).or_default();
             figures.begun += 1;
             figures.rolled_back += i64::from(attempt.rolled_back);
-            match row.result.as_deref().and_then(HealingResult::named) {
+            // Only the incident knows whether the alert of a rule without `verify` ended in time.
+            let healing = incident.healings.iter().find(|healing| healing.request == id);
+            let at_its_end = row.result.as_deref().and_then(HealingResult::named);
+            match healing.map_or(at_its_end, Healing::proven_result) {
                 Some(HealingResult::Effective) => {
                     figures.healed += 1;
                     for (all, duration) in durations.iter_mut().zip(durations_of(&incident)) {
