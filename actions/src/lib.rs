@@ -41,6 +41,7 @@ pub mod script;
 pub mod secret;
 pub mod shorten;
 pub mod similar;
+pub mod text_file;
 pub mod trace;
 pub mod watcher;
 pub mod webhook;

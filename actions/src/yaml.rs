@@ -2,8 +2,10 @@
 //! Petrel can then replace one value without touching the rest of the file.
 //! Error messages can name the line of a wrong value.
 
+use crate::compute::run_cpu_bound;
 use granit_parser::{Event, Marker, Parser, ScalarStyle, ScanError, Span};
 use serde_json::Value;
+use std::collections::HashMap;
 use std::ops::Range;
 
 /// Maximum number of values that the aliases of a document can add.
@@ -133,6 +135,41 @@ pub(crate) fn parse_problem(error: &serde_saphyr::Error) -> String {
         }
         (_, Some(at)) => format!("is not valid YAML in line {}, column {}", at.line(), at.column()),
         (_, None) => "is not valid YAML".into(),
+    }
+}
+
+/// Checks the syntax of a file, and that no key occurs twice with a map or list as its value.
+/// Only the last value would count, so a missing `---` would silently drop a whole object.
+/// The error has the form of "is not valid YAML", and quotes nothing from the file.
+pub fn check_syntax(text: &str) -> Result<(), String> {
+    let documents = run_cpu_bound(text.len(), || YamlNode::read(text)).map_err(|error| {
+        format!("is not valid YAML in line {}, column {}", error.marker().line(), error.marker().col() + 1)
+    })?;
+    match documents.iter().find_map(repeated_section) {
+        Some([first, second]) => Err(format!(
+            "has the same key twice, in lines {first} and {second}; merge them, or put --- between two objects"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Returns the lines of two equal keys, of which the first has a map or a list as its value.
+fn repeated_section(node: &YamlNode) -> Option<[usize; 2]> {
+    match node {
+        YamlNode::Map(fields) => {
+            let mut sections = HashMap::new();
+            fields.iter().find_map(|field| {
+                if let Some(first) = sections.get(&field.name) {
+                    return Some([*first, field.line]);
+                }
+                if matches!(field.value, YamlNode::Map(_) | YamlNode::List(_)) && field.name != "<<" {
+                    sections.insert(&field.name, field.line);
+                }
+                repeated_section(&field.value)
+            })
+        }
+        YamlNode::List(items) => items.iter().find_map(repeated_section),
+        YamlNode::Scalar { .. } | YamlNode::Other => None,
     }
 }
 

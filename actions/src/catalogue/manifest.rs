@@ -3,7 +3,9 @@
 use crate::cluster::memory_of;
 use crate::compute::run_cpu_bound;
 use crate::objects::{configured, text};
-use crate::yaml::{MAX_ALIASED, MAX_ANCHORED, MAX_FILE_BYTES, expanded_size, parse_problem, without_lists};
+use crate::yaml::{
+    MAX_ALIASED, MAX_ANCHORED, MAX_FILE_BYTES, check_syntax, expanded_size, parse_problem, without_lists,
+};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::Value;
 
@@ -29,6 +31,8 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
     let options = serde_saphyr::options! {
         // Like Kubernetes, read 0644 as an octal number.
         legacy_octal_numbers: true,
+        // Like kubectl, take the last value, because rendered charts often set a label twice.
+        duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_ALIASED },
         budget: serde_saphyr::budget! {
             max_total_scalar_bytes: MAX_FILE_BYTES,
@@ -40,6 +44,7 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
     if documents.iter().map(memory_of).sum::<usize>() > MAX_MEMORY {
         return Err("the file has too many fields; split it into several requests".into());
     }
+    check_syntax(file).map_err(|problem| format!("the file {problem}"))?;
     let mut objects = without_lists(documents);
     if objects.is_empty() || objects.len() > MAX_OBJECTS {
         return Err(format!("the file has {} objects; it can have 1 to {MAX_OBJECTS}", objects.len()));
@@ -137,6 +142,14 @@ mod tests {
         assert!(read(&file(&lists.concat())).is_err());
         let long = format!("a: &a {}\n", "x".repeat(MAX_FILE_BYTES / 5));
         assert!(read(&file(&[long, list("b", "*a")].concat())).is_err());
+    }
+
+    #[test]
+    fn the_last_of_two_labels_counts_but_no_section_is_dropped() {
+        let objects = read("{apiVersion: v1, kind: Pod, metadata: {name: a, labels: {team: a, team: b}}}");
+        assert_eq!(objects.unwrap()[0]["metadata"]["labels"], serde_json::json!({"team": "b"}));
+        let said = read(&(object("Pod", "a") + &object("Pod", "b"))).unwrap_err();
+        assert!(said.contains("same key twice, in lines 3 and 7"), "{said}");
     }
 
     #[test]

@@ -240,6 +240,11 @@ impl Policy {
         self.members.iter().filter(|member| member.human).map(Member::in_kubernetes).collect()
     }
 
+    /// Returns true if the policy has no person, no machine and no group of the identity provider.
+    pub fn admits_nobody(&self) -> bool {
+        self.members.is_empty() && self.oidc_groups.is_empty()
+    }
+
     /// Returns all people and machines with their identities and groups.
     pub fn people(&self) -> Vec<(Person, Vec<Actor>, Vec<String>)> {
         let members = self.members.iter();

@@ -206,7 +206,7 @@ fn log_warnings(policy: &Policy) {
 
 fn read(file: &Path) -> Result<Policy, PolicyError> {
     let name = file.display().to_string();
-    let text = std::fs::read_to_string(file).map_err(|error| PolicyError {
+    let text = crate::text_file::read(file).map_err(|error| PolicyError {
         file: name.clone(),
         line: 1,
         column: 1,

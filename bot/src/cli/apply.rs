@@ -2,10 +2,12 @@
 
 use super::ask::CallArgs;
 use crate::commands::files;
+use actions::text_file;
 use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::json;
-use std::{fs, io, path::PathBuf, process::ExitCode};
+use std::io::{self, Read};
+use std::{path::PathBuf, process::ExitCode};
 
 #[derive(Args)]
 pub struct ApplyArgs {
@@ -29,12 +31,19 @@ impl ApplyArgs {
         let mut texts = Vec::new();
         for file in &self.files {
             let text = match file.as_os_str() == "-" {
-                true => io::read_to_string(io::stdin()),
-                false => fs::read_to_string(file),
+                true => read_standard_input(),
+                false => text_file::read(file),
             };
             texts.push(text.with_context(|| format!("cannot read {}", file.display()))?);
         }
+        let file = files::join(&texts).map_err(anyhow::Error::msg)?;
         let words = ["apply", &self.namespace, "-c", &self.cluster];
-        self.call.send(&json!({"words": words, "why": self.why, "file": files::join(&texts)})).await
+        self.call.send(&json!({"words": words, "why": self.why, "file": file})).await
     }
+}
+
+fn read_standard_input() -> io::Result<String> {
+    let mut bytes = Vec::new();
+    io::stdin().read_to_end(&mut bytes)?;
+    text_file::decode(&bytes)
 }

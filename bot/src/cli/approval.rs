@@ -139,7 +139,7 @@ impl ApprovalCommand {
             }
         };
         let file = verify.proof.display();
-        let proof = std::fs::read_to_string(&verify.proof).with_context(|| format!("cannot read {file}"))?;
+        let proof = actions::text_file::read(&verify.proof).with_context(|| format!("cannot read {file}"))?;
         let claims = match proof::verify(&proof, &verify.key, Timestamp::now()) {
             Ok(claims) => claims,
             Err(why) => bail!("cannot accept the proof of approval: {why}"),

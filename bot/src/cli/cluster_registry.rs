@@ -154,7 +154,7 @@ impl ConfigFolder {
     /// Fails if `petrel.toml` uses the name, or if `petrel cluster add` would overwrite credentials
     /// that it did not write.
     fn ensure_free(&self, name: &str) -> Result<()> {
-        let text = fs::read_to_string(&self.config).unwrap_or_default();
+        let text = actions::text_file::read(&self.config).unwrap_or_default();
         ensure!(
             !has_cluster(&text, name),
             "{} already has a cluster {name}; use another name",
@@ -219,7 +219,7 @@ impl ConfigFolder {
 }
 
 fn read_or_empty(file: &Path) -> Result<String> {
-    match fs::read_to_string(file) {
+    match actions::text_file::read(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
         text => text.with_context(|| format!("cannot read {}", file.display())),
     }

@@ -69,7 +69,7 @@ impl DrillCommand {
     pub async fn run(self) -> Result<ExitCode> {
         let DrillCommand::Suite(Suite { file, url }) = self;
         let text =
-            std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
+            actions::text_file::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
         let plan: SuiteFile =
             toml::from_str(&text).with_context(|| format!("cannot read {}", file.display()))?;
         for entry in &plan.drills {

@@ -141,12 +141,13 @@ impl Fmt {
 impl TestArgs {
     fn run(&self, event: &Path) -> Result<ExitCode> {
         let Some(rules) = rules::load(&[rules::file(&self.file)?])? else { return Ok(ExitCode::FAILURE) };
-        let body = std::fs::read(event).with_context(|| format!("cannot read {}", event.display()))?;
+        let body =
+            actions::text_file::read(event).with_context(|| format!("cannot read {}", event.display()))?;
         let context = IntakeContext {
             scope: AllowedClusters::Any(self.cluster.as_deref()),
             received: Timestamp::now(),
         };
-        let batch = intake::read(&body, context)?;
+        let batch = intake::read(body.as_bytes(), context)?;
         if let (Some(refused), true) = (batch.refused.first(), batch.events.is_empty()) {
             bail!("cannot read any alert in the file; the first error: {}", refused.why);
         }

@@ -91,7 +91,7 @@ pub async fn run(file: &Path) -> Result<ExitCode> {
 }
 
 fn read_cases(file: &Path) -> Result<Vec<Case>> {
-    let text = std::fs::read_to_string(file)
+    let text = actions::text_file::read(file)
         .with_context(|| format!("cannot read the test {} (docs/RUNBOOKS.md explains it)", file.display()))?;
     serde_saphyr::from_multiple(&text).with_context(|| format!("cannot read {}", file.display()))
 }

@@ -12,7 +12,7 @@ pub fn files(path: &Path) -> Result<Vec<RuleFile>> {
 }
 
 pub fn file(path: &Path) -> Result<RuleFile> {
-    let source = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let source = actions::text_file::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     Ok(RuleFile { name: path.display().to_string(), source })
 }
 

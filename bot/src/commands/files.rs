@@ -3,6 +3,7 @@
 use super::grammar;
 use crate::config::Config;
 use actions::outside::{body, client_for, is_loopback};
+use actions::{text_file, yaml};
 use ledger::{ChatEvent, RoomId};
 use reqwest::Url;
 use secrecy::{ExposeSecret, SecretString};
@@ -43,13 +44,17 @@ pub async fn download(config: &Config, room: &RoomId, urls: &[String]) -> Result
         let source = source(config, room, url).ok_or("Petrel does not download files from this address")?;
         texts.push(download_file(url, source).await?);
     }
-    Ok(join(&texts))
+    join(&texts)
 }
 
-/// Joins files like YAML documents. Removes the byte order marks that Windows programs write,
-/// because YAML refuses them inside a document.
-pub fn join(files: &[String]) -> String {
-    files.iter().map(|file| file.trim_start_matches('\u{feff}')).collect::<Vec<_>>().join("\n---\n")
+/// Joins files like YAML documents. Checks the syntax of each of several files, because the line
+/// numbers of the joined text would match none of them.
+pub fn join(files: &[String]) -> Result<String, String> {
+    for (index, file) in files.iter().enumerate().filter(|_| files.len() > 1) {
+        yaml::check_syntax(file)
+            .map_err(|problem| format!("File {} of {} {problem}", index + 1, files.len()))?;
+    }
+    Ok(files.join("\n---\n"))
 }
 
 /// The platform that stores an attached file.
@@ -80,7 +85,7 @@ async fn download_file(url: &str, source: FilePlatform<'_>) -> Result<String, St
     }
     let bytes =
         body(&mut answer, MAX_FILE_BYTES).await.map_err(lost)?.ok_or("A file can have at most 1 MB")?;
-    String::from_utf8(bytes).map_err(|_| "The attached file is not a text file".into())
+    text_file::decode(&bytes).map_err(|error| format!("The attached file is not a text file: {error}"))
 }
 
 /// Returns the chat platform that hosts a file, or `None` if the URL does not belong to the room's
@@ -103,5 +108,21 @@ fn source<'a>(config: &'a Config, room: &RoomId, url: &str) -> Option<FilePlatfo
             is_at(&discord.api_url, "cdn.discordapp.com").then_some(FilePlatform::Discord)
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mistake_has_the_line_number_of_its_own_file() {
+        let wrong = "\nkind: Service\nspec: a: b\n";
+        for command in [format!("apply shop\n{wrong}"), format!("apply shop\n```yaml\n{wrong}```")] {
+            let problem = yaml::check_syntax(grammar::attached(&command).file.unwrap()).unwrap_err();
+            assert_eq!(problem, "is not valid YAML in line 3, column 8");
+        }
+        let said = join(&["kind: Pod\n".into(), wrong.into()]).unwrap_err();
+        assert_eq!(said, "File 2 of 2 is not valid YAML in line 3, column 8");
     }
 }

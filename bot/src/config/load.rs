@@ -88,7 +88,7 @@ impl DatabaseSource {
 }
 
 fn read(file: &Path) -> Result<String, ConfigError> {
-    std::fs::read_to_string(file).map_err(|source| ConfigError::Read { file: file.to_path_buf(), source })
+    actions::text_file::read(file).map_err(|source| ConfigError::Read { file: file.to_path_buf(), source })
 }
 
 /// Installs the runbooks and chart sources, and then validates the configuration. The order

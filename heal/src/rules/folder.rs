@@ -129,7 +129,9 @@ pub fn read(folder: &Path) -> Result<Vec<RuleFile>, RulesError> {
         let path = item.map_err(wrong)?.path();
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         if name.ends_with(".heal") && !name.starts_with('.') {
-            files.push(RuleFile { source: std::fs::read_to_string(&path).map_err(wrong)?, name });
+            let named = |error: std::io::Error| std::io::Error::new(error.kind(), format!("{name}: {error}"));
+            let source = actions::text_file::read(&path).map_err(named).map_err(wrong)?;
+            files.push(RuleFile { source, name });
         }
     }
     files.sort_by(|a, b| a.name.cmp(&b.name));

@@ -18,6 +18,10 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
             return report.error("policy", &error.to_string(), fix);
         }
     };
+    if policy.admits_nobody() {
+        let text = format!("{} is empty or names nobody, so nobody can use Petrel", config.policy.display());
+        return report.error("policy", &text, "add a [[person]] and a [[rule]]; see docs/POLICY.md");
+    }
     // Count only people. `kubernetes_users` leaves out machines.
     let (file, count) = (config.policy.display(), policy.kubernetes_users().len());
     let people = if count == 1 { "person" } else { "people" };
@@ -167,6 +171,38 @@ mod tests {
             found,
             ["the cluster 'prod-ue', which does not exist", "the label 'teir', which no cluster has"]
         );
+    }
+
+    #[tokio::test]
+    async fn files_are_read_however_they_were_saved_and_an_empty_policy_is_an_error() {
+        let saved: [fn(&str) -> Vec<u8>; 4] = [
+            |text| text.replace('\n', "\r").into_bytes(),
+            |text| format!("\u{feff}{text}").replace('\n', "\r\n").into_bytes(),
+            |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        ];
+        let folder = tempfile::tempdir().unwrap();
+        for save in saved {
+            let write =
+                |name: &str, text: &str| std::fs::write(folder.path().join(name), save(text)).unwrap();
+            write("petrel.toml", "# Zoë's\ndatabase.private = 'data'\npolicy.file = 'policy.toml'\n");
+            let config = Config::load(&folder.path().join("petrel.toml")).unwrap();
+            for (policy, errors) in [
+                ("# All\n[[person]]\nname = 'zoe'\nidentities = ['console:zoe']\n", 0),
+                ("# To do\n", 1),
+                ("", 1),
+            ] {
+                write("policy.toml", policy);
+                let mut report = CheckReport::default();
+                check(&config, &mut report).await;
+                assert_eq!(report.errors, errors, "{policy}");
+            }
+            write("a.heal", "# Zoë's\non alert \"A\" {\n}\n");
+            assert_eq!(heal::rules::read(folder.path()).unwrap()[0].source, "# Zoë's\non alert \"A\" {\n}\n");
+        }
+        std::fs::write(folder.path().join("a.heal"), b"\r\n# Zo\xeb\n").unwrap();
+        let said = heal::rules::read(folder.path()).unwrap_err().to_string();
+        assert!(said.contains("a.heal: line 2 is not UTF-8"), "{said}");
     }
 
     #[tokio::test]

@@ -22,7 +22,7 @@ pub fn check(config: &Config, report: &CheckReport) {
 /// Returns the files with secrets: those that the configuration names, and the configuration itself
 /// if it contains the password of the database.
 fn files(config: &Config) -> BTreeSet<PathBuf> {
-    let text = fs::read_to_string(&config.file).unwrap_or_default();
+    let text = actions::text_file::read(&config.file).unwrap_or_default();
     let mut found = BTreeSet::new();
     for cluster in &config.clusters {
         found.extend(cluster.kubeconfig.iter().chain(&cluster.token_file).cloned());

@@ -24,7 +24,10 @@ pub fn attached(text: &str) -> CommandText<'_> {
 
 /// Returns the content of a code block such as ```` ```yaml ````, or the whole text.
 fn unfenced(text: &str) -> &str {
-    let Some(code) = text.trim_start().strip_prefix("```") else { return text };
+    let Some(code) = text.trim_start().strip_prefix("```") else {
+        // This line break ends the command. In the file, it would shift all line numbers.
+        return text.strip_prefix('\n').unwrap_or(text);
+    };
     let code = code.rsplit_once("```").map_or(code, |(code, _)| code);
     match code.split_once('\n') {
         Some((language, code)) if language.trim().chars().all(|c| c.is_ascii_alphanumeric()) => code,

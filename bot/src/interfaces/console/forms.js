@@ -71,7 +71,14 @@
 
   // --- Uploads. Files replace the text of the text area.
   find("[data-upload]")?.addEventListener("change", async ({ target }) => {
-    const texts = await Promise.all([...target.files].map((file) => file.text()));
+    // Unlike `file.text()`, a FileReader decodes by the byte order mark.
+    const read = (file) => new Promise((resolve, reject) => {
+      const reader = new FileReader();
+      reader.onload = () => resolve(reader.result);
+      reader.onerror = () => reject(reader.error);
+      reader.readAsText(file);
+    });
+    const texts = await Promise.all([...target.files].map(read));
     const area = find("textarea", form);
     area.value = texts.join("\n---\n");
     area.dispatchEvent(new Event("input"));

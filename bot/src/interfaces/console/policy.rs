@@ -151,6 +151,6 @@ async fn answer(
 
 /// Returns the text of the policy file, if it is the version in force.
 async fn file(app: &App, version: &str) -> Option<String> {
-    let text = tokio::fs::read_to_string(&app.config.policy).await.ok()?;
+    let text = actions::text_file::decode(&tokio::fs::read(&app.config.policy).await.ok()?).ok()?;
     hex::encode(Sha256::digest(text.as_bytes())).starts_with(version).then_some(text)
 }

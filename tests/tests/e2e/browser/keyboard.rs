@@ -68,7 +68,10 @@ async fn assert_a_click_on_the_problem_selects_its_line(browser: &Browser) {
 
 async fn assert_an_upload_fills_the_editor(browser: &Browser) {
     let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(file.path(), format!("{MANIFEST}\n  paused: true")).expect("a manifest");
+    // Windows PowerShell saves files as UTF-16.
+    let text = format!("\u{feff}{MANIFEST}\n  paused: true");
+    let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(file.path(), bytes).expect("a manifest");
     browser.type_into("[data-upload]", &file.path().display().to_string()).await;
     wait::until("the text of the file", || async {
         browser.value_of(EDITOR).await.ends_with("paused: true").then_some(())
