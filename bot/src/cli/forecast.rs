@@ -1,7 +1,11 @@
 //! `petrel forecast`: reads time series from a CSV file and writes forecasts as CSV.
 
 mod explain;
+mod grid;
+mod number;
 mod read;
+mod table;
+mod time;
 
 use super::output::print;
 use crate::cards::chart::{Chart, Theme};
@@ -11,7 +15,7 @@ use forecast::{Forecast, ForecastRefusal, Options, Series, forecast};
 use indicatif::{ProgressBar, ProgressStyle};
 use std::fmt::Write as _;
 use std::fs::File;
-use std::io::{BufReader, BufWriter, Write as _};
+use std::io::{BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,7 +24,8 @@ use std::sync::{Mutex, PoisonError};
 #[derive(Args)]
 #[command(
     after_help = "Example: petrel forecast load.csv --horizon 48 --out pred.csv --explain --plot load.svg\n\n\
-    FILE has the columns series_id, idx (or ts: RFC 3339 or Unix seconds) and value; an empty value is a gap.\n\
+    FILE has a column of times and one column for each series, as Grafana exports it. Or it has the columns\n\
+    series_id, ts (or idx, a whole number) and value. An empty value is a gap.\n\
     The output has the columns series_id,step,mean,lo80,hi80,lo95,hi95; steps begin with 1."
 )]
 pub struct ForecastArgs {
@@ -75,10 +80,11 @@ struct SeriesResult {
 impl ForecastArgs {
     /// Writes the forecasts. Returns an error exit code if a series has no forecast.
     pub fn run(&self) -> Result<ExitCode> {
-        let file = File::open(&self.file).with_context(|| format!("cannot open {}", self.file.display()))?;
-        let all = read::series(BufReader::new(file))
-            .with_context(|| format!("cannot read {}", self.file.display()))?;
-        if self.plot.is_some() && all.len() != 1 {
+        let cannot_read = || format!("cannot read {}", self.file.display());
+        let text = actions::text_file::read(&self.file).with_context(cannot_read)?;
+        let read::SeriesFile { all, notes, unreadable } = read::series(&text).with_context(cannot_read)?;
+        notes.iter().for_each(|note| eprintln!("{note}"));
+        if self.plot.is_some() && all.len() > 1 {
             bail!(
                 "--plot draws one series, but {} has {}; put the series into a file of its own",
                 self.file.display(),
@@ -91,7 +97,7 @@ impl ForecastArgs {
         }
         let outcomes = forecast_all(all, &options);
         self.write(&outcomes)?;
-        let mut silent = 0;
+        let mut silent = unreadable;
         for SeriesResult { name, answer, .. } in &outcomes {
             match answer {
                 Ok(_) => {}
@@ -105,7 +111,7 @@ impl ForecastArgs {
             }
         }
         if silent > 0 {
-            eprintln!("{silent} of {} series have no forecast", outcomes.len());
+            eprintln!("{silent} of {} series have no forecast", outcomes.len() + unreadable);
         }
         Ok(if silent == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }

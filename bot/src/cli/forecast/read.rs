@@ -1,127 +1,145 @@
-//! Reads time series from a CSV file with the columns `series_id,idx,value` or
-//! `series_id,ts,value`. The rows can have any order.
+//! Reads time series from a CSV file: either one column for each series, or one column of values
+//! and one that names the series of each row. The rows can have any order.
 
-use anyhow::{Context, Result, bail};
+use super::grid::{self, CsvSample};
+use super::table::{CsvTable, TimeColumns};
+use super::{number, time};
+use anyhow::{Context, Result, bail, ensure};
 use forecast::Series;
-use jiff::Timestamp;
-use std::{collections::HashMap, io::Read};
+use std::collections::{HashMap, HashSet};
 
-/// Maximum number of steps in a series. A typing error in an index could otherwise use all memory.
-const MAX_STEPS: i64 = 50_000_000;
+/// The names of a column that names the series, the most certain first.
+const ID_NAMES: [&str; 3] = ["series_id", "unique_id", "series"];
+const VALUE_NAMES: [&str; 2] = ["value", "y"];
 
-/// Returns the series in the order in which they first appear.
-pub fn series(input: impl Read) -> Result<Vec<(String, Series)>> {
-    let mut reader = csv::ReaderBuilder::new().trim(csv::Trim::All).from_reader(input);
-    let header = reader.headers().context("line 1")?.clone();
-    let column =
-        |names: &[&str]| header.iter().position(|name| names.contains(&name.to_ascii_lowercase().as_str()));
-    let (Some(id), Some(value)) = (column(&["series_id"]), column(&["value"])) else {
-        bail!(
-            "line 1: expected the columns series_id,idx,value or series_id,ts,value; found {}",
-            header.iter().collect::<Vec<_>>().join(",")
-        );
-    };
-    let (place, timed) = match (column(&["idx"]), column(&["ts"])) {
-        (Some(place), None) => (place, false),
-        (None, Some(place)) => (place, true),
-        _ => bail!("line 1: there must be one column idx or ts"),
-    };
-    let mut order: Vec<(String, Vec<(i64, f64)>)> = Vec::new();
-    let mut known: HashMap<String, usize> = HashMap::new();
-    let mut row = csv::StringRecord::new();
-    while reader.read_record(&mut row)? {
-        let line = row.position().map_or(0, csv::Position::line);
-        let at = match timed {
-            true => time(&row[place]),
-            false => row[place].parse().ok(),
-        };
-        let wants =
-            if timed { "a time; write RFC 3339 or Unix seconds" } else { "an index; write a whole number" };
-        let at: i64 = at.with_context(|| format!("line {line}: '{}' is not {wants}", &row[place]))?;
-        let number =
-            number(&row[value]).with_context(|| format!("line {line}: '{}' is not a number", &row[value]))?;
-        let index = *known.entry(row[id].to_string()).or_insert_with(|| {
-            order.push((row[id].to_string(), Vec::new()));
-            order.len() - 1
-        });
-        order[index].1.push((at, number));
-    }
-    if order.is_empty() {
-        bail!("there are no rows");
-    }
-    order
-        .into_iter()
-        .map(|(name, points)| {
-            let series = if timed { Series::from_samples(points)? } else { placed(&name, points)? };
-            anyhow::Ok((name, series))
+pub struct SeriesFile {
+    /// The readable series, in the order in which they first appear.
+    pub all: Vec<(String, Series)>,
+    /// Messages about how the file was read, and about each unreadable series.
+    pub notes: Vec<String>,
+    pub unreadable: usize,
+}
+
+/// The cells of one series.
+struct SeriesCells {
+    name: String,
+    column: usize,
+    rows: Vec<usize>,
+}
+
+/// Reads a file. A mistake in one series does not affect the others.
+pub fn series(text: &str) -> Result<SeriesFile> {
+    let (table, columns) = CsvTable::read(text)?;
+    let written: Vec<String> = (table.rows.iter())
+        .map(|row| match columns {
+            TimeColumns::Index(column) | TimeColumns::Time(column) => row.cell(column).into(),
+            TimeColumns::DateAndTime(date, time) => format!("{} {}", row.cell(date), row.cell(time)),
         })
-        .map(|one| one.context("cannot read a series"))
-        .collect()
+        .collect();
+    let written: Vec<&str> = written.iter().map(String::as_str).collect();
+    let is_indexed = matches!(columns, TimeColumns::Index(_));
+    let (places, wanted) = match is_indexed {
+        true => (written.iter().map(|text| text.parse().ok()).collect(), "an index; write a whole number"),
+        false => {
+            (time::column(&written)?, "a time; write 2026-01-31 12:00:00 or Unix time, or delete the row")
+        }
+    };
+    let read = |cells: &SeriesCells, notes: &mut Vec<String>| {
+        let place = |row: &usize| {
+            places[*row].with_context(|| {
+                format!("line {}: '{}' is not {wanted}", table.rows[*row].line, written[*row])
+            })
+        };
+        let places: Vec<i64> = cells.rows.iter().map(place).collect::<Result<_>>()?;
+        let texts =
+            cells.rows.iter().map(|row| &table.rows[*row]).map(|row| (row.line, row.cell(cells.column)));
+        let texts: Vec<(u64, &str)> = texts.collect();
+        let values = number::column(&texts, table.delimiter, notes)?;
+        let samples =
+            (0..texts.len()).map(|at| CsvSample { line: texts[at].0, at: places[at], value: values[at] });
+        let mut samples: Vec<CsvSample> = samples.collect();
+        if is_indexed {
+            return grid::indexed(samples);
+        }
+        // A series that begins after the others in its file has no gap.
+        let begin = samples.iter().filter(|sample| sample.value.is_finite()).map(|sample| sample.at).min();
+        samples.retain(|sample| Some(sample.at) >= begin);
+        grid::timed(samples, notes)
+    };
+    let mut file = SeriesFile { all: Vec::new(), notes: Vec::new(), unreadable: 0 };
+    for cells in split(&table, columns, &written, &mut file.notes)? {
+        let mut notes = Vec::new();
+        match read(&cells, &mut notes) {
+            Ok(series) => file.all.push((cells.name.clone(), series)),
+            Err(why) => {
+                notes = vec![format!("{why:#}")];
+                file.unreadable += 1;
+            }
+        }
+        file.notes.extend(notes.iter().map(|note| format!("{}: {note}", cells.name)));
+    }
+    ensure!(!file.all.is_empty(), "{}", file.notes.join("\n"));
+    Ok(file)
 }
 
-/// Orders the points of a series. Missing indices become gaps.
-fn placed(name: &str, mut points: Vec<(i64, f64)>) -> Result<Series> {
-    points.sort_by_key(|(at, _)| *at);
-    if let Some(twice) = points.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-        bail!("series {name} has two values at index {}", twice[0].0);
+/// Splits a table into its series. `times` has the time of each row as written.
+fn split(
+    table: &CsvTable,
+    time: TimeColumns,
+    times: &[&str],
+    notes: &mut Vec<String>,
+) -> Result<Vec<SeriesCells>> {
+    let header = &table.header;
+    let id = ID_NAMES.iter().find_map(|name| table.columns(&[name]).first().copied());
+    let others =
+        (0..header.len()).filter(|at| !time.contains(*at) && Some(*at) != id && !header[*at].is_empty());
+    let others: Vec<usize> = others.collect();
+    let (numeric, textual): (Vec<usize>, Vec<usize>) = others.iter().partition(|column| {
+        let cells = table.rows.iter().map(|row| row.cell(**column)).filter(|text| !number::is_gap(text));
+        cells.clone().filter(|text| number::is_number(text)).count() * 2 >= cells.count()
+    });
+    let values = match (table.columns(&VALUE_NAMES), &others[..]) {
+        (named, _) if !named.is_empty() => named,
+        (_, [only]) => vec![*only],
+        _ => numeric,
+    };
+    if values.is_empty() {
+        bail!("no column has numbers; the columns are {}", header.join(", "));
     }
-    let (first, last) = (points[0].0, points[points.len() - 1].0);
-    let span = last.checked_sub(first).filter(|span| *span < MAX_STEPS);
-    let span = span.with_context(|| format!("the indices {first} to {last} are too far apart"))?;
-    let mut values = vec![f64::NAN; span as usize + 1];
-    for (at, value) in points {
-        values[(at - first) as usize] = value;
+    // Columns of text, such as `pod`, tell the series apart if most times occur in several rows.
+    let is_long = times.iter().collect::<HashSet<_>>().len() * 4 <= times.len() * 3;
+    let labels: Vec<usize> = match id {
+        Some(id) => vec![id],
+        None => textual.into_iter().filter(|column| is_long && !values.contains(column)).collect(),
+    };
+    let ignored = others.iter().filter(|column| !values.contains(column) && !labels.contains(column));
+    notes.extend(ignored.map(|column| format!("the column {} is not used", header[*column])));
+    let (mut groups, mut known) = (Vec::<(Vec<&str>, Vec<usize>)>::new(), HashMap::new());
+    for (index, row) in table.rows.iter().enumerate() {
+        let key: Vec<&str> = labels.iter().map(|column| row.cell(*column)).collect();
+        let group = *known.entry(key.clone()).or_insert(groups.len());
+        if group == groups.len() {
+            groups.push((key, Vec::new()));
+        }
+        groups[group].1.push(index);
     }
-    Ok(Series::new(values))
-}
-
-fn time(text: &str) -> Option<i64> {
-    text.parse::<Timestamp>().map(|at| at.as_second()).or_else(|_| text.parse()).ok()
-}
-
-/// Parses a value. Empty fields, `NaN` and `null` are gaps.
-fn number(text: &str) -> Option<f64> {
-    match text {
-        "" | "null" => Some(f64::NAN),
-        text => text.parse().ok(),
-    }
+    let title = |column: usize| match values.iter().filter(|other| header[**other] == header[column]).count()
+    {
+        1 => header[column].clone(),
+        _ => format!("{} (column {})", header[column], column + 1),
+    };
+    let all = groups.iter().flat_map(|group| values.iter().map(move |column| (group, *column)));
+    let all = all.map(|((key, rows), column)| {
+        let key = key.join("/");
+        let name = match (key.is_empty(), values.len()) {
+            (true, _) => title(column),
+            (false, 1) => key,
+            (false, _) => format!("{key}/{}", title(column)),
+        };
+        SeriesCells { name, column, rows: rows.clone() }
+    });
+    Ok(all.collect())
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(text: &str) -> Result<Vec<(String, Series)>> {
-        series(text.as_bytes())
-    }
-
-    #[test]
-    fn rows_may_be_in_any_order_and_missing_values_are_gaps() {
-        let all = read("series_id,idx,value\nb,3,3\na,0,1\nb,0,0\nb,1,\na,1,2.5\n").unwrap();
-        assert_eq!(all.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["b", "a"]);
-        let b = all[0].1.values();
-        assert!(b.len() == 4 && b[0] == 0.0 && b[1].is_nan() && b[2].is_nan() && b[3] == 3.0);
-        assert_eq!(all[1].1.values().to_vec(), [1.0, 2.5]);
-    }
-
-    #[test]
-    fn times_are_rfc_3339_or_unix_seconds() {
-        for rows in ["2026-01-01T00:00:00Z,1\na,2026-01-01T00:05:00Z,2", "1767225600,1\na,1767225900,2"] {
-            let all = read(&format!("series_id,ts,value\na,{rows}\n")).unwrap();
-            assert_eq!(all[0].1.step().map(|step| step.as_secs()), Some(300), "{rows}");
-            assert_eq!(all[0].1.time_at(0), Some(1_767_225_600));
-        }
-    }
-
-    #[test]
-    fn errors_name_the_line() {
-        let said = |text: &str| format!("{:#}", read(text).unwrap_err());
-        assert!(said("series_id,idx,value\na,0,1\na,x,2\n").contains("line 3: 'x' is not an index"));
-        assert!(said("series_id,idx,value\na,0,one\n").contains("line 2: 'one' is not a number"));
-        assert!(said("id,idx,value\n").contains("line 1: expected the columns series_id"));
-        assert!(said("series_id,value\na,1\n").contains("one column idx or ts"));
-        assert!(said("series_id,idx,value\na,1,1\na,1,2\n").contains("series a has two values at index 1"));
-        assert!(said("series_id,idx,value\na,0,1\na,9000000000000,2\n").contains("too far apart"));
-        assert!(said("series_id,idx,value\n").contains("no rows"));
-    }
-}
+mod tests;
