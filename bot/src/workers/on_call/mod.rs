@@ -21,6 +21,7 @@ use secrecy::ExposeSecret;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+use unicode_normalization::UnicodeNormalization;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Outlook serves published calendars only if this header names a browser:
@@ -166,7 +167,7 @@ async fn read(
     match schedule {
         Schedule::Calendar(_) => {
             let names_member = |texts: &[String]| !named(people, texts).is_empty();
-            calendar::shifts(&String::from_utf8_lossy(&text), [now, until], local, names_member)
+            calendar::shifts(&text, [now, until], local, names_member)
         }
         Schedule::PagerDuty { .. } => pagerduty(&text),
     }
@@ -198,9 +199,10 @@ fn pagerduty(text: &[u8]) -> Result<Vec<Shift>, String> {
     Ok(shifts.collect())
 }
 
-/// Whether a text contains a name as a whole word. Ignores case.
+/// Whether a text contains a name as a whole word. Ignores case, and how Unicode encodes accents
+/// and spaces.
 fn names(text: &str, name: &str) -> bool {
-    let (text, name) = (text.to_lowercase(), name.to_lowercase());
+    let [text, name] = [text, name].map(|text| text.nfkc().collect::<String>().to_lowercase());
     let is_part = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || "._-".contains(c));
     text.match_indices(&name).any(|(at, _)| {
         !is_part(text[..at].chars().next_back()) && !is_part(text[at + name.len()..].chars().next())
@@ -219,6 +221,7 @@ mod tests {
         for text in ["Joanna", "ann-marie", "ann.lee@example.org", "hannes", ""] {
             assert!(!names(text, "ann"), "{text}");
         }
+        assert!(names("On call: Zoe\u{308}\u{a0}Roth", "Zoë Roth") && !names("Zoe\u{308}", "zoe"));
         assert!(names("Primary: Ann Lee", "ann lee") && names("ann.lee@example.org", "ann.lee@example.org"));
     }
 

@@ -2,6 +2,15 @@
 
 use super::*;
 
+fn shifts(
+    text: &str,
+    window: [DateTime<Utc>; 2],
+    local: Tz,
+    names_member: fn(&[String]) -> bool,
+) -> Result<Vec<Shift>, String> {
+    super::shifts(text.as_bytes(), window, local, names_member)
+}
+
 fn at(events: &str, now: &str) -> Vec<String> {
     between(events, [now, now]).into_iter().flat_map(|shift| shift.texts).collect()
 }
@@ -74,49 +83,101 @@ fn the_first_day_of_the_week_decides_which_weeks_have_shifts() {
     assert_eq!(days("SU"), ["05", "17", "19", "31"]);
 }
 
+fn days(events: &str) -> String {
+    let found = between(events, ["2026-06-01T00:00:00Z", "2026-07-31T00:00:00Z"]);
+    let named = found.iter().filter(|shift| !shift.texts.is_empty());
+    named
+        .map(|shift| format!("{} {}", shift.texts[0], shift.start.strftime("%m-%d %H")))
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
 #[test]
-fn an_unsupported_rule_is_an_error_until_its_event_has_ended() {
-    let is_readable = |rule: &str, now: &str| {
-        let ann = event(&format!("SUMMARY:Ann\nDTSTART:20260101T080000Z\nDURATION:P1W\nRRULE:{rule}"));
-        let now: DateTime<Utc> = now.parse().unwrap();
-        shifts(&format!("BEGIN:VCALENDAR\n{ann}END:VCALENDAR\n"), [now; 2], Tz::UTC, |_| true).is_ok()
+fn shifts_repeat_by_any_rule_and_on_listed_dates() {
+    let ann =
+        |lines: &str| event(&format!("UID:a\nSUMMARY:Ann\nDTSTART:20260601T090000\nDURATION:PT8H\n{lines}"));
+    for (lines, expected) in [
+        ("RRULE:FREQ=MONTHLY;BYDAY=1MO", "Ann 06-01 07, Ann 07-06 07"),
+        ("RRULE:FREQ=DAILY;INTERVAL=2;BYDAY=MO,TU;COUNT=3;", "Ann 06-01 07, Ann 06-09 07, Ann 06-15 07"),
+        ("rrule:freq=hourly;interval=12;until=20260601T190000Z", "Ann 06-01 07, Ann 06-01 19"),
+        ("RDATE:20260610T100000,20260612T100000Z", "Ann 06-01 07, Ann 06-10 08, Ann 06-12 10"),
+    ] {
+        assert_eq!(days(&ann(lines)), expected, "{lines}");
+    }
+    let weekly = ann("RRULE:FREQ=WEEKLY;COUNT=3");
+    let bob = "UID:a\nSUMMARY:Bob\nRECURRENCE-ID;RANGE=THISANDFUTURE:20260608T090000\nDTSTART:20260609T100000\nDURATION:PT1H";
+    assert_eq!(days(&(weekly.clone() + &event(bob))), "Ann 06-01 07, Bob 06-09 08, Bob 06-16 08");
+    assert_eq!(days(&(weekly + &event(&format!("{bob}\nSTATUS:CANCELLED")))), "Ann 06-01 07");
+}
+
+#[test]
+fn a_mistake_counts_only_in_a_shift_that_can_be_current() {
+    let now: DateTime<Utc> = "2026-06-08T12:00:00Z".parse().unwrap();
+    for (other, problem) in [
+        ("SUMMARY:Lunch\nDTSTART;TZID=Mars:20260608T120000\nRRULE:FREQ=OFTEN", None),
+        ("SUMMARY:Lunch\nDTSTART:noon\nDESCRIPTION:soup\n(and bread!)", None),
+        ("SUMMARY:Ann\nDTSTART;TZID=Mars:20240301T120000\nDURATION:P1W", None),
+        ("SUMMARY:Ann\nDTSTART:20260101\nRRULE:INTERVAL=2;UNTIL=20260201", None),
+        ("SUMMARY:Ann\nDTSTART;TZID=Mars:20260608T200000\nDURATION:PT1H", Some("unknown time zone 'Mars'")),
+        ("SUMMARY:Ann\nDTSTART:20260101\nRRULE:INTERVAL=2", Some("invalid rule 'INTERVAL=2'")),
+        ("SUMMARY:Ann\nDTSTART:20260101T000000Z\nRRULE:FREQ=SECONDLY", Some("100000 times")),
+        ("SUMMARY:Ann\nDTSTART:noon", Some("invalid time 'noon'")),
+        ("SUMMARY:Ann\nBEGIN:VALARM", Some("incomplete")),
+        (&"BEGIN:VALARM\n".repeat(50_000), Some("nested")),
+    ] {
+        let text = format!(
+            "BEGIN:VCALENDAR\n{}{}END:VCALENDAR\n",
+            event("SUMMARY:Ann\nDTSTART:20260608"),
+            event(other)
+        );
+        match (shifts(&text, [now; 2], Tz::UTC, |texts| texts == ["Ann"]), problem) {
+            (Ok(found), None) => assert_eq!(found.len(), 1, "{other}"),
+            (Err(why), Some(problem)) => assert!(why.contains(problem), "{why}"),
+            (found, _) => panic!("{other}: {found:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_calendar_can_define_its_own_time_zone() {
+    let zone = "BEGIN:VTIMEZONE\nTZID:(UTC-05:00) Head office
+BEGIN:STANDARD\nDTSTART:16010101T020000\nTZOFFSETFROM:-0400\nTZOFFSETTO:-0500
+RRULE:FREQ=YEARLY;BYDAY=1SU;BYMONTH=11\nEND:STANDARD
+BEGIN:DAYLIGHT\nDTSTART:16010101T020000\nTZOFFSETFROM:-0500\nTZOFFSETTO:-0400
+RRULE:FREQ=YEARLY;BYDAY=2SU;BYMONTH=3\nEND:DAYLIGHT\nEND:VTIMEZONE\n";
+    let ann = event(
+        "SUMMARY:Ann\nDTSTART;TZID=\"(UTC-05:00) Head office\":20260105T090000\nDURATION:PT1H\nRRULE:FREQ=DAILY",
+    );
+    let found = between(&(zone.to_string() + &ann), ["2026-10-31T00:00:00Z", "2026-11-02T00:00:00Z"]);
+    let starts: Vec<String> = found.iter().map(|shift| shift.start.to_string()).collect();
+    assert_eq!(starts, ["2026-10-31T13:00:00Z", "2026-11-01T14:00:00Z"]);
+}
+
+#[test]
+fn a_title_is_unfolded_decoded_and_unescaped() {
+    let calendar = |title: &[u8]| {
+        [
+            b"BEGIN:VCALENDAR\r\nBEGIN:VEVENT\r\nDTSTART:20260608\r\nSUMMARY;LANGUAGE=fr:",
+            title,
+            b"\r\nEND:VEVENT\r\nEND:VCALENDAR\r\n",
+        ]
+        .concat()
     };
-    for line in ["RDATE:20260608T080000Z", "RECURRENCE-ID;RANGE=THISANDFUTURE:20260101T080000Z"] {
-        assert!(
-            !is_readable(&format!("FREQ=MONTHLY;UNTIL=20260201T080000Z\n{line}"), "2026-06-08T08:00:00Z"),
-            "{line}"
+    let folded = String::from_utf8(calendar("Duty\\nZ\r\n oë\\, Bo".as_bytes())).unwrap();
+    let utf16: Vec<u8> = format!("\u{feff}{folded}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let now: DateTime<Utc> = "2026-06-08T12:00:00Z".parse().unwrap();
+    for (bytes, count) in [
+        (calendar(b"Duty\\nZo\xc3\r\n\t\xab\\, Bo"), 1),
+        (utf16, 1),
+        (folded.replace("\r\n", "\r").into_bytes(), 1),
+        (folded.repeat(2).into_bytes(), 2),
+    ] {
+        let found = super::shifts(&bytes, [now; 2], Tz::UTC, |_| true).unwrap();
+        assert_eq!(
+            found.into_iter().flat_map(|shift| shift.texts).collect::<Vec<_>>(),
+            vec!["Duty\nZoë, Bo"; count]
         );
     }
-    assert!(!is_readable("FREQ=MONTHLY", "2026-06-08T08:00:00Z"));
-    assert!(!is_readable("FREQ=MONTHLY;UNTIL=20260601T080000Z", "2026-06-08T07:59:59Z"));
-    assert!(is_readable("FREQ=MONTHLY;UNTIL=20260601T080000Z", "2026-06-08T08:00:00Z"));
-}
-
-#[test]
-fn a_rule_needs_a_frequency_and_a_daily_rule_cannot_have_both_an_interval_and_weekdays() {
-    for (rule, is_supported) in [
-        ("FREQ=DAILY;INTERVAL=2", true),
-        ("FREQ=DAILY;BYDAY=MO,TU", true),
-        ("FREQ=DAILY;INTERVAL=1;BYDAY=MO,TU", true),
-        ("BYDAY=MO,TU;INTERVAL=2;FREQ=WEEKLY", true),
-        ("FREQ=DAILY;INTERVAL=2;BYDAY=MO,TU", false),
-        ("BYDAY=MO,TU;INTERVAL=2;FREQ=DAILY", false),
-        ("INTERVAL=2", false),
-        ("BYDAY=MO", false),
-        ("", false),
-    ] {
-        assert_eq!(Repeats::read(rule, Tz::UTC, false).is_some(), is_supported, "{rule}");
-    }
-}
-
-#[test]
-fn an_unsupported_rule_is_ignored_if_its_event_names_no_member() {
-    let events = event("SUMMARY:Ann\nDTSTART:20260101\nRRULE:FREQ=DAILY")
-        + &event("SUMMARY:Patch day\nDTSTART:20260101\nRRULE:FREQ=MONTHLY");
-    let text = format!("BEGIN:VCALENDAR\n{events}END:VCALENDAR\n");
-    let now: DateTime<Utc> = "2026-06-01T12:00:00Z".parse().unwrap();
-    let found = shifts(&text, [now; 2], Tz::UTC, |texts| texts == ["Ann"]).unwrap();
-    assert_eq!(found.into_iter().flat_map(|shift| shift.texts).collect::<Vec<_>>(), ["Ann"]);
 }
 
 #[test]
@@ -165,8 +226,6 @@ fn outlook_uses_the_zone_names_of_windows() {
     assert_eq!(at(&shift("Eastern Standard Time"), "2026-11-23T14:00:00Z"), ["Ann"]);
     assert!(at(&shift("Eastern Standard Time"), "2026-11-23T08:00:00Z").is_empty(), "9:00 in Berlin");
     assert_eq!(at(&shift("\"W. Europe Standard Time\""), "2026-11-23T08:00:00Z"), ["Ann"]);
-    let unknown = format!("BEGIN:VCALENDAR\n{}END:VCALENDAR\n", shift("Customized Time Zone"));
-    assert!(shifts(&unknown, [Utc::now(); 2], Tz::UTC, |_| true).is_err(), "it could name the wrong person");
 }
 
 #[test]
