@@ -1,5 +1,6 @@
 //! Translates a configuration of Botkube 1.x: <https://docs.botkube.io/configuration/>.
 
+use super::botkube_chart::with_defaults;
 use actions::json::items;
 use actions::query::queries;
 use serde_json::{Map, Value, json};
@@ -17,9 +18,16 @@ pub struct ImportedConfig {
 const READS: [&str; 3] = ["get", "list", "watch"];
 
 pub fn translate(text: &str) -> Result<ImportedConfig, String> {
-    let from: Value = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
+    let from = with_defaults(text)?;
     if !from["communications"].is_object() {
-        return Err("the file has no `communications`, so it is not a Botkube 1.x configuration".into());
+        return Err(
+            match from["existingCommunicationsSecretName"].as_str().filter(|name| !name.is_empty()) {
+                Some(secret) => {
+                    format!("the file has no `communications`; add them from the Secret {secret}")
+                }
+                None => "the file has no `communications`, so it is not a Botkube 1.x configuration".into(),
+            },
+        );
     }
     let mut to_do = vec![
         "Add the people to policy.toml. Botkube gives rights to channels, but Petrel gives them to people."
@@ -27,7 +35,7 @@ pub fn translate(text: &str) -> Result<ImportedConfig, String> {
         "Botkube's RBAC limits on reading are not imported. To limit reading, add policy rules with action = \"query\"."
             .to_string(),
     ];
-    let cluster = name(from["settings"]["clusterName"].as_str().unwrap_or_default());
+    let cluster = name(&word(&from["settings"]["clusterName"]).unwrap_or_default());
     let mut settings = json!({"name": cluster, "watch": true});
     let sources: Vec<Plugin> = plugins(&from["sources"]).collect();
     translate_sources(&sources, &mut settings, &mut to_do);
@@ -36,39 +44,54 @@ pub fn translate(text: &str) -> Result<ImportedConfig, String> {
     let mut config = json!({
         "database": {"private": "petrel-data"}, "policy": {"file": "policy.toml"}, "cluster": [settings],
     });
-    let (mut rooms, mut may_change) = (Vec::new(), false);
+    let mut channels: Vec<BotkubeChannel> = Vec::new();
     for (platform, to) in platforms(&from["communications"]) {
         let is_slack = matches!(platform.as_str(), "socketSlack" | "slack" | "cloudSlack");
         if is_slack {
             config["slack"] =
                 json!({"bot_token_file": "slack-bot.token", "app_token_file": "slack-app.token"});
         } else if platform == "discord" {
-            config["discord"] = json!({"application_id": to["botID"], "token_file": "discord.token"});
+            let id = word(&to["botID"]).unwrap_or_else(|| {
+                to_do.push("In petrel.toml, fill in application_id: the file has no exact botID.".into());
+                "APPLICATION".into()
+            });
+            config["discord"] = json!({"application_id": id, "token_file": "discord.token"});
         } else {
             to_do.push(format!("Petrel has no counterpart of the platform {platform}."));
             continue;
         }
         to_do.push(format!("Store the tokens of {platform} in the files that petrel.toml names."));
-        for channel in to["channels"].as_object().into_iter().flat_map(Map::values) {
-            let bound = |what: &str, plugin: &Plugin| {
-                let names = channel["bindings"][what].as_array().into_iter().flatten();
-                names.filter_map(Value::as_str).any(|name| name == plugin.alias)
-            };
-            let kubectl = executors.iter().filter(|one| one.name == "kubectl" && bound("executors", one));
-            let kubectl: Vec<bool> =
-                kubectl.map(|one| changes(&from["rbac"], &one.context["rbac"])).collect();
-            let mut room = room(is_slack, channel, &mut to_do);
-            room["cluster"] = cluster.as_str().into();
-            if !kubectl.contains(&true) {
-                let reads = queries().iter().map(|query| query.name()).filter(|_| !kubectl.is_empty());
-                room["commands"] = reads.collect::<Vec<_>>().into();
-            }
-            may_change |= kubectl.contains(&true);
-            let is_muted = channel["notification"]["disabled"] == true;
-            let hears = !is_muted && sources.iter().any(|source| bound("sources", source));
-            room["notices"] = if hears { json!(["incidents", "approvals", "unknown"]) } else { json!([]) };
-            rooms.push(room);
+        for (alias, channel) in to["channels"].as_object().into_iter().flatten() {
+            add_channel(&mut channels, is_slack, alias, channel);
         }
+    }
+    if channels.is_empty() {
+        to_do.push("The file enables no channel of Slack or Discord. Add a [[room]] to petrel.toml.".into());
+    }
+    let (mut rooms, mut may_change) = (Vec::new(), false);
+    for channel in &channels {
+        let kubectl =
+            executors.iter().filter(|one| one.name == "kubectl" && channel.executors.contains(&one.alias));
+        let kubectl: Vec<bool> = kubectl.map(|one| changes(&from["rbac"], &one.context["rbac"])).collect();
+        let mut room = json!({"id": room_id(channel, &rooms, &mut to_do), "cluster": cluster});
+        if !kubectl.contains(&true) {
+            let reads = queries().iter().map(|query| query.name()).filter(|_| !kubectl.is_empty());
+            room["commands"] = reads.collect::<Vec<_>>().into();
+        }
+        may_change |= kubectl.contains(&true);
+        let has_source = sources.iter().any(|source| channel.sources.contains(&source.alias));
+        let hears = has_source && !channel.is_muted;
+        room["notices"] = if hears { json!(["incidents", "approvals", "unknown"]) } else { json!([]) };
+        let lacks =
+            [(kubectl.is_empty(), "kubectl executor", "commands"), (!has_source, "source", "notices")];
+        for (_, plugin, setting) in lacks.iter().filter(|(is_lacking, ..)| *is_lacking) {
+            to_do.push(format!(
+                "Channel {} is bound to no enabled {plugin}, so its room has no `{setting}`. If it has one \
+                 in Botkube, import the output of `helm get values --all`.",
+                channel.name
+            ));
+        }
+        rooms.push(room);
     }
     config["room"] = rooms.into();
     to_do.extend(without_counterpart(&from));
@@ -85,7 +108,10 @@ fn translate_sources(sources: &[Plugin], settings: &mut Value, to_do: &mut Vec<S
         match source.name {
             "kubernetes" => {}
             "prometheus" => {
-                settings["prometheus"] = json!({"url": source.config["url"]});
+                match source.config["url"].as_str() {
+                    Some(url) => settings["prometheus"] = json!({"url": url}),
+                    None => to_do.push("Add [cluster.prometheus] to petrel.toml: docs/METRICS.md.".into()),
+                }
                 to_do.push("Let Alertmanager send its alerts to Petrel: docs/HEALING.md.".into());
             }
             other => to_do.push(format!("Source {} ({other}) has no counterpart.", source.alias)),
@@ -172,17 +198,66 @@ fn changes(rbac: &Value, context: &Value) -> bool {
     rules.flat_map(|rule| items(&rule["verbs"])).any(|verb| !READS.iter().any(|reads| *verb == *reads))
 }
 
-/// Translates a channel to a `[[room]]`. Botkube stores the channel's name, but Petrel needs its
-/// id.
-fn room(is_slack: bool, channel: &Value, to_do: &mut Vec<String>) -> Value {
-    let called = channel["name"].as_str().or(channel["id"].as_str()).unwrap_or("channel");
-    let id: String = called.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_uppercase();
-    let (room_id, what) = match is_slack {
-        true => (format!("slack:WORKSPACE:{id}"), "the ids of the workspace and the channel"),
-        false => (format!("discord:SERVER:{id}"), "the id of the server"),
+/// A channel with the bindings of all communication groups that list it.
+struct BotkubeChannel<'a> {
+    is_slack: bool,
+    name: String,
+    id: Option<String>,
+    executors: Vec<&'a str>,
+    sources: Vec<&'a str>,
+    is_muted: bool,
+}
+
+fn add_channel<'a>(channels: &mut Vec<BotkubeChannel<'a>>, is_slack: bool, alias: &str, channel: &'a Value) {
+    let bound = |what: &str| items(&channel["bindings"][what]).filter_map(Value::as_str).collect();
+    let id = word(&channel["id"]).or_else(|| word(&channel["channelID"]));
+    let name = word(&channel["name"]).or(id.clone());
+    let is_named = name.is_some();
+    let new = BotkubeChannel {
+        is_slack,
+        name: name.unwrap_or_else(|| alias.into()),
+        id,
+        executors: bound("executors"),
+        sources: bound("sources"),
+        is_muted: channel["notification"]["disabled"] == true,
     };
-    to_do.push(format!("In petrel.toml, fill in {what} in {room_id} (channel {called})."));
-    json!({ "id": room_id })
+    match channels
+        .iter_mut()
+        .find(|old| is_named && (old.is_slack, &old.name, &old.id) == (is_slack, &new.name, &new.id))
+    {
+        Some(old) => {
+            old.executors.extend(new.executors);
+            old.sources.extend(new.sources);
+            old.is_muted &= new.is_muted;
+        }
+        None => channels.push(new),
+    }
+}
+
+/// Returns an id that none of `rooms` has, with placeholders for the parts that Botkube does not
+/// store.
+fn room_id(channel: &BotkubeChannel, rooms: &[Value], to_do: &mut Vec<String>) -> String {
+    let (place, what) =
+        if channel.is_slack { ("slack:WORKSPACE", "workspace") } else { ("discord:SERVER", "server") };
+    let letters = channel.id.as_ref().unwrap_or(&channel.name).chars().filter(char::is_ascii_alphanumeric);
+    let letters = Some(letters.collect::<String>().to_uppercase()).filter(|letters| !letters.is_empty());
+    let mut id = format!("{place}:{}", letters.as_deref().unwrap_or("CHANNEL"));
+    while rooms.iter().any(|room| room["id"] == id) {
+        id.push('X');
+    }
+    let what = match channel.id {
+        Some(_) => format!("the id of the {what}"),
+        None => format!("the ids of the {what} and the channel"),
+    };
+    to_do.push(format!("In petrel.toml, fill in {what} in {id} (channel {}).", channel.name));
+    id
+}
+
+/// Returns a name or an id, which YAML reads as a number if it has no quotes. Returns `None` for a
+/// number such as `1.2e+17`, in which Helm has rounded the id.
+fn word(value: &Value) -> Option<String> {
+    let text = value.as_str().filter(|text| !text.is_empty()).map(String::from);
+    text.or_else(|| value.as_u64().map(|number| number.to_string()))
 }
 
 fn without_counterpart(from: &Value) -> Vec<String> {
@@ -297,6 +372,59 @@ communications:
         assert!(policy.enables_action("restart"));
         assert!(!Policy::parse("policy.toml", &super::policy(false)).unwrap().enables_action("restart"));
         assert!(!translated.config.contains("secret"), "tokens stay where they are");
+    }
+
+    fn rooms(values: &str) -> (Vec<Value>, String) {
+        let translated = translate(values).unwrap();
+        let config: Value = toml::from_str(&translated.config).unwrap();
+        (items(&config["room"]).cloned().collect(), translated.to_do.join("\n"))
+    }
+
+    #[test]
+    fn values_override_the_defaults_of_the_chart() {
+        let values = |channel: &str| {
+            format!(
+                "communications: {{default-group: {{socketSlack: {{enabled: true, channels: {{{channel}}}}}}}}}\n\
+                 executors: {{k8s-default-tools: {{botkube/kubectl: {{enabled: true}}}}}}"
+            )
+        };
+        for (channel, reads, hears) in [
+            ("default: {name: ops}", true, true),
+            ("default: {name: ops, bindings: {sources: []}}", true, false),
+            ("default: {name: ops, bindings: {executors: null}}", false, true),
+            ("other: {name: ops, bindings: {sources: [k8s-all-events]}}", false, true),
+            (
+                "other: {name: ops, bindings: {executors: [k8s-default-tools], sources: [unknown]}}",
+                true,
+                false,
+            ),
+        ] {
+            let (rooms, to_do) = rooms(&values(channel));
+            let [room] = &rooms[..] else { panic!("{rooms:?}") };
+            let has = |list: &str, name: &str| items(&room[list]).any(|item| item == name);
+            assert_eq!((has("commands", "logs"), has("notices", "incidents")), (reads, hears), "{channel}");
+            assert!(!has("commands", "restart") && !to_do.contains("all rights"), "{to_do}");
+            assert_eq!(to_do.contains("helm get values --all"), !(reads && hears), "{to_do}");
+        }
+    }
+
+    #[test]
+    fn each_channel_becomes_one_room_with_an_id_of_its_own() {
+        let values = "
+communications:
+  one:
+    discord: {enabled: true, botID: 912345678901234567, channels: {a: {id: 1234567890123456789}, b: {id: 1.2e+18}}}
+    socketSlack: {enabled: true, channels: {a: {name: ops-eu}, b: {name: ops_eu}, c: {name: 運用}, d: {name: 2027}}}
+  two:
+    socketSlack: {enabled: true, channels: {a: {name: ops-eu, bindings: {sources: [k8s-err-events]}}}}
+";
+        let (rooms, to_do) = rooms(values);
+        let ids: Vec<&str> =
+            rooms.iter().filter_map(|room| room["id"].as_str()?.rsplit(':').next()).collect();
+        assert_eq!(ids, ["1234567890123456789", "B", "OPSEU", "OPSEUX", "CHANNEL", "2027"]);
+        assert_eq!(rooms[2]["notices"][0], "incidents");
+        assert!(to_do.contains("the server and the channel in discord:SERVER:B"), "{to_do}");
+        assert!(translate(values).unwrap().config.contains("application_id = \"912345678901234567\""));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Implements `petrel import`, which translates the configuration of another tool.
 
 mod botkube;
+mod botkube_chart;
 
 use anstream::println;
 use anyhow::{Context, Result, anyhow};
@@ -27,7 +28,7 @@ impl Import {
     pub fn run(self) -> Result<()> {
         let Import::Botkube(Botkube { config, out }) = self;
         let text =
-            std::fs::read_to_string(&config).with_context(|| format!("cannot read {}", config.display()))?;
+            actions::text_file::read(&config).with_context(|| format!("cannot read {}", config.display()))?;
         let translated = botkube::translate(&text).map_err(|why| anyhow!("{}: {why}", config.display()))?;
         let files = [("petrel.toml", &translated.config), ("policy.toml", &translated.policy)];
         if let Some(file) = files.iter().map(|(name, _)| out.join(name)).find(|file| file.exists()) {
