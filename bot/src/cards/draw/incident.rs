@@ -296,6 +296,8 @@ fn status(incident: &Incident, handling: &Handling, fix: Fix) -> String {
             let lasted = times.recovered.map(|at| at.duration_since(times.began).as_secs());
             format!("{} in {}", self::end(end), length(lasted.unwrap_or_default()))
         }
+        // Only the adoption of unsigned history ends an incident without a recovery.
+        (Some(End::Itself), ..) if times.recovered.is_none() => "Closed by an upgrade".into(),
         (Some(end), ..) => self::end(end),
         (_, Some(by), _) => format!("Taken over by {by}"),
         (.., Some(execution)) => match execution.task {
