@@ -107,9 +107,10 @@ async fn log(
     Ok(Some((pod, log.into_iter().map(cut).collect())))
 }
 
-/// Orders pods by their problems: first unready pods, then pods with more restarts. Pods whose node
-/// is down come last, because their logs cannot be read.
-fn trouble(pod: &Value) -> (bool, bool, u64) {
+/// Orders pods by their problems: failed pods, unready pods, then pods with more restarts. Pods whose
+/// node is down come last, because their logs cannot be read.
+fn trouble(pod: &Value) -> (bool, bool, bool, u64) {
+    let has_failed = pod["status"]["phase"] == "Failed";
     let is_unready = active_statuses(pod).any(|status| status["ready"] != true);
-    (!is_lost(pod, Timestamp::now()), is_unready, active_statuses(pod).map(restarts).sum())
+    (!is_lost(pod, Timestamp::now()), has_failed, is_unready, active_statuses(pod).map(restarts).sum())
 }

@@ -24,6 +24,7 @@ pub mod identity;
 pub mod inspection;
 pub mod json;
 pub mod lines;
+pub mod links;
 mod live;
 mod memory;
 pub mod metric;

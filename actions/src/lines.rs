@@ -4,7 +4,7 @@
 
 use crate::cluster::{Cluster, ClusterError, Result};
 use crate::json::has_condition;
-use crate::objects::{active_statuses, default_container, pods_of, redact, restarts, text};
+use crate::objects::{active_statuses, default_container, pods_with_logs, redact, restarts, text};
 use crate::owner::object;
 use futures::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
@@ -190,11 +190,11 @@ fn run_to_show(pod: &Value, now: Timestamp) -> Option<ContainerRun> {
     Some(ContainerRun::of(pod, status, has_crashed(status)))
 }
 
-/// Returns a workload's pods, without completed ones. For a pod, returns the pod itself.
+/// Returns the pods that write a workload's logs. For a pod, returns the pod itself.
 pub(crate) async fn pods(cluster: &Cluster, namespace: &str, kind: &str, name: &str) -> Result<Vec<Value>> {
     let Some(reference) = object(Some(namespace), kind, name) else { return Ok(Vec::new()) };
     let seen = cluster.get(&reference).await?;
-    if reference.kind == "Pod" { Ok(vec![seen]) } else { pods_of(cluster, &reference, &seen).await }
+    if reference.kind == "Pod" { Ok(vec![seen]) } else { pods_with_logs(cluster, &reference, &seen).await }
 }
 
 #[cfg(test)]

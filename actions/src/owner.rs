@@ -5,7 +5,6 @@ use crate::objects::{controller, is_lost, pods_of, text};
 use jiff::Timestamp;
 use ledger::{ObjectRef, api_group};
 use serde_json::Value;
-use std::collections::BTreeMap;
 
 /// The workload and the node of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,12 +14,6 @@ pub struct PodPlacement {
     pub workload: Option<(String, String)>,
     /// The node's name. `None` until the pod is scheduled.
     pub node: Option<String>,
-}
-
-/// Returns the workload and the node of each pod in a namespace, by pod name.
-pub async fn pod_placements(cluster: &Cluster, namespace: &str) -> Result<BTreeMap<String, PodPlacement>> {
-    let part = |pod: Value| (text(&pod, "/metadata/name"), placement(&pod));
-    Ok(cluster.list_parts("v1", "Pod", Some(namespace), None, None, part).await?.into_iter().collect())
 }
 
 pub(crate) fn placement(pod: &Value) -> PodPlacement {

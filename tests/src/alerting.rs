@@ -4,6 +4,7 @@
 use crate::prometheus::{are_installed, spawn};
 use crate::{hook, http, wait};
 use anyhow::Result;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Child;
 
@@ -34,6 +35,14 @@ impl Alerting {
     /// Starts both servers. Prometheus scrapes `http://<cluster>/practice/metrics` and evaluates
     /// `rules`. Alertmanager sends alerts to the intake `prom` of the Petrel at `petrel`.
     pub async fn start(cluster: &str, petrel: &str, rules: &str) -> Result<Alerting> {
+        let targets = json!([{"targets": [cluster]}]);
+        let scrape =
+            json!({"job_name": "practice", "metrics_path": "/practice/metrics", "static_configs": targets});
+        Alerting::scraping(&json!([scrape]), petrel, rules).await
+    }
+
+    /// Like [`Alerting::start`], with these `scrape_configs`.
+    pub async fn scraping(scrapes: &Value, petrel: &str, rules: &str) -> Result<Alerting> {
         let folder = tempfile::tempdir()?;
         let at = |name: &str| folder.path().join(name);
         let (prometheus, alertmanager) = (practice::free_port()?, practice::free_port()?);
@@ -52,7 +61,7 @@ impl Alerting {
             format!(
                 "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: [rules.yml]\n\
                  alerting: {{alertmanagers: [{{static_configs: [{{targets: ['127.0.0.1:{alertmanager}']}}]}}]}}\n\
-                 scrape_configs:\n- job_name: practice\n  metrics_path: /practice/metrics\n  static_configs: [{{targets: ['{cluster}']}}]\n"
+                 scrape_configs: {scrapes}\n"
             ),
         )?;
         let servers = [

@@ -46,7 +46,7 @@ pub(crate) use mask::{mask_in_place, mask_with};
 pub(crate) use masked_diff::{CHANGED, MAY_RUN};
 pub(crate) use pods::{
     MAX_PODS, amount, belongs_to, controller, is_live, limits, node_access, pod_selector, pods_controlled_by,
-    pods_of, pods_to_move, pods_with, quantity, requests, service_accounts, share_of, text,
+    pods_of, pods_to_move, pods_with, pods_with_logs, quantity, requests, service_accounts, share_of, text,
 };
 pub use redact::redact;
 pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions};

@@ -15,9 +15,23 @@ pub(super) const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed
 
 /// Returns the pods of a workload, without completed and failed pods.
 pub async fn pods_of(cluster: &Cluster, workload: &ObjectRef, object: &Value) -> Result<Vec<Value>> {
+    list_pods(cluster, workload, object, Some(NOT_ENDED)).await
+}
+
+/// Returns the pods whose logs describe a workload. Those of a Job include its ended pods.
+pub async fn pods_with_logs(cluster: &Cluster, workload: &ObjectRef, object: &Value) -> Result<Vec<Value>> {
+    list_pods(cluster, workload, object, (workload.kind != "Job").then_some(NOT_ENDED)).await
+}
+
+async fn list_pods(
+    cluster: &Cluster,
+    workload: &ObjectRef,
+    object: &Value,
+    fields: Option<&str>,
+) -> Result<Vec<Value>> {
     let Some(selector) = pod_selector(object) else { return Ok(Vec::new()) };
     let namespace = workload.namespace.as_deref();
-    let pods = cluster.list("v1", "Pod", namespace, Some(&selector), Some(NOT_ENDED), MAX_PODS).await?;
+    let pods = cluster.list("v1", "Pod", namespace, Some(&selector), fields, MAX_PODS).await?;
     Ok(pods.into_iter().filter(|pod| belongs_to(pod, workload, object)).collect())
 }
 

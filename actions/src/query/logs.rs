@@ -7,7 +7,7 @@ use super::question::{
 use crate::cluster::*;
 use crate::json::has_condition;
 use crate::lines::{LastLines, count_since, tail};
-use crate::objects::{active_statuses, default_container, is_lost, pods_of, restarts};
+use crate::objects::{active_statuses, default_container, is_lost, pods_with_logs, restarts};
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
 use ledger::ObjectRef;
@@ -133,11 +133,12 @@ fn refusal(error: ClusterError) -> QueryError {
 }
 
 /// Picks the pod whose log is probably the most useful.
-/// With `previous`, this is the pod with the most restarts, otherwise an unready or the newest pod.
+/// With `previous`, this is the pod with the most restarts, otherwise a failed, an unready or
+/// the newest pod.
 /// Pods whose node is down come last, because their logs cannot be read.
 /// The pod's name decides between equal pods, so a repeated query returns the same pod.
 async fn pick(cluster: &Cluster, target: &ObjectRef, previous: bool) -> Result<(Value, usize)> {
-    let pods = pods_of(cluster, target, &cluster.get(target).await?).await?;
+    let pods = pods_with_logs(cluster, target, &cluster.get(target).await?).await?;
     let (of, now) = (pods.len(), Timestamp::now());
     pods.into_iter()
         .max_by_key(|pod| {
@@ -146,6 +147,7 @@ async fn pick(cluster: &Cluster, target: &ObjectRef, previous: bool) -> Result<(
             (
                 !is_lost(pod, now),
                 restarts,
+                pod["status"]["phase"] != "Succeeded",
                 !has_condition(pod, "Ready"),
                 text("creationTimestamp"),
                 text("name"),

@@ -186,7 +186,7 @@ pub fn cluster(name: &str) -> Access {
 pub fn incident(group: &Group) -> Access {
     let scope = match group {
         Group::Node { .. } => Scope::Cluster,
-        Group::Workload { .. } | Group::Name { .. } => Scope::of(group.namespace()),
+        Group::Workload { .. } | Group::Object { .. } | Group::Name { .. } => Scope::of(group.namespace()),
     };
     Access::events(group.cluster().unwrap_or_default(), scope)
 }

@@ -3,6 +3,7 @@
 use super::secret::Sources;
 use super::value::{TOKEN_CHARS, is_name};
 use actions::endpoint::Login;
+use heal::intake::{AllowedClusters, ClusterNaming};
 use ledger::RoomId;
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
@@ -23,6 +24,7 @@ pub struct Intake {
     /// The clusters that events may concern, at least one. If there is only one, it is the default
     /// for events without a cluster.
     pub clusters: Vec<String>,
+    pub naming: ClusterNaming,
     pub per_minute: u32,
     pub max_bytes: usize,
     pub alertmanager: Option<AlertmanagerApi>,
@@ -66,6 +68,18 @@ impl AlertmanagerApi {
             *file = base.join(&file);
         }
         Ok(self)
+    }
+}
+
+impl Intake {
+    /// Returns the clusters that this intake may report. `configured` lists all known clusters.
+    pub fn scope<'a>(&'a self, configured: &'a [String]) -> AllowedClusters<'a> {
+        AllowedClusters::Intake {
+            name: &self.name,
+            clusters: &self.clusters,
+            configured,
+            naming: &self.naming,
+        }
     }
 }
 
@@ -127,6 +141,9 @@ pub(super) struct RawIntake {
     hmac_env: Option<String>,
     #[serde(default)]
     clusters: Vec<String>,
+    cluster_labels: Option<Vec<String>>,
+    #[serde(default)]
+    aliases: BTreeMap<String, String>,
     per_minute: Option<u32>,
     max_mib: Option<u32>,
     alertmanager: Option<AlertmanagerApi>,
@@ -177,6 +194,10 @@ pub(super) fn intakes(
             if let Some(cluster) = raw.clusters.iter().find(|cluster| !clusters.contains(cluster.as_str())) {
                 return Err(format!("{table} clusters: there is no [[cluster]] named {cluster}"));
             }
+            if let Some((alias, cluster)) = raw.aliases.iter().find(|(_, one)| !raw.clusters.contains(one)) {
+                return Err(format!("{table} aliases: {alias} means {cluster}, which is not in `clusters`"));
+            }
+            let naming = ClusterNaming { labels: raw.cluster_labels, aliases: raw.aliases };
             let token = from.secret(&table, "token", raw.token_file, raw.token_env)?.map(lines);
             let hmac = from.secret(&table, "hmac", raw.hmac_file, raw.hmac_env)?.map(lines);
             let proof = match (token, hmac) {
@@ -214,7 +235,7 @@ pub(super) fn intakes(
             let max_bytes = max_mib as usize * 1024 * 1024;
             let alertmanager = raw.alertmanager.map(|api| api.resolve(raw.kind, from.base)).transpose();
             let alertmanager = alertmanager.map_err(|why| format!("[intake.alertmanager] of {name}: {why}"))?;
-            Ok(Intake { name, kind: raw.kind, proof, clusters: raw.clusters, per_minute, max_bytes, alertmanager })
+            Ok(Intake { name, kind: raw.kind, proof, clusters: raw.clusters, naming, per_minute, max_bytes, alertmanager })
         })
         .collect()
 }

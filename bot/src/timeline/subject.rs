@@ -1,8 +1,10 @@
 //! What a timeline is about: an object, a namespace or a cluster.
 
 use crate::interfaces::console::address;
+use actions::{cluster::by_word, objects::WORKLOADS};
+use ledger::event::{NamedObject, Workload};
 use ledger::incident::Group;
-use ledger::{IncidentFilter, Target, event::Workload};
+use ledger::{IncidentFilter, Target};
 
 /// The subject of a timeline: an object, a namespace or a cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,8 +32,7 @@ impl TimelineSubject {
         }
     }
 
-    /// Returns the subject of an incident, or `None` if its alerts name neither a workload nor a
-    /// node.
+    /// Returns the subject of an incident, or `None` if it is about no single object of Kubernetes.
     pub fn of_incident(group: &Group) -> Option<TimelineSubject> {
         let (namespace, object) = match group {
             Group::Workload { namespace, workload, .. } => (
@@ -39,7 +40,10 @@ impl TimelineSubject {
                 TimelineObject { kind: workload.kind.clone(), name: workload.name.clone() },
             ),
             Group::Node { node, .. } => (None, TimelineObject { kind: "Node".into(), name: node.clone() }),
-            Group::Name { .. } => return None,
+            Group::Object { namespace, object: NamedObject { kind, name }, .. } if is_own_group(kind) => {
+                (namespace.clone(), TimelineObject { kind: kind.clone(), name: name.clone() })
+            }
+            Group::Object { .. } | Group::Name { .. } => return None,
         };
         Some(TimelineSubject { cluster: group.cluster()?.into(), namespace, object: Some(object) })
     }
@@ -50,6 +54,9 @@ impl TimelineSubject {
         let group = match self.object.clone() {
             None => return IncidentFilter { cluster, namespace, limit, ..IncidentFilter::default() },
             Some(TimelineObject { kind, name: node }) if kind == "Node" => Group::Node { cluster, node },
+            Some(TimelineObject { kind, name }) if is_own_group(&kind) => {
+                Group::Object { cluster, namespace, object: NamedObject { kind, name } }
+            }
             Some(TimelineObject { kind, name }) => {
                 Group::Workload { cluster, namespace, workload: Workload { kind, name } }
             }
@@ -71,4 +78,9 @@ impl TimelineSubject {
         let namespace = self.namespace.clone().filter(|_| kind != "Node");
         Target { cluster: self.cluster.clone(), namespace, kind: kind.into(), name: name.into(), uid: None }
     }
+}
+
+/// Whether objects of this kind are no workloads, but have incidents of their own.
+fn is_own_group(kind: &str) -> bool {
+    by_word(kind).is_some() && !WORKLOADS.contains(&kind) && !["Job", "CronJob", "Pod"].contains(&kind)
 }

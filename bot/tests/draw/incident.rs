@@ -3,8 +3,9 @@
 use super::{at, awaiting, labels, now, plan, started, verifying, view, vote};
 use actions::policy::Scope;
 use bot::cards::{Card, draw};
+use heal::intake::{AllowedClusters, IntakeContext};
 use ledger::event::Fingerprint;
-use ledger::incident::{End, Handling, Incident, RuleExecution, Task};
+use ledger::incident::{Alert, End, Handling, Incident, RuleExecution, Task};
 use ledger::*;
 use serde_json::json;
 
@@ -137,4 +138,29 @@ fn titles_separate_alert_names_and_spell_the_namespace_as_it_is() {
     incident.end = Some(End::TakenOver { by: "ann".into() });
     let card = draw::recovery(&incident, None, &labels()).unwrap();
     assert_eq!(card.title, "shop/Deployment checkout: recovered after 60 s, taken over by ann");
+}
+
+#[test]
+fn every_alert_shows_its_texts_and_the_most_severe_comes_first() {
+    let alert = |name: &str, severity: &str, pod: &str| {
+        let annotations = json!({
+            "summary": format!("Summary of {name}"), "description": format!("{name} in {pod}"),
+            "runbook_url": format!("https://wiki.example/{name}"),
+        });
+        let labels = json!({"alertname": name, "severity": severity, "pod": pod});
+        let alert =
+            json!({"status": "firing", "labels": labels, "annotations": annotations, "startsAt": now()});
+        let body = json!({"version": "4", "alerts": [alert]}).to_string();
+        let context = IntakeContext { scope: AllowedClusters::Any(None), received: now() };
+        let event = heal::intake::read(body.as_bytes(), context).unwrap().events.remove(0);
+        (Alert::first(&event, now()).0, event)
+    };
+    let alerts =
+        [alert("Slow", "warning", "a"), alert("Down", "critical", "a"), alert("Slow", "warning", "b")];
+    let handling = Handling { evidence: alerts[0].1.evidence.clone(), ..Handling::default() };
+    let card = draw::incident(&open_incident("Slow"), &handling, &alerts, None, &labels());
+    assert_eq!(card.text.as_deref(), Some("Summary of Down"));
+    let values: Vec<&str> = card.fields.iter().map(|field| field.value.as_str()).collect();
+    let slow = "Summary of Slow\nSlow in a\nSlow in b\nhttps://wiki.example/Slow";
+    assert!(values.ends_with(&["Down in a", "https://wiki.example/Down", slow]), "{values:?}");
 }

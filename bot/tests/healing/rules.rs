@@ -229,7 +229,8 @@ async fn petrel_stops_listing_the_pods_of_a_cluster_after_repeated_timeouts() {
     let before = shop.practice.faults().calls();
     report_with_labels(
         &sim,
-        (0..40).map(|number| json!({"namespace": format!("team-{number}"), "pod": "web-1"})),
+        (0..40)
+            .map(|number| json!({"namespace": format!("team-{number}"), "pod": "web-1", "deployment": null})),
     )
     .await;
     let calls = shop.practice.faults().calls() - before;

@@ -47,6 +47,7 @@ pub fn event(cluster: &str, check: &str, advice: &Advice, found: &StoredFinding,
             workload: is_workload.then(|| Workload { kind: kind.clone(), name: name.clone() }),
             pod: named("Pod"),
             node: named("Node"),
+            ..Subject::default()
         },
         labels: labels.map(|(label, value)| (label.to_string(), value.to_string())).collect(),
         annotations: BTreeMap::new(),

@@ -5,6 +5,7 @@ use super::{
     batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent},
     fields::{LONGEST_NAME, LONGEST_VALUE, MAX_ALERTS, bounded, evidence, link, trace, truncate_bytes},
     labels::subject,
+    scraped,
 };
 use actions::json;
 use jiff::Timestamp;
@@ -108,6 +109,7 @@ fn to_event(
     let (alert, state) = parse(alert).map_err(refused(RefusalKind::Malformed))?;
     let subject = subject(&alert.labels, context.scope)
         .map_err(|foreign| refused(RefusalKind::Cluster)(foreign.to_string()))?;
+    let subject = scraped::refine(subject, &alert.labels);
     let name = alert.labels["alertname"].clone();
     // Use the labels before they are truncated,
     // so that different alerts have different fingerprints.

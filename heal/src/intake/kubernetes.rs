@@ -98,6 +98,7 @@ pub fn event(cluster: &str, change: &ProblemChange, epoch: i64) -> Event {
             workload: workload.map(|(kind, name)| Workload { kind: kind.clone(), name: name.clone() }),
             pod,
             node: home.node.clone(),
+            ..Subject::default()
         },
         labels,
         annotations: BTreeMap::new(),

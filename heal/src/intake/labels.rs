@@ -15,17 +15,8 @@ const WORKLOADS: [(&str, &str); 5] = [
     ("job_name", "Job"),
 ];
 
-/// The alerts of kubernetes-mixin about nodes whose labels `namespace` and `pod` name the exporter.
-const ABOUT_NODES: [&str; 5] = [
-    "KubeNodeNotReady",
-    "KubeNodePressure",
-    "KubeNodeReadinessFlapping",
-    "KubeNodeUnreachable",
-    "KubeletTooManyPods",
-];
-
-/// Returns the cluster and object that the labels name.
-/// Supports the labels of Prometheus and common exporters. Ignores values that are not valid names.
+/// Returns the cluster and object that the labels name. Ignores values that are not valid names.
+/// [`super::scraped`] corrects the result for the labels that Prometheus adds to an alert.
 /// Fails if a label names a cluster outside of `scope`.
 pub(super) fn subject(
     labels: &BTreeMap<String, String>,
@@ -37,14 +28,10 @@ pub(super) fn subject(
     let by_kind = WORKLOADS
         .iter()
         .find_map(|(label, kind)| Some(Workload { kind: (*kind).into(), name: first(&[label])? }));
-    let cluster = scope.cluster(labels, is_name)?.map(String::from);
-    let node = first(&["exported_node", "node", "nodename", "kubernetes_node"]);
-    let name = labels.get("alertname").map_or("", String::as_str);
-    if node.is_some() && ABOUT_NODES.contains(&name) {
-        return Ok(Subject { cluster, node, ..Subject::default() });
-    }
+    let cluster = scope.cluster(labels, is_name)?;
     Ok(Subject {
-        cluster,
+        cluster: cluster.name.map(String::from),
+        unknown_cluster: cluster.unknown,
         namespace: first(&["exported_namespace", "namespace", "k8s_namespace_name"]),
         workload: by_kind.or_else(|| {
             let kind = labels.get("workload_type").map(|kind| kind.to_ascii_lowercase())?;
@@ -52,12 +39,13 @@ pub(super) fn subject(
             Some(Workload { kind: (*kind).into(), name: first(&["workload"])? })
         }),
         pod: first(&["exported_pod", "pod", "k8s_pod_name"]),
-        node,
+        node: first(&["exported_node", "node", "nodename", "kubernetes_node"]),
+        object: None,
     })
 }
 
 /// Whether a text is a valid name for a Kubernetes object or a cluster.
-fn is_name(text: &str) -> bool {
+pub(super) fn is_name(text: &str) -> bool {
     !text.is_empty()
         && text.len() < LONGEST_NAME
         && text.bytes().all(|byte| {
@@ -87,16 +75,6 @@ mod tests {
             subject(&[("namespace", "monitoring"), ("exported_namespace", "shop"), ("pod", "checkout-0")]);
         assert_eq!(pod.to_string(), "prod-eu: shop pod checkout-0");
         assert_eq!(subject(&[("node", "worker-7.eu")]).to_string(), "prod-eu: node worker-7.eu");
-    }
-
-    #[test]
-    fn an_alert_about_a_node_is_not_about_the_pod_of_its_exporter() {
-        let about = |name| {
-            let exporter = [("namespace", "monitoring"), ("pod", "kube-state-metrics-7d9f-x2")];
-            subject(&[&exporter[..], &[("alertname", name), ("node", "worker-7")]].concat())
-        };
-        assert_eq!(about("KubeNodeNotReady"), subject(&[("node", "worker-7")]));
-        assert!(about("KubeletPodEvicted").pod.is_some());
     }
 
     #[test]

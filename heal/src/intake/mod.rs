@@ -22,6 +22,7 @@ pub mod messages;
 pub mod otlp;
 pub mod patrol;
 mod scope;
+pub(crate) mod scraped;
 mod store_events;
 pub mod unwatched;
 pub mod watch;
@@ -29,7 +30,7 @@ pub mod watch;
 pub use batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent};
 pub use counter::{EventCounter, EventLabels};
 pub use fields::{LONGEST_NAME, LONGEST_VALUE, MAX_ALERTS, MAX_LABELS};
-pub use scope::{AllowedClusters, ForeignCluster};
+pub use scope::{AllowedClusters, ClusterNaming, ForeignCluster};
 pub use store_events::{Deduplicate, StoredEvents, store_events};
 
 use actions::json;

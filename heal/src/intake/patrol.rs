@@ -47,7 +47,7 @@ pub async fn receive(
     context: IntakeContext<'_>,
 ) -> Result<Batch, LedgerError> {
     let none = BTreeMap::new();
-    let cluster = context.scope.cluster(&none, |_| true).ok().flatten().unwrap_or_default();
+    let cluster = context.scope.cluster(&none, |_| true).ok().and_then(|one| one.name).unwrap_or_default();
     let is_new = |finding: &Finding| finding.is_about_new_message() && finding.ended.is_none();
     let (new, mut findings): (Vec<_>, Vec<_>) = report.findings.into_iter().partition(is_new);
     let mut by_workload: BTreeMap<String, (Vec<Finding>, Vec<Patterns>)> = BTreeMap::new();

@@ -118,8 +118,8 @@ async fn assign_batch(
     Ok(if is_applied { count } else { 0 })
 }
 
-/// Returns the events by id, with the workloads of their pods. Handles the events of a namespace
-/// together, so that they share one list of pods, or one timeout.
+/// Returns the events by id, with the workloads or nodes behind their objects. Handles the events of
+/// a namespace together, so that they share one list, or one timeout.
 async fn with_workloads(healer: &Healer, owners: &Owners, waiting: Vec<WaitingEvent>) -> HashMap<i64, Event> {
     let mut by_namespace: BTreeMap<_, Vec<(i64, Event)>> = BTreeMap::new();
     for (id, event) in waiting.into_iter().filter_map(|row| Some((row.id, row.event?))) {
@@ -130,7 +130,7 @@ async fn with_workloads(healer: &Healer, owners: &Owners, waiting: Vec<WaitingEv
         let mut found = Vec::new();
         for (id, event) in events {
             let is_firing = event.state == EventState::Firing;
-            found.push((id, if is_firing { owners.add_workload(healer, event).await } else { event }));
+            found.push((id, if is_firing { owners.complete(healer, event).await } else { event }));
         }
         stream::iter(found)
     };
@@ -217,9 +217,9 @@ impl BatchDraft {
         }
         // Rules match the stored event, so a warning must not replace an active critical one.
         let firing = firing.filter(|event| !alert.has_higher_severity_than(event));
-        // Nor may a repetition whose pod Petrel could not read, because it names no workload.
-        let has_workload = change == AlertChange::Again && alert.subject.workload.is_some();
-        let firing = firing.filter(|event| event.subject.workload.is_some() || !has_workload);
+        // Nor may a repetition for which Petrel could not read the cluster.
+        let is_again = change == AlertChange::Again;
+        let firing = firing.filter(|event| !(is_again && event.subject.knows_less_than(&alert.subject)));
         self.record_change(alert, change, incident, firing);
     }
 

@@ -174,9 +174,11 @@ impl Decider<'_> {
             Reaction::Propose { proposal, approval_reasons } => {
                 let mut reasons: Vec<String> = approval_reasons.iter().map(Reason::to_string).collect();
                 // Blocks, limits and takeovers belong to the group of an incident (G8).
-                if matches!(incident.group, Group::Name { .. }) && event.subject.workload.is_some() {
+                if !matches!(incident.group, Group::Workload { .. }) && event.subject.workload.is_some() {
                     reasons.push(UNKNOWN_HISTORY.into());
                 }
+                let unknown = event.subject.unknown_cluster.as_ref();
+                reasons.extend(unknown.map(|label| format!("the label {label} names no known cluster")));
                 let approval_reason = (!reasons.is_empty()).then(|| reasons.join("; "));
                 // A rule that only notifies may run, unless its commands were skipped.
                 let must_wait = |execution: &RuleExecution| is_skipped || execution.heals();

@@ -78,6 +78,10 @@ async fn gather_evidence(healer: &Healer, event: &Event, now: Timestamp) -> Inci
     let Some(cluster) = cluster else { return IncidentEvidence::none(now) };
     let lines: Vec<String> =
         event.annotations.get(LINES).into_iter().flat_map(|lines| lines.lines().map(String::from)).collect();
+    if let (Some(object), None) = (&subject.object, &subject.pod) {
+        let reasons = reasons(&cluster, subject.namespace.as_deref(), &object.kind, &object.name);
+        return IncidentEvidence { reasons: or_nothing(reasons).await, ..IncidentEvidence::none(now) };
+    }
     if let (None, Some(node)) = (&subject.namespace, &subject.node) {
         let reasons = or_nothing(reasons(&cluster, None, "Node", node)).await;
         return IncidentEvidence {

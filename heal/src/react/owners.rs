@@ -1,116 +1,185 @@
-//! Finds the workload and the node of a pod. It caches the pods of each namespace,
-//! so that thousands of alerts about one namespace need only one request to the cluster.
+//! Completes the subject of an event: finds the workload behind a pod, an autoscaler, a disruption
+//! budget or a Service, and the node behind an address. It caches the lists of each namespace, so
+//! that thousands of alerts about one namespace need only one request to the cluster.
 
 use crate::healer::Healer;
-use actions::owner::{self, PodPlacement};
-use ledger::event::{Event, Workload};
-use std::collections::{BTreeMap, HashMap};
+use crate::intake::scraped::{INSTANCE, host};
+use actions::links::{self, AUTOSCALER, BUDGET, LinkList, NODE, POD, SERVICE};
+use ledger::event::{Event, NamedObject, Subject, Workload};
+use patrol::agent::workload_of;
+use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How long to use a cached list of pods.
+/// How long to use a cached list.
 const FRESH: Duration = Duration::from_secs(15);
-/// How long to use a cached list that does not contain the pod.
-const FRESH_WITHOUT_POD: Duration = Duration::from_secs(1);
-/// The timeout for listing pods. After a timeout, the event is grouped by its name and namespace.
+/// How long to use a cached list that does not contain the object.
+const FRESH_WITHOUT_OBJECT: Duration = Duration::from_secs(1);
+/// The timeout for a list. After a timeout, the incident is about the object that the labels name.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Petrel stops listing a cluster's pods while this many of its namespaces have timed out within
+/// Petrel stops listing a cluster's objects while this many of its lists have timed out within
 /// [`FRESH`]. Each timeout delays the events of all clusters. A single namespace can be slow alone.
 const MAX_TIMEOUTS: usize = 3;
 /// The characters that Kubernetes uses for the random parts of names.
 const RANDOM_LETTERS: &str = "bcdfghjklmnpqrstvwxz2456789";
 
-type PodPlacements = Arc<BTreeMap<String, PodPlacement>>;
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct ListKey {
+    cluster: String,
+    namespace: Option<String>,
+    kind: &'static str,
+}
 
 #[derive(Clone)]
-struct PodList {
+struct CachedList {
     read_at: Instant,
     /// Empty if the call has failed.
-    pods: PodPlacements,
+    objects: Arc<LinkList>,
     has_timed_out: bool,
 }
 
-/// Finds the owners of pods. Clones share the cache.
+/// Finds the owners of objects. Clones share the cache.
 #[derive(Clone, Default)]
 pub struct Owners {
-    /// Lists by cluster and namespace.
-    cache: Arc<Mutex<HashMap<(String, String), PodList>>>,
+    cache: Arc<Mutex<HashMap<ListKey, CachedList>>>,
 }
 
 impl Owners {
-    /// Adds the workload and the node of the event's pod, if they can be found.
-    pub async fn add_workload(&self, healer: &Healer, mut event: Event) -> Event {
-        let subject = &event.subject;
-        let (Some(cluster), Some(namespace), Some(pod)) =
-            (&subject.cluster, &subject.namespace, subject.pod.clone())
-        else {
-            return event;
-        };
-        if subject.workload.is_some() && subject.node.is_some() {
-            return event;
+    /// Adds what the cluster knows about the subject of an event.
+    pub async fn complete(&self, healer: &Healer, mut event: Event) -> Event {
+        let subject = &mut event.subject;
+        let is_about = |kind: &str| subject.object.as_ref().is_some_and(|object| object.kind == kind);
+        // A volume claim has its own incident, also if the alert names a pod that mounts it.
+        if subject.object.is_none() || is_about(POD) || is_about(SERVICE) {
+            self.place_pod(healer, subject).await;
         }
-        let Some(pods) = self.pods(healer, cluster, namespace, &pod).await else { return event };
-        let workload = match pods.get(&pod) {
-            Some(home) => {
-                event.subject.node = event.subject.node.or_else(|| home.node.clone());
-                home.workload.as_ref()
+        if let Some(NamedObject { kind, name }) = subject.object.clone() {
+            match [AUTOSCALER, BUDGET, SERVICE].into_iter().find(|known| *known == kind) {
+                Some(kind) => self.find_workload(healer, subject, kind, &name).await,
+                None if kind == INSTANCE => self.find_node(healer, subject, host(&name)).await,
+                None => {}
             }
-            // Alerts often arrive after their pod was deleted, so find the workload by the pod's
-            // name.
-            None => {
-                pods.values().filter_map(|other| other.workload.as_ref()).find(|one| names_pod(one, &pod))
-            }
-        };
-        if let (None, Some((kind, name))) = (&event.subject.workload, workload) {
-            event.subject = event.subject.owned_by(Workload { kind: kind.clone(), name: name.clone() });
+        }
+        if let (None, None, Some(pod)) = (&subject.workload, &subject.object, &subject.pod) {
+            subject.object = Some(NamedObject::new(POD, similar_pods(pod)));
         }
         event
     }
 
-    async fn pods(
+    /// Adds the workload and the node of the subject's pod.
+    async fn place_pod(&self, healer: &Healer, subject: &mut Subject) {
+        let (Some(_), Some(pod)) = (&subject.namespace, subject.pod.clone()) else { return };
+        if subject.workload.is_some() && subject.node.is_some() {
+            return;
+        }
+        let pods = self.list(healer, subject, POD, Some(&pod)).await;
+        let workload = match pods.get(&pod) {
+            Some(found) => {
+                subject.node = subject.node.take().or_else(|| found.node.clone());
+                found.workload.as_ref()
+            }
+            // Alerts often arrive after their pod was deleted, so find the workload by the pod's
+            // name.
+            None => pods.workloads().find(|one| names_pod(one, &pod)),
+        };
+        if subject.workload.is_none() {
+            adopt(subject, workload);
+        }
+    }
+
+    /// Replaces the subject's object by its workload, if it has exactly one.
+    async fn find_workload(&self, healer: &Healer, subject: &mut Subject, kind: &'static str, name: &str) {
+        let objects = self.list(healer, subject, kind, Some(name)).await;
+        let found = objects.get(name);
+        // A query such as `sum by (service)` drops the namespace.
+        subject.namespace = subject.namespace.take().or_else(|| found?.namespace.clone());
+        if kind == AUTOSCALER || subject.namespace.is_none() {
+            return adopt(subject, found.and_then(|found| found.workload.as_ref()));
+        }
+        let pods = self.list(healer, subject, POD, None).await;
+        let workload = match found {
+            Some(found) => pods.selected_by(found),
+            // Teams also use the label `service` for the name of their workload.
+            None => pods.workloads().find(|(_, workload)| kind == SERVICE && workload == name),
+        };
+        // If the pod were one of this workload, `place_pod` would have found it.
+        if workload.is_some() {
+            subject.pod = None;
+        }
+        adopt(subject, workload);
+    }
+
+    /// Replaces the subject's instance by the node with this name or address.
+    async fn find_node(&self, healer: &Healer, subject: &mut Subject, host: &str) {
+        if subject.namespace.is_none() && !host.contains('/') {
+            let nodes = self.list(healer, subject, NODE, Some(host)).await;
+            if let Some(node) = nodes.get(host) {
+                (subject.node, subject.object) = (node.node.clone(), None);
+            }
+        }
+    }
+
+    /// Returns the objects of a kind in the subject's namespace, or none if the cluster does not
+    /// answer. Reads the list again soon if it lacks the object `wanted`.
+    async fn list(
         &self,
         healer: &Healer,
-        cluster: &str,
-        namespace: &str,
-        pod: &str,
-    ) -> Option<PodPlacements> {
-        let key = (cluster.to_string(), namespace.to_string());
+        subject: &Subject,
+        kind: &'static str,
+        wanted: Option<&str>,
+    ) -> Arc<LinkList> {
+        let Some(cluster) = subject.cluster.as_deref().and_then(|name| healer.clusters.get(name).ok()) else {
+            return Arc::default();
+        };
+        let (name, namespace) = (cluster.name(), subject.namespace.as_deref());
+        let key = ListKey { cluster: name.into(), namespace: subject.namespace.clone(), kind };
         {
             let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
             cache.retain(|_, list| list.read_at.elapsed() < FRESH);
-            let timeouts = cache.iter().filter(|((name, _), list)| name == cluster && list.has_timed_out);
+            let timeouts = cache.iter().filter(|(other, list)| other.cluster == name && list.has_timed_out);
             let is_slow = timeouts.count() >= MAX_TIMEOUTS;
-            let is_usable = |list: &&PodList| {
+            let is_usable = |list: &&CachedList| {
                 list.has_timed_out
-                    || list.pods.contains_key(pod)
-                    || list.read_at.elapsed() < FRESH_WITHOUT_POD
+                    || wanted.is_some_and(|wanted| list.objects.get(wanted).is_some())
+                    || list.read_at.elapsed() < FRESH_WITHOUT_OBJECT
             };
             let cached = cache.get(&key);
             if is_slow || cached.as_ref().is_some_and(is_usable) {
-                return cached.map(|list| list.pods.clone());
+                return cached.map(|list| list.objects.clone()).unwrap_or_default();
             }
         }
-        let cluster = healer.clusters.get(cluster).ok()?;
-        let listed = tokio::time::timeout(TIMEOUT, owner::pod_placements(&cluster, namespace)).await;
+        let listed = tokio::time::timeout(TIMEOUT, links::list(&cluster, kind, namespace)).await;
         let has_timed_out = listed.is_err();
         // Cache failures too, so that the next events do not wait for the same cluster.
-        let pods = match listed {
-            Ok(Ok(pods)) => Arc::new(pods),
+        let objects = match listed {
+            Ok(Ok(objects)) => Arc::new(objects),
             Ok(Err(error)) => {
-                tracing::warn!(%error, cluster = cluster.name(), namespace, "cannot find the workloads of pods with alerts");
+                tracing::warn!(%error, cluster = name, namespace, kind, "cannot find the workloads of alerts");
                 Arc::default()
             }
             Err(_) => {
-                let cluster = cluster.name();
-                tracing::warn!(cluster, namespace, "listing pods timed out; alerts are grouped by name");
+                tracing::warn!(cluster = name, namespace, kind, "finding the workloads of alerts timed out");
                 Arc::default()
             }
         };
-        let list = PodList { read_at: Instant::now(), pods: pods.clone(), has_timed_out };
+        let list = CachedList { read_at: Instant::now(), objects: objects.clone(), has_timed_out };
         self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(key, list);
-        Some(pods)
+        objects
     }
+}
+
+fn adopt(subject: &mut Subject, workload: Option<&(String, String)>) {
+    if let Some((kind, name)) = workload.cloned() {
+        *subject = std::mem::take(subject).owned_by(Workload { kind, name });
+    }
+}
+
+/// Returns a name for a pod and its siblings, such as `cart-*`, so that the pods of an unknown
+/// controller share an incident.
+fn similar_pods(pod: &str) -> String {
+    let guess = workload_of(pod).remove("workload").filter(|stem| stem != pod);
+    guess.map_or_else(|| pod.into(), |stem| format!("{stem}-*"))
 }
 
 /// Whether `pod` has the form of the names that this workload's controller gives its pods.

@@ -241,7 +241,7 @@ fn kind_of(incident: &Incident) -> String {
     let kind = match &incident.group {
         Group::Workload { workload, .. } => by_word(&workload.kind),
         Group::Node { .. } => by_word("node"),
-        Group::Name { .. } => None,
+        Group::Object { .. } | Group::Name { .. } => None,
     };
     kind.map_or("Deployment", |kind| kind.kind).into()
 }

@@ -4,6 +4,7 @@ mod alertmanager;
 mod cloud_event;
 mod otlp;
 mod scope;
+mod subjects;
 
 use heal::intake::{AllowedClusters, IntakeContext, read};
 use ledger::event::Event;

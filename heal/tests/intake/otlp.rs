@@ -16,8 +16,9 @@ fn attributes(pairs: &[(&str, &str)]) -> Value {
 }
 
 fn read(signal: Signal, encoding: Encoding, body: &[u8]) -> Records {
-    let clusters = ["prod".to_string()];
-    let scope = AllowedClusters::Intake { name: "collector", clusters: &clusters };
+    let (clusters, configured) = (["prod".to_string()], &["staging".to_string()]);
+    let naming = heal::intake::ClusterNaming::USUAL;
+    let scope = AllowedClusters::Intake { name: "collector", clusters: &clusters, configured, naming };
     let context = IntakeContext { scope, received: "2026-01-31T12:00:09Z".parse().unwrap() };
     Records::read(OtlpMessage::read(signal, encoding, body.to_vec().into()).unwrap(), context)
 }

@@ -1,12 +1,19 @@
 //! Tests that an intake accepts events only for its own clusters.
 
 use super::{context, only};
-use heal::intake::{AllowedClusters, Batch, IntakeContext, RefusalKind, alertmanager, cloud_event};
+use heal::intake::{
+    AllowedClusters, Batch, ClusterNaming, IntakeContext, RefusalKind, alertmanager, cloud_event,
+};
 use ledger::event::Event;
 use serde_json::{Value, json};
 
 fn intake<'a>(name: &'a str, clusters: &'a [String]) -> IntakeContext<'a> {
-    IntakeContext { scope: AllowedClusters::Intake { name, clusters }, ..context() }
+    named_intake(name, clusters, ClusterNaming::USUAL)
+}
+
+fn named_intake<'a>(name: &'a str, own: &'a [String], naming: &'a ClusterNaming) -> IntakeContext<'a> {
+    let configured = clusters(&["staging", "prod"]).leak();
+    IntakeContext { scope: AllowedClusters::Intake { name, clusters: own, configured, naming }, ..context() }
 }
 
 fn clusters(names: &[&str]) -> Vec<String> {
@@ -91,5 +98,28 @@ fn two_intakes_share_an_alert_only_if_both_may_report_its_cluster() {
             theirs,
             "another intake could resolve the alert"
         );
+    }
+}
+
+#[test]
+fn a_label_that_names_no_known_cluster_is_remembered_until_a_setting_explains_it() {
+    let (one, two) = (clusters(&["staging"]), clusters(&["staging", "prod"]));
+    let alias = ClusterNaming { labels: None, aliases: [("logs-es".into(), "staging".into())].into() };
+    let ignored = ClusterNaming { labels: Some(Vec::new()), ..ClusterNaming::default() };
+    let unknown = Some(r#"cluster="logs-es""#);
+    for (own, naming, expected) in [
+        (&one, ClusterNaming::USUAL, (Some("staging"), unknown)),
+        (&two, ClusterNaming::USUAL, (None, unknown)),
+        (&two, &alias, (Some("staging"), None)),
+        (&one, &ignored, (Some("staging"), None)),
+    ] {
+        for batch in told(&json!({"cluster": "logs-es"}), named_intake("a", own, naming)) {
+            let event = only(batch.events);
+            assert_eq!(
+                (event.subject.cluster.as_deref(), event.subject.unknown_cluster.as_deref()),
+                expected
+            );
+            assert_eq!(event.text("labels", Some("cluster")), "logs-es");
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! The card of an incident, and messages about incidents.
 
-use super::{badge, length, state::approved_by, time, title::title, upper};
-use crate::cards::visible::{without_backticks, without_markup};
+use super::{alert_texts, badge, length, state::approved_by, time, title::title, upper};
+use crate::cards::visible::without_backticks;
 use crate::{
     access::guard::{self, Guard},
     cards::{
@@ -19,8 +19,6 @@ use ledger::event::Event;
 use ledger::incident::{Alert, End, Handling, Healing, HealingResult, Incident, Task};
 use ledger::{RequestId, RequestState, RequestView, SubjectId};
 use std::collections::{BTreeMap, BTreeSet};
-
-const MAX_EVIDENCE: usize = 6;
 
 /// The card of an incident, which chats keep up to date.
 pub fn incident(
@@ -45,7 +43,7 @@ pub fn incident(
         link: Some(format!("/incidents/{id}")),
         status: Some(status(incident, handling, fix)),
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
-        text: text(incident, handling, fix, reason.is_some()),
+        text: text(incident, handling, alerts, fix, reason.is_some()),
         fields: unguarded_fields(incident, handling, alerts),
         steps: incident.healings.iter().map(|healing| step(healing, handling, fix)).collect(),
         buttons: buttons(incident),
@@ -111,9 +109,7 @@ fn unguarded_fields(incident: &Incident, handling: &Handling, alerts: &[(Alert, 
     if let Some(to) = &incident.escalated {
         fields.push(("Escalated to".to_string(), to.clone()));
     }
-    for evidence in handling.evidence.iter().skip(1).take(MAX_EVIDENCE) {
-        fields.push((upper(&without_markup(&evidence.title)), without_backticks(&evidence.text)));
-    }
+    fields.extend(alert_texts::fields(&handling.evidence, alerts));
     let seen = handling.seen.as_ref();
     if let Some(reasons) = seen.map(|seen| &seen.reasons).filter(|reasons| !reasons.is_empty()) {
         fields.push(("Kubernetes events".to_string(), without_backticks(&reasons.join("\n"))));
@@ -166,8 +162,7 @@ pub fn incident_details(
     for (label, at) in milestones {
         card.fields.extend(at.map(|at| CardField::new(label, time(at))));
     }
-    let more_evidence = handling.evidence.iter().skip(1 + MAX_EVIDENCE);
-    card.fields.extend(more_evidence.map(|one| CardField::new(&upper(&one.title), one.text.clone())));
+    card.fields.extend(alert_texts::more_fields(&handling.evidence, alerts).into_iter().map(CardField::from));
     card.fields.push(CardField::new("Id", incident.id.0.to_string()));
     if !alerts.is_empty() {
         let row = |(alert, event): &(Alert, Event)| {
@@ -175,7 +170,7 @@ pub fn incident_details(
         };
         card.table = Some(Table {
             header: ["Alert", "Target", "Since", "Reports"].map(String::from).to_vec(),
-            rows: alerts.iter().map(row).collect(),
+            rows: alert_texts::worst_first(alerts).into_iter().map(row).collect(),
             links: Vec::new(),
         });
     }
@@ -318,12 +313,14 @@ pub fn tone_and_status(incident: &Incident, handling: &Handling, needs_approval:
     (tone(incident, handling, fix), status(incident, handling, fix))
 }
 
-fn text(incident: &Incident, handling: &Handling, fix: Fix, has_reason_field: bool) -> Option<String> {
-    let summary = handling
-        .evidence
-        .first()
-        .filter(|evidence| !evidence.link)
-        .map(|evidence| without_markup(&evidence.text));
+fn text(
+    incident: &Incident,
+    handling: &Handling,
+    alerts: &[(Alert, Event)],
+    fix: Fix,
+    has_reason_field: bool,
+) -> Option<String> {
+    let summary = alert_texts::summary(&handling.evidence, alerts);
     let healing = match (&incident.end, &handling.execution) {
         (Some(_), _) => None,
         (_, Some(execution)) if matches!(fix, Some((_, RequestState::Awaiting))) => {

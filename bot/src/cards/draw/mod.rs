@@ -1,6 +1,7 @@
 //! Draws requests, incidents, answers and refusals as cards. The functions are pure, and each
 //! interface escapes the texts in its own way.
 
+mod alert_texts;
 mod fields;
 mod incident;
 mod line;

@@ -10,7 +10,7 @@ use actions::compute::run_cpu_bound;
 use actions::endpoint::ServiceRoute;
 use actions::outside;
 use heal::intake::alert_state::{AlertFollower, AlertList};
-use heal::intake::{AllowedClusters, Batch, IntakeContext};
+use heal::intake::{Batch, IntakeContext};
 use jiff::Timestamp;
 use ledger::Ticker;
 use ledger::event::EventState;
@@ -59,22 +59,29 @@ pub async fn correct_alerts(
     now: Timestamp,
 ) -> Result<(), String> {
     let Some(api) = &intake.alertmanager else { return Ok(()) };
-    let list = read(intake, api, None, TIMEOUT, now).await.inspect_err(|_| follower.interrupt())?;
+    let configured = app.clusters.names();
+    let list =
+        read(intake, &configured, api, None, TIMEOUT, now).await.inspect_err(|_| follower.interrupt())?;
     follower.correct(&app.healer, &list).await.map_err(|error| error.to_string())
 }
 
 /// Checks that Petrel can read the list.
 pub async fn check(intake: &Intake, api: &AlertmanagerApi) -> Result<(), String> {
-    read(intake, api, None, TIMEOUT, Timestamp::now()).await.map(drop)
+    read(intake, &[], api, None, TIMEOUT, Timestamp::now()).await.map(drop)
 }
 
 /// Removes the ends of alerts that Alertmanager still lists. Keeps them if it does not answer,
 /// because [`correct_alerts`] begins such an alert again.
-pub(super) async fn drop_false_ends(intake: &Intake, batch: &mut Batch, now: Timestamp) {
+pub(super) async fn drop_false_ends(
+    intake: &Intake,
+    configured: &[String],
+    batch: &mut Batch,
+    now: Timestamp,
+) {
     let ends = batch.events.iter().filter(|event| event.state == EventState::Resolved);
     let names: BTreeSet<&str> = ends.map(|event| event.name.as_str()).collect();
     let Some(api) = intake.alertmanager.as_ref().filter(|_| !names.is_empty()) else { return };
-    match read(intake, api, name_filter(names), WEBHOOK_TIMEOUT, now).await {
+    match read(intake, configured, api, name_filter(names), WEBHOOK_TIMEOUT, now).await {
         Ok(list) => batch.events.retain(|event| !list.contradicts(event)),
         Err(error) => {
             tracing::warn!(intake = intake.name, error, "cannot ask Alertmanager whether alerts have ended")
@@ -91,6 +98,7 @@ fn name_filter(names: BTreeSet<&str>) -> Option<String> {
 
 async fn read(
     intake: &Intake,
+    configured: &[String],
     api: &AlertmanagerApi,
     filter: Option<String>,
     timeout: Duration,
@@ -98,8 +106,7 @@ async fn read(
 ) -> Result<AlertList, String> {
     let body = tokio::time::timeout(timeout, get(api, filter)).await;
     let body = body.map_err(|_| format!("no answer within {} s", timeout.as_secs()))??;
-    let scope = AllowedClusters::Intake { name: &intake.name, clusters: &intake.clusters };
-    let context = IntakeContext { scope, received: now };
+    let context = IntakeContext { scope: intake.scope(configured), received: now };
     run_cpu_bound(body.len(), || AlertList::read(&body, &intake.name, context))
         .map_err(|error| error.to_string())
 }

@@ -23,8 +23,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use heal::intake::{
-    AllowedClusters, Batch, Deduplicate, IntakeContext, RefusalKind, RefusedEvent, StoredEvents,
-    alertmanager, cloud_event, store_events,
+    Batch, Deduplicate, IntakeContext, RefusalKind, RefusedEvent, StoredEvents, alertmanager, cloud_event,
+    store_events,
 };
 use jiff::Timestamp;
 use patrol::report::RuleSet;
@@ -97,11 +97,12 @@ async fn store_body(
     body: &[u8],
 ) -> Result<Value, Box<WebhookRefusal>> {
     let now = Timestamp::now();
-    let scope = AllowedClusters::Intake { name: &intake.name, clusters: &intake.clusters };
+    let configured = app.clusters.names();
+    let scope = intake.scope(&configured);
     let context = IntakeContext { scope, received: now };
     let mut batch = read_batch(app, intake, headers, body, context).await?;
     let accepted = batch.events.len() as u64;
-    alert_list::drop_false_ends(intake, &mut batch, now).await;
+    alert_list::drop_false_ends(intake, &configured, &mut batch, now).await;
     let left_out = batch.truncated;
     if left_out > 0 {
         tracing::warn!(

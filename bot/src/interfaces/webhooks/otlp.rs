@@ -19,7 +19,7 @@ use axum::{
 };
 use flate2::read::MultiGzDecoder;
 use heal::intake::{
-    AllowedClusters, IntakeContext,
+    IntakeContext,
     otlp::{self, Encoding, OtlpMessage, RejectedRecords, Signal},
 };
 use jiff::Timestamp;
@@ -90,7 +90,8 @@ async fn store(
     // Derive the id from the content, so that a repeated message has the same id.
     let id = Sha256::digest(&body).iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
     let message = OtlpMessage::read(signal, encoding, body).map_err(unreadable)?;
-    let scope = AllowedClusters::Intake { name: &intake.name, clusters: &intake.clusters };
+    let configured = app.clusters.names();
+    let scope = intake.scope(&configured);
     let context = IntakeContext { scope, received: Timestamp::now() };
     let received = otlp::receive(&app.healer, &intake.name, &mut logs, message, id, context);
     let rejected = in_queue_of(&queue_name(intake), received).await.map_err(unavailable)?;

@@ -79,7 +79,8 @@ async fn store(
     report: Report,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
-    let scope = AllowedClusters::Intake { name: intake, clusters: std::slice::from_ref(cluster) };
+    let (clusters, naming) = (std::slice::from_ref(cluster), crate::intake::ClusterNaming::USUAL);
+    let scope = AllowedClusters::Intake { name: intake, clusters, configured: clusters, naming };
     let mut batch = patrol::receive(&healer.ledger, report, IntakeContext { scope, received: now }).await?;
     // All events are about the same workload, so look up the workload only once.
     let mut firing = batch.events.iter_mut().filter(|event| event.state == EventState::Firing);

@@ -71,6 +71,9 @@ pub(super) fn producer(resource: Bytes, scope: AllowedClusters<'_>) -> Result<Pr
     let (known, others): (Vec<_>, Vec<_>) = attributes.into_iter().partition(is_known);
     let known: BTreeMap<String, String> = known.into_iter().filter_map(label).collect();
     let (cluster, named) = subject(&known, scope)?;
+    if let Some(label) = &named.unknown_cluster {
+        return Err(format!("{label} names no known cluster; add it to `aliases` of the [[intake]]"));
+    }
     let labels = labels(others).into_iter().chain(known).collect();
     // No other label may name a cluster of another intake either.
     subject(&labels, scope)?;

@@ -9,7 +9,7 @@ mod subject;
 pub use fingerprint::Fingerprint;
 pub use origin::Origin;
 pub use severity::Severity;
-pub use subject::{Subject, Workload};
+pub use subject::{NamedObject, Subject, Workload};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -67,10 +67,16 @@ impl Event {
 
     /// Returns an attribute for a rule's `where` clause. Empty if the event does not have it.
     ///
-    /// The labels `cluster`, `namespace`, `pod` and `node` return the values of the subject, which
-    /// may come from other labels, such as `exported_namespace`. Otherwise a filter could check one
-    /// namespace while the steps act on another.
+    /// The labels `namespace`, `pod` and `node` return the values of the subject, which may come
+    /// from other labels, such as `exported_namespace`. Otherwise a filter could check one namespace
+    /// while the steps act on another. The label `cluster` can name the cluster of an application.
     pub fn text(&self, attribute: &str, key: Option<&str>) -> &str {
+        let mut clusters = ["exported_cluster", "cluster"].iter().filter_map(|name| self.labels.get(*name));
+        if (attribute, key) == ("labels", Some("cluster"))
+            && let Some(cluster) = clusters.find(|cluster| !cluster.is_empty())
+        {
+            return cluster;
+        }
         if let ("labels", Some(label @ ("cluster" | "namespace" | "pod" | "node"))) = (attribute, key)
             && !self.own_text(label).is_empty()
         {

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The object that an event is about. Any field may be missing: an alert about a pod names no
-/// workload, an alert about a node no namespace. The crate `heal` looks up the workload of a pod,
-/// because names of pods are not reliable.
+/// workload, an alert about a node no namespace. The crate `heal` asks the cluster for the workload
+/// behind a pod, an autoscaler, a disruption budget or a Service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Subject {
@@ -15,6 +15,28 @@ pub struct Subject {
     pub workload: Option<Workload>,
     pub pod: Option<String>,
     pub node: Option<String>,
+    /// What the event is about, if that is neither a known workload nor a node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub object: Option<NamedObject>,
+    /// A label such as `cluster="logs-es"` that names no cluster of the configuration. The event
+    /// may then be about another cluster than `cluster`, so its fixes need approval.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unknown_cluster: Option<String>,
+}
+
+/// An object that is no workload, such as a volume claim.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NamedObject {
+    /// A kind of Kubernetes, or the label that names the object, such as `instance`.
+    pub kind: String,
+    pub name: String,
+}
+
+impl NamedObject {
+    pub fn new(kind: &str, name: impl Into<String>) -> NamedObject {
+        NamedObject { kind: kind.into(), name: name.into() }
+    }
 }
 
 /// A Deployment, StatefulSet, DaemonSet, Job or CronJob.
@@ -27,7 +49,14 @@ pub struct Workload {
 
 impl Subject {
     pub fn owned_by(self, workload: Workload) -> Subject {
-        Subject { workload: Some(workload), ..self }
+        Subject { workload: Some(workload), object: None, ..self }
+    }
+
+    /// Whether this subject lacks the workload or the node that `earlier` has, as after a failed
+    /// call of the cluster.
+    pub fn knows_less_than(&self, earlier: &Subject) -> bool {
+        earlier.workload.is_some() && self.workload.is_none()
+            || earlier.object.is_none() && self.object.is_some()
     }
 }
 
@@ -38,6 +67,9 @@ impl fmt::Display for Subject {
             write!(f, " {namespace}")?;
         }
         if let Some(Workload { kind, name }) = &self.workload {
+            write!(f, " {kind} {name}")?;
+        }
+        if let Some(NamedObject { kind, name }) = self.object.as_ref().filter(|one| one.kind != "Pod") {
             write!(f, " {kind} {name}")?;
         }
         if let Some(pod) = &self.pod {

@@ -1,7 +1,7 @@
 //! Groups alerts into incidents.
 
 use crate::Target;
-use crate::event::{Event, Workload};
+use crate::event::{Event, NamedObject, Subject, Workload};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::fmt;
@@ -9,8 +9,8 @@ use std::fmt;
 /// What an incident is about. All alerts of a group belong to one incident, so that people see one
 /// card, not one for each pod and alert.
 ///
-/// The group is the workload of the event. If the event names neither workload nor pod, it is the
-/// node. Otherwise, events with the same name in the same namespace form a group.
+/// The group is the workload of the event, else its other object, else its node. Events without an
+/// object form a group if they have the same name and namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Group {
@@ -23,6 +23,11 @@ pub enum Group {
         cluster: Option<String>,
         node: String,
     },
+    Object {
+        cluster: Option<String>,
+        namespace: Option<String>,
+        object: NamedObject,
+    },
     /// Events with the same name.
     Name {
         cluster: Option<String>,
@@ -34,17 +39,12 @@ pub enum Group {
 
 impl Group {
     pub fn of(event: &Event) -> Group {
-        let subject = event.subject.clone();
-        match (subject.workload, subject.pod, subject.node) {
-            (Some(workload), _, _) => {
-                Group::Workload { cluster: subject.cluster, namespace: subject.namespace, workload }
-            }
-            (None, None, Some(node)) => Group::Node { cluster: subject.cluster, node },
-            _ => Group::Name {
-                cluster: subject.cluster,
-                namespace: subject.namespace,
-                name: event.name.clone(),
-            },
+        let Subject { cluster, namespace, workload, object, pod, node, .. } = event.subject.clone();
+        match (workload, object, pod, node) {
+            (Some(workload), ..) => Group::Workload { cluster, namespace, workload },
+            (None, Some(object), ..) => Group::Object { cluster, namespace, object },
+            (None, None, None, Some(node)) => Group::Node { cluster, node },
+            _ => Group::Name { cluster, namespace, name: event.name.clone() },
         }
     }
 
@@ -60,21 +60,25 @@ impl Group {
         match self {
             Group::Workload { workload, .. } => format!("{namespace}{} {}", workload.kind, workload.name),
             Group::Node { node, .. } => format!("Node {node}"),
+            Group::Object { object, .. } => format!("{namespace}{} {}", object.kind, object.name),
             Group::Name { name, .. } => format!("{namespace}{name}"),
         }
     }
 
     pub fn cluster(&self) -> Option<&str> {
         match self {
-            Group::Workload { cluster, .. } | Group::Node { cluster, .. } | Group::Name { cluster, .. } => {
-                cluster.as_deref()
-            }
+            Group::Workload { cluster, .. }
+            | Group::Node { cluster, .. }
+            | Group::Object { cluster, .. }
+            | Group::Name { cluster, .. } => cluster.as_deref(),
         }
     }
 
     pub fn namespace(&self) -> Option<&str> {
         match self {
-            Group::Workload { namespace, .. } | Group::Name { namespace, .. } => namespace.as_deref(),
+            Group::Workload { namespace, .. }
+            | Group::Object { namespace, .. }
+            | Group::Name { namespace, .. } => namespace.as_deref(),
             Group::Node { .. } => None,
         }
     }
@@ -87,7 +91,7 @@ impl Group {
                 Some(Target::new(cluster, namespace.as_deref(), &workload.kind, &workload.name))
             }
             Group::Node { node, .. } => Some(Target::new(cluster, None, "Node", node)),
-            Group::Name { .. } => None,
+            Group::Object { .. } | Group::Name { .. } => None,
         };
         let namespace = self.namespace().map(|name| Target::new(cluster, None, "Namespace", name));
         object.into_iter().chain(namespace).collect()

@@ -36,6 +36,12 @@ impl Matcher {
                 workload: Some(format!("{}/{}", workload.kind, workload.name)),
                 ..Matcher::default()
             },
+            Group::Object { object, .. } => Matcher {
+                cluster,
+                namespace,
+                workload: Some(format!("{}/{}", object.kind, object.name)),
+                ..Matcher::default()
+            },
             Group::Node { node, .. } => Matcher { cluster, node: Some(node.clone()), ..Matcher::default() },
             Group::Name { name, .. } => {
                 Matcher { cluster, namespace, name: Some(name.clone()), ..Matcher::default() }

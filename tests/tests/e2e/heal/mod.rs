@@ -4,6 +4,7 @@ mod crash;
 mod intake;
 mod outcomes;
 mod storm;
+mod subjects;
 
 use ledger::{Request, RequestFilter};
 use serde_json::{Value, json};

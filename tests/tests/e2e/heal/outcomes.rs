@@ -188,3 +188,22 @@ async fn wait_for_room_to_show(console: &Console, texts: &[&str]) -> String {
     })
     .await
 }
+
+#[tokio::test]
+async fn a_label_that_names_an_unknown_cluster_is_shown_and_requires_approval() {
+    let env = start_environment(1).await;
+    env.cluster.deployment("checkout", 1).await.expect("a deployment");
+    let console = sign_in(&env).await;
+
+    // The restart of this rule usually needs no approval.
+    let labels = json!({
+        "alertname": "KubePodCrashLooping", "severity": "critical", "cluster": "logs-es",
+        "namespace": env.cluster.namespace, "deployment": "checkout",
+    });
+    let message = hook::message(&[alert(labels, Timestamp::now(), None)]).to_string();
+    let answer = alertmanager(&env).post("/hook/alertmanager/prom", hook::TOKEN, message.into()).await;
+    assert_eq!(answer.expect("an answer").0, 200);
+
+    assert_needs_approval_because(&wait_for_request(&env, RequestState::Awaiting).await, "logs-es");
+    wait_for_room_to_show(&console, &["Unknown cluster", "logs-es"]).await;
+}

@@ -1,0 +1,88 @@
+//! What the senders of an incident's alerts say about them: summaries, descriptions and links.
+
+use super::upper;
+use crate::cards::visible::{without_backticks, without_markup};
+use ledger::event::{Event, Evidence};
+use ledger::incident::Alert;
+use std::cmp::Reverse;
+
+/// Maximum number of fields with texts and links of the most severe alert.
+const MAX_EVIDENCE: usize = 6;
+/// Maximum number of further alerts on a card in a room. The details of an incident show the rest.
+const MAX_OTHERS: usize = 5;
+
+/// A label and a value.
+type LabelledText = (String, String);
+
+pub(super) fn worst_first(alerts: &[(Alert, Event)]) -> Vec<&(Alert, Event)> {
+    let mut sorted: Vec<_> = alerts.iter().collect();
+    sorted.sort_by_key(|(alert, _)| Reverse(alert.severity));
+    sorted
+}
+
+/// Returns the evidence of the most severe alert. `first` is that of the incident's first alert,
+/// which remains when no alert is active.
+fn leading<'a>(first: &'a [Evidence], alerts: &'a [(Alert, Event)]) -> (Option<&'a str>, &'a [Evidence]) {
+    let all = worst_first(alerts).first().map_or(first, |(_, event)| event.evidence.as_slice());
+    match all.split_first() {
+        Some((summary, rest)) if !summary.link => (Some(&summary.text), rest),
+        _ => (None, all),
+    }
+}
+
+/// Returns the summary of the most severe alert.
+pub(super) fn summary(first: &[Evidence], alerts: &[(Alert, Event)]) -> Option<String> {
+    leading(first, alerts).0.map(without_markup)
+}
+
+/// Returns the other texts and links of the most severe alert, then one field for each other alert.
+pub(super) fn fields(first: &[Evidence], alerts: &[(Alert, Event)]) -> Vec<LabelledText> {
+    let mut fields: Vec<_> = leading(first, alerts).1.iter().take(MAX_EVIDENCE).map(field).collect();
+    fields.extend(others(alerts).into_iter().take(MAX_OTHERS));
+    if let Some(label) = alerts.iter().find_map(|(_, event)| event.subject.unknown_cluster.as_ref()) {
+        let text = format!(
+            "The label {label} names no cluster that Petrel knows. Fixes need approval until \
+             \"aliases\" or \"cluster_labels\" of the intake explains it."
+        );
+        fields.push(("Unknown cluster".into(), without_backticks(&text)));
+    }
+    fields
+}
+
+/// Returns what [`fields`] has no room for.
+pub(super) fn more_fields(first: &[Evidence], alerts: &[(Alert, Event)]) -> Vec<LabelledText> {
+    let evidence = leading(first, alerts).1.iter().skip(MAX_EVIDENCE).map(field);
+    evidence.chain(others(alerts).into_iter().skip(MAX_OTHERS)).collect()
+}
+
+fn field(evidence: &Evidence) -> LabelledText {
+    (upper(&without_markup(&evidence.title)), without_backticks(&evidence.text))
+}
+
+/// Returns a field for each name among the alerts after the most severe one. The alerts of several
+/// pods share their summary and runbook, so a field has each line once.
+fn others(alerts: &[(Alert, Event)]) -> Vec<LabelledText> {
+    let sorted = worst_first(alerts);
+    let Some(((worst, shown), rest)) = sorted.split_first() else { return Vec::new() };
+    let mut fields: Vec<(&Alert, Vec<&Evidence>)> = Vec::new();
+    for (alert, event) in rest {
+        let is_shown = |one: &Evidence| alert.name == worst.name && shown.evidence.contains(one);
+        let wanted = event.evidence.iter().filter(|one| !one.link || one.title == "runbook");
+        let at = fields.iter().position(|(other, _)| other.name == alert.name).unwrap_or_else(|| {
+            fields.push((alert, Vec::new()));
+            fields.len() - 1
+        });
+        for one in wanted.filter(|one| !is_shown(one)) {
+            if !fields[at].1.contains(&one) {
+                fields[at].1.push(one);
+            }
+        }
+    }
+    let draw = |(alert, mut lines): (&Alert, Vec<&Evidence>)| {
+        lines.sort_by_key(|one| one.link);
+        let lines: Vec<&str> = lines.iter().map(|one| one.text.as_str()).collect();
+        let label = format!("Also {} ({} of 5)", without_markup(&alert.name), alert.severity);
+        (label, without_backticks(&lines.join("\n")))
+    };
+    fields.into_iter().filter(|(_, lines)| !lines.is_empty()).map(draw).collect()
+}
