@@ -5,7 +5,7 @@ use super::{NO_SERVER, Simulation, alert_labels, cluster_config};
 use crate::environment::{self, token};
 use crate::intake::call;
 use axum::{Router, body::Body, http::Request};
-use bot::interfaces::webhooks::alert_list::correct_alerts;
+use bot::interfaces::webhooks::alert_list::{self, correct_alerts};
 use heal::intake::{alert_state::AlertFollower, lost_end};
 use heal::react::assign_events::EventAssigner;
 use jiff::{SignedDuration, Timestamp};
@@ -151,8 +151,11 @@ async fn an_alert_returns_at_once_after_a_false_end() {
     assert_eq!(it.webhook(&labels, "resolved").await, 0);
     it.set(&labels, true).await;
     it.webhook(&labels, "firing").await;
-    assert_eq!(it.after_minutes(1).await, 1);
+    let worker = tokio::spawn(alert_list::work(it.sim.app.clone()));
+    eventually("the return of the alert", async || it.firing().await == 1).await;
     assert_eq!(it.sim.open_incident().await.active, 1);
+    it.sim.app.stop.cancel();
+    worker.await.unwrap();
 }
 
 #[tokio::test]
