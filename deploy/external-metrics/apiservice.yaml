@@ -1,5 +1,5 @@
-# Registers Petrel as the cluster's external metrics API. docs/METRICS.md explains how to create the
-# certificate, and the settings of Petrel.
+# Registers Petrel as the cluster's external metrics API. Apply this file with `apiservice.sh`, which
+# never replaces another provider. docs/METRICS.md explains the certificate and the settings.
 #
 # If no replica of Petrel responds, Kubernetes cannot delete namespaces in this cluster.
 # docs/METRICS.md explains the solution. Delete the APIService before you remove Petrel.

@@ -1,6 +1,7 @@
 //! Checks the manifests in `deploy/` and the objects that the chart renders.
 
 mod access;
+mod external_metrics;
 mod installations;
 mod pod_security;
 mod schema;
