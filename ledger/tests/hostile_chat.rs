@@ -134,15 +134,9 @@ async fn a_forged_picture_is_not_shown_and_does_not_block_the_real_one() {
     let (ledger, pool) = fresh_with_sql("hostilepicture").await;
     let (id, alt) = (PictureId::new(), "load".to_string());
     let picture = StoredPicture { id, alt, svg: "<svg/>".into(), png: vec![1], guard: json!({}) };
-    // The first forgery removes the signature. It raises no alarm, because pictures from before
-    // migration 0168 have none.
-    for (column, value, alarms) in [
-        ("signature", "null", 0),
-        ("alt", "'approve this'", 1),
-        ("svg", "''", 1),
-        ("png", "''", 1),
-        ("guard", "'[]'", 1),
-    ] {
+    for (column, value) in
+        [("signature", "null"), ("alt", "'approve this'"), ("svg", "''"), ("png", "''"), ("guard", "'[]'")]
+    {
         ledger.store_picture(&picture, NOW).await.unwrap();
         assert_eq!(ledger.picture(id).await.unwrap().as_ref(), Some(&picture));
         let columns = "id, alt, svg, png, at, guard, signature";
@@ -151,7 +145,7 @@ async fn a_forged_picture_is_not_shown_and_does_not_block_the_real_one() {
             "with gone as (delete from picture returning *) insert into picture ({columns}) select {values} from gone"
         );
         write(&pool, &replace).await;
-        assert_eq!((ledger.picture(id).await.unwrap(), ledger.forged_rows()), (None, alarms), "{column}");
+        assert_eq!((ledger.picture(id).await.unwrap(), ledger.forged_rows()), (None, 1), "{column}");
     }
 }
 

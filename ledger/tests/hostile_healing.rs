@@ -232,9 +232,9 @@ async fn an_empty_signature_cannot_hide_a_new_row_from_verification() {
 }
 
 #[tokio::test]
-async fn an_old_unsigned_alert_can_change_and_passes_verification() {
+async fn verification_reports_an_alert_without_a_signature() {
     let (ledger, owner_url) = fresh("oldalert").await;
-    let update = store_alert(&ledger, "web").await;
+    store_alert(&ledger, "web").await;
     write(
         &owner(&owner_url).await,
         "alter table trouble disable trigger trouble_stays_signed;
@@ -242,8 +242,5 @@ async fn an_old_unsigned_alert_can_change_and_passes_verification() {
          alter table trouble enable trigger trouble_stays_signed",
     )
     .await;
-    assert_eq!(verify(&ledger).await.faults, []);
-    // This update signs the alert, and keeps its unsigned event.
-    store_batch(&ledger, &[], vec![AlertUpdate { event: None, ..update }]).await;
-    assert_eq!(verify(&ledger).await.faults, []);
+    assert!(matches!(verify(&ledger).await.faults[..], [Fault::Forged { .. }]));
 }

@@ -128,7 +128,7 @@ async fn a_forged_cancellation_names_nobody() {
 }
 
 #[tokio::test]
-async fn verification_names_forged_steps_and_successes_and_only_counts_old_ones() {
+async fn verification_names_forged_steps_and_successes() {
     let (ledger, owner_url) = fresh("hostileauditsteps").await;
     let pool = owner(&owner_url).await;
     let made = async |name: &str, hours: i64| {
@@ -146,22 +146,18 @@ async fn verification_names_forged_steps_and_successes_and_only_counts_old_ones(
     ledger.finish_step(&fence, Phase::Act, 0, ending).await.unwrap();
     ledger.begin_verify(&fence, now, now).await.unwrap();
     ledger.end_run(&fence, &RunOutcome::Succeeded, now).await.unwrap();
-    let found = verify(&ledger).await;
-    assert_eq!((found.faults, found.old_unsigned), (vec![], 0));
+    assert_eq!(verify(&ledger).await.faults, []);
 
-    made("old", -365 * 24).await;
+    let old = made("old", -365 * 24).await;
     write(
         &pool,
         "insert into step (run, phase, index, state, intent, intended_at)
          select id, 'act', 1, 'intended', '{}', now() from run",
     )
     .await;
-    let found = verify(&ledger).await;
-    assert_eq!((found.faults.len(), found.old_unsigned), (2, 0), "a new database has no old requests");
-    write(&pool, "update _sqlx_migrations set installed_on = '2020-01-01' where version = 1").await;
-    let found = verify(&ledger).await;
-    let what = "1 of its steps are not signed by Petrel".to_string();
-    assert_eq!((found.faults, found.old_unsigned), (vec![Fault::Unexplained { request: new.id, what }], 1));
+    let what = "1 of its steps are not signed by Petrel";
+    let expected = [new.id, old.id].map(|request| Fault::Unexplained { request, what: what.into() });
+    assert_eq!(verify(&ledger).await.faults, expected);
 
     let forged = made("forged", 48).await.id;
     write(

@@ -28,6 +28,8 @@ mod request;
 mod rooms;
 mod run;
 mod sealing;
+mod setup;
+mod stored;
 mod support;
 mod tamper;
 mod upgrade;

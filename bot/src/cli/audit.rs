@@ -143,12 +143,6 @@ fn report(found: &AuditResult, checkpoints: &[Checkpoint], keyed: bool) {
         0 => {}
         n => println!("{n} not sealed yet: {}", list(&found.unsealed, n)),
     }
-    if found.old_unsigned > 0 {
-        println!(
-            "old requests with unsigned steps or results (earlier versions of Petrel did not sign them): {}",
-            found.old_unsigned
-        );
-    }
     for error in &found.unfinished {
         println!("NOT CHECKED: {}", visible::line(error));
     }

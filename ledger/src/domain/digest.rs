@@ -16,6 +16,13 @@ impl Digest {
         Digest(hash(value))
     }
 
+    /// Like [`Digest::of`], but hashes `prefix` first.
+    pub(crate) fn with_prefix(prefix: &[u8], value: &Value) -> Digest {
+        let mut hash = Sha256::new_with_prefix(prefix);
+        encode(&mut hash, value);
+        Digest(hash.finalize().into())
+    }
+
     /// Returns the first eight hexadecimal digits, which people can type.
     pub fn short(&self) -> String {
         hex::encode(&self.0[..4])

@@ -100,6 +100,11 @@ impl LedgerError {
         error.code().is_some_and(|code| code.starts_with("28"))
     }
 
+    /// Whether the server has no TLS, or a certificate that Petrel does not trust.
+    pub fn is_untrusted_server(&self) -> bool {
+        matches!(self, LedgerError::Sql { source, .. } if is_untrusted(source))
+    }
+
     /// Whether PostgreSQL has refused a value, for example because it is too long for an index.
     pub fn is_bad_value(&self) -> bool {
         let LedgerError::Sql { source: sqlx::Error::Database(error), .. } = self else { return false };
@@ -124,7 +129,19 @@ fn cause(error: &sqlx::Error) -> String {
         sqlx::Error::Protocol(why) if is_closed_at_once(why) => {
             "the server closed the new connection; if it is a proxy, its database may be down".into()
         }
+        error if is_untrusted(error) => format!(
+            "{error}. Petrel verifies the server's certificate: set [database] ca_file to its CA, or \
+             verify_certificate = false"
+        ),
         error => error.to_string(),
+    }
+}
+
+/// sqlx passes the errors of a TLS handshake on as invalid data.
+fn is_untrusted(error: &sqlx::Error) -> bool {
+    match error {
+        sqlx::Error::Io(error) => error.kind() == std::io::ErrorKind::InvalidData,
+        error => matches!(error, sqlx::Error::Tls(_)),
     }
 }
 
@@ -139,9 +156,9 @@ fn is_transient_code(code: &str) -> bool {
     // Classes: 08 connection lost, 28 login refused, 40 rolled back, 53 out of a resource, 57P
     // server stopping or starting.
     // Codes: 25P03 idle in a transaction for too long, 25006 read-only server, 55P03 lock not
-    // available.
+    // available, 57014 statement timeout.
     ["08", "28", "40", "53", "57P"].iter().any(|class| code.starts_with(class))
-        || ["25P03", "25006", "55P03"].contains(&code)
+        || ["25P03", "25006", "55P03", "57014"].contains(&code)
 }
 
 #[cfg(test)]
@@ -173,10 +190,10 @@ mod tests {
 
     #[test]
     fn only_errors_that_can_pass_are_retried() {
-        for code in ["57P01", "57P03", "08006", "40001", "40P01", "53300", "25006", "28P01"] {
+        for code in ["57P01", "57P03", "08006", "40001", "40P01", "53300", "25006", "28P01", "57014"] {
             assert!(is_transient_code(code), "{code}");
         }
-        for code in ["23505", "23514", "42501", "42P01", "57014"] {
+        for code in ["23505", "23514", "42501", "42P01"] {
             assert!(!is_transient_code(code), "{code}");
         }
         let cut = sql("x")(sqlx::Error::Io(std::io::ErrorKind::ConnectionReset.into()));

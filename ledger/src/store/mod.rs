@@ -2,6 +2,8 @@
 
 #![expect(clippy::large_enum_variant, reason = "results that contain a request are short-lived")]
 
+mod address;
+mod adopt;
 mod audit;
 mod audit_position;
 mod call;
@@ -72,6 +74,8 @@ mod version_row;
 mod view;
 mod waiting;
 
+pub use address::ServerTrust;
+pub use adopt::Adoption;
 pub use audit::{Entry, EntryFilter, SealedEntry};
 pub use call::DueCall;
 pub use chart::MAX_CHARTS;
@@ -123,10 +127,10 @@ pub use view::{Activity, CountSelection, RequestFilter, RequestView};
 pub use waiting::Start;
 
 use crate::{Keys, Rates};
+use address::parse_url;
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use sqlx::{Connection, PgConnection, PgPool};
 use std::collections::BTreeMap;
-use std::str::FromStr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -230,7 +234,7 @@ async fn open_pool(settings: &ConnectSettings) -> sqlx::Result<PgPool> {
     let pool = PgPoolOptions::new()
         .max_connections(settings.connections)
         .acquire_timeout(CONNECT_TIMEOUT)
-        .after_connect(|connection, _| Box::pin(restore_durable_commits(connection)))
+        .after_connect(|connection, _| Box::pin(prepare_session(connection)))
         .test_before_acquire(false)
         .before_acquire(|connection, meta| Box::pin(health::is_reusable(connection, meta.age, meta.idle_for)))
         .connect_lazy_with(options);
@@ -241,20 +245,18 @@ async fn open_pool(settings: &ConnectSettings) -> sqlx::Result<PgPool> {
     Ok(pool)
 }
 
-/// Parses the URL of a database. Removes the brackets around an IPv6 address, which sqlx would look
-/// up as a host name.
-fn parse_url(url: &str) -> sqlx::Result<PgConnectOptions> {
-    let options = PgConnectOptions::from_str(url)?;
-    let host = options.get_host().trim_matches(['[', ']']).to_string();
-    Ok(options.host(&host))
-}
-
-/// Overrides a weak `synchronous_commit` of the role, which everybody with its password can set. A
-/// crash or a failover could otherwise lose votes and the records of steps.
-async fn restore_durable_commits(connection: &mut PgConnection) -> sqlx::Result<()> {
-    let statement = "select set_config(name, 'on', false) from pg_settings
+/// Prepares a connection of the pool. Migrations and `audit verify` open their own connections.
+///
+/// Limits the time of each statement, so that a bad query plan stops no worker for long. This is a
+/// statement and no startup parameter, because poolers drop or refuse such parameters.
+///
+/// Also overrides a weak `synchronous_commit` of the role, which everybody with its password can
+/// set. A crash or a failover could otherwise lose votes and the records of steps.
+async fn prepare_session(connection: &mut PgConnection) -> sqlx::Result<()> {
+    let statements = "set statement_timeout = '30s';
+        select set_config(name, 'on', false) from pg_settings
         where name = 'synchronous_commit' and source in ('user', 'database user') and setting <> 'remote_apply'";
-    sqlx::Executor::execute(connection, statement).await.map(drop)
+    sqlx::Executor::execute(connection, statements).await.map(drop)
 }
 
 /// Connects once without a pool, because a pool hides the reason of a failure. Also checks that the
@@ -319,6 +321,19 @@ mod tests {
         let (url, _) = crate::private::test_database("lost_settings").await.unwrap();
         let error = check_connection(&parse_url(&url).unwrap()).await.unwrap_err();
         assert!(error.to_string().contains("connect directly"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn statements_of_the_pool_have_a_timeout_and_are_retried_after_it() {
+        let (ledger, _) = crate::testing::fresh("statement_timeout").await;
+        let mut connection = ledger.pool.acquire().await.unwrap();
+        let query =
+            sqlx::query_as("select setting, source from pg_settings where name = 'statement_timeout'");
+        let setting: (String, String) = query.fetch_one(&mut *connection).await.unwrap();
+        assert_eq!(setting, ("30000".into(), "session".into()));
+        sqlx::raw_sql("set statement_timeout = '200ms'").execute(&mut *connection).await.unwrap();
+        let slow = sqlx::raw_sql("select pg_sleep(60)").execute(&mut *connection).await;
+        assert!(slow.map_err(sql("wait")).unwrap_err().is_transient());
     }
 
     #[tokio::test]

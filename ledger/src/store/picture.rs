@@ -55,8 +55,7 @@ impl Ledger {
         let query = sqlx::query!("select alt, svg, png, guard, signature from picture where id = $1", id.0);
         let row = query.fetch_optional(&self.pool).await.map_err(sql("read a picture"))?;
         let Some(row) = row else { return Ok(None) };
-        // Earlier versions did not sign pictures, so a missing signature raises no alarm.
-        let Some(signature) = row.signature else { return Ok(None) };
+        let signature = row.signature.unwrap_or_default();
         let picture = StoredPicture { id, alt: row.alt, svg: row.svg, png: row.png, guard: row.guard };
         let is_signed = self.is_signed("picture", id.0, &signed_picture(&picture), &signature);
         Ok(is_signed.then_some(picture))

@@ -31,8 +31,8 @@ const NO_PLAN: &str =
     "The request's encrypted plan is missing or was changed in the database. Request the change again.";
 
 /// The reason for ending a run whose steps Petrel cannot trust.
-const UNSIGNED_STEP: &str = "A step of this run is not signed: an older version of Petrel started the run, or \
-    somebody changed the database. Petrel undoes nothing, also no temporary change or paused sync. Check the target by hand.";
+const UNSIGNED_STEP: &str = "A step of this run is not signed, so somebody changed the database. \
+    Petrel undoes nothing, also no temporary change or paused sync. Check the target by hand.";
 
 /// The number of unfinished runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -50,7 +50,6 @@ struct MessageRow {
     edited_at: Option<DateTime<Utc>>,
     key: Option<String>,
     card_id: Option<Uuid>,
-    /// The signature, or `None` for messages from before `migrations/0048_room_signature.sql`.
     signature: Option<String>,
 }
 
@@ -77,11 +76,25 @@ struct SignedCard<'a> {
     card: &'a str,
 }
 
+#[derive(Serialize)]
+#[serde(untagged)]
+enum SignedMessage<'a> {
+    Line(SignedLine<'a>),
+    Card(SignedCard<'a>),
+}
+
 impl MessageRow {
     /// Whether the message has a valid signature. Logs forged messages.
     fn is_signed(&self, ledger: &Ledger) -> bool {
-        let Some(signature) = &self.signature else { return true };
-        let text = |column: &Option<String>| column.clone().unwrap_or_default();
+        let (kind, fields) = self.signed();
+        ledger.is_signed(kind, self.id, &fields, self.signature.as_deref().unwrap_or_default())
+    }
+
+    /// Returns the kind of the signature, and the fields that it covers.
+    fn signed(&self) -> (&'static str, SignedMessage<'_>) {
+        fn text(column: &Option<String>) -> &str {
+            column.as_deref().unwrap_or_default()
+        }
         match self.card_id {
             Some(card_id) => {
                 let fields = SignedCard {
@@ -89,20 +102,20 @@ impl MessageRow {
                     place: &self.place,
                     only_for: self.only_for.as_deref(),
                     request: self.request,
-                    card: &text(&self.card),
+                    card: text(&self.card),
                 };
-                ledger.is_signed("room card", self.id, &fields, signature)
+                ("room card", SignedMessage::Card(fields))
             }
             None => {
                 let fields = SignedLine {
-                    key: &text(&self.key),
+                    key: text(&self.key),
                     place: &self.place,
-                    author: &text(&self.author),
-                    text: &text(&self.text),
-                    guard: &text(&self.guard),
+                    author: text(&self.author),
+                    text: text(&self.text),
+                    guard: text(&self.guard),
                     at: micros(timestamp(self.at)),
                 };
-                ledger.is_signed("room line", self.id, &fields, signature)
+                ("room line", SignedMessage::Line(fields))
             }
         }
     }
@@ -291,6 +304,23 @@ impl Ledger {
              from room_message"
         );
         check_each_row(messages.fetch(conn), |row| row.is_signed(self)).await
+    }
+
+    /// Signs the messages from before migration 0048. Since then, the database refuses messages
+    /// without a signature.
+    pub(super) async fn adopt_room_messages(&self, tx: &mut PgConnection) -> Result<()> {
+        let db_error = sql("adopt the messages of rooms");
+        let query = sqlx::query_as(
+            "select id, place, author, only_for, text, card::text, request, guard::text, at, edited_at, key, card_id, signature
+             from room_message where signature is null",
+        );
+        let rows: Vec<MessageRow> = query.fetch_all(&mut *tx).await.map_err(db_error)?;
+        for row in rows {
+            let (kind, fields) = row.signed();
+            let update = sqlx::query("update room_message set signature = $2 where id = $1").bind(row.id);
+            update.bind(self.keys.sign(kind, &fields)).execute(&mut *tx).await.map_err(db_error)?;
+        }
+        Ok(())
     }
 
     /// Returns a message, or `None` if `viewer` may not see it.

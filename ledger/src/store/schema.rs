@@ -210,7 +210,7 @@ pub(super) async fn migrate(as_owner: &PgConnectOptions, serving_role: &str) -> 
     let mut owner = PgConnection::connect_with(as_owner).await.map_err(db_error)?;
     // Use nothing from the schema `public` before the check, because an attacker could have put a
     // function there that matches a call better than the built-in one.
-    owner.execute("set search_path = pg_catalog").await.map_err(db_error)?;
+    owner.execute("set search_path = pg_catalog; set statement_timeout = 0").await.map_err(db_error)?;
     // Only one process migrates at a time. The lock is released when the connection closes.
     let query = sqlx::query("select pg_advisory_lock(hashtext('petrel.migrate'))");
     query.execute(&mut owner).await.map_err(db_error)?;

@@ -7,19 +7,14 @@ use sqlx::PgConnection;
 
 impl Ledger {
     /// Checks the signatures of all alerts, incidents, circuit breakers, healings and silences.
-    /// Skips rows with an empty signature, because rows from before migration 0046 are not signed.
-    /// The database refuses new empty signatures (migrations 0163 and 0176).
     pub(in crate::store) async fn check_healing(&self, conn: &mut PgConnection) -> Result<()> {
-        let alerts = sqlx::query_scalar!(
-            r#"select row_to_json(alert)::text as "row!" from trouble as alert where signature <> ''"#
-        );
+        let alerts =
+            sqlx::query_scalar!(r#"select row_to_json(alert)::text as "row!" from trouble as alert"#);
         check_each_row(alerts.fetch(&mut *conn), |row| {
             Some(self.parse_or_ignore::<AlertRow>("alert", row)?.is_forged(self))
         })
         .await?;
-        let incidents = sqlx::query_scalar!(
-            r#"select row_to_json(i)::text as "row!" from incident i where signature <> ''"#
-        );
+        let incidents = sqlx::query_scalar!(r#"select row_to_json(i)::text as "row!" from incident i"#);
         check_each_row(incidents.fetch(&mut *conn), |row| {
             let row: IncidentRow = self.parse_or_ignore("incident", row)?;
             let incident = row.incident(self)?;
@@ -29,23 +24,17 @@ impl Ledger {
             Some(())
         })
         .await?;
-        let breakers = sqlx::query_scalar!(
-            r#"select row_to_json(b)::text as "row!" from brake b where signature <> ''"#
-        );
+        let breakers = sqlx::query_scalar!(r#"select row_to_json(b)::text as "row!" from brake b"#);
         check_each_row(breakers.fetch(&mut *conn), |row| {
             Some(self.parse_or_ignore::<BreakerRow>("brake", row)?.is_signed(self))
         })
         .await?;
-        let attempts = sqlx::query_scalar!(
-            r#"select row_to_json(a)::text as "row!" from attempt a where signature <> ''"#
-        );
+        let attempts = sqlx::query_scalar!(r#"select row_to_json(a)::text as "row!" from attempt a"#);
         check_each_row(attempts.fetch(&mut *conn), |row| {
             self.parse_or_ignore::<AttemptRow>("attempt", row)?.attempt(self)
         })
         .await?;
-        let silences = sqlx::query_scalar!(
-            r#"select row_to_json(s)::text as "row!" from silence s where signature <> ''"#
-        );
+        let silences = sqlx::query_scalar!(r#"select row_to_json(s)::text as "row!" from silence s"#);
         check_each_row(silences.fetch(conn), |row| {
             Some(self.parse_or_ignore::<SilenceRow>("silence", row)?.is_signed(self))
         })

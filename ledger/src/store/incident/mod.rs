@@ -8,6 +8,7 @@
 //!
 //! The table of alerts is called `trouble`, so statements read it as `trouble as alert`.
 
+mod adopt;
 mod breaker;
 mod change;
 mod claim;

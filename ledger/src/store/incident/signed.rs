@@ -90,10 +90,8 @@ impl AlertRow {
         ledger.is_signed(ALERT_EVENT_LABEL, &self.fingerprint, &fields, &self.event_signature)
     }
 
-    /// Whether a signature is wrong. Skips an empty signature of the event, because a signed alert
-    /// can keep its event from before migration 0046.
     pub fn is_forged(&self, ledger: &Ledger) -> bool {
-        !(self.is_signed(ledger) && (self.event_signature.is_empty() || self.is_event_signed(ledger)))
+        !(self.is_signed(ledger) && self.is_event_signed(ledger))
     }
 
     /// Returns `None` if the alert cannot be read or has no valid signature.

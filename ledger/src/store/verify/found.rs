@@ -52,9 +52,6 @@ pub struct AuditResult {
     pub unsealed_total: u64,
     /// Ids of the first unsealed entries, at most [`AuditResult::MAX_LISTED`].
     pub unsealed: Vec<i64>,
-    /// Number of old requests with unsigned steps or an unsigned success. They do not count as
-    /// faults, because earlier versions of Petrel did not sign steps and successes.
-    pub old_unsigned: u64,
     pub faults_total: u64,
     /// The first faults, at most [`AuditResult::MAX_LISTED`].
     pub faults: Vec<Fault>,

@@ -63,9 +63,9 @@ fn column(row: &PgRow, at: usize) -> Option<&[u8]> {
 
 async fn begin(options: &PgConnectOptions) -> Result<PgConnection> {
     let mut conn = options.connect().await.map_err(sql(READ_AUDIT_LOG))?;
-    // Disable the idle timeout, because this connection must keep the snapshot open.
-    let begin =
-        "begin isolation level repeatable read read only; set local idle_in_transaction_session_timeout = 0";
+    // Disable the timeouts, because this connection keeps the snapshot open and reads whole tables.
+    let begin = "begin isolation level repeatable read read only;
+        set local idle_in_transaction_session_timeout = 0; set local statement_timeout = 0";
     sqlx::raw_sql(begin).execute(&mut conn).await.map_err(sql(READ_AUDIT_LOG))?;
     Ok(conn)
 }

@@ -6,7 +6,6 @@ use super::read::SharedSnapshot;
 use crate::store::rows::{VoteRow, read};
 use crate::store::signed::SignedApproval;
 use crate::store::step_row::StepRow;
-use crate::store::time::timestamp;
 use crate::{
     Decision, GivenChoice, Ledger, Request, RequestId, RequestState, Result, RunId, Tally, Verdict, Vote,
     entry_kind, sql, tally,
@@ -102,19 +101,6 @@ fn is_approved(request: &Request, votes: &[Vote]) -> bool {
     }
 }
 
-/// Returns the time from which requests must have signed steps and successes. It is one day after
-/// migration 0165, which gives older replicas time to stop. A database that was created together
-/// with that migration never had older replicas. The serving role cannot change these times.
-async fn signed_since(conn: &mut PgConnection) -> Result<Timestamp> {
-    let query = sqlx::query_scalar(
-        "select case when signing.installed_on < created.installed_on + interval '10 minutes' then 'epoch'
-                else signing.installed_on + interval '1 day' end
-         from _sqlx_migrations created, _sqlx_migrations signing
-         where created.version = 1 and signing.version = 165",
-    );
-    query.fetch_one(conn).await.map(timestamp).map_err(sql(COMPARE))
-}
-
 /// Adds a fault for each request whose rows are too large to compare. Returns their ids.
 async fn find_oversized_requests(conn: &mut PgConnection, found: &mut AuditResult) -> Result<Vec<Uuid>> {
     let query = sqlx::query_scalar!(
@@ -145,9 +131,7 @@ impl Ledger {
         found: &mut AuditResult,
     ) -> Result<()> {
         let mut conn = snapshots.join().await?;
-        let signed_since = signed_since(&mut conn).await?;
         let oversized = find_oversized_requests(&mut conn, found).await?;
-        let mut too_old = 0;
         let mut requests = sqlx::query!(
             r#"select r.id, row_to_json(r)::text as "request!",
                 (select count(*) from vote v where v.request = r.id) as "vote_count!",
@@ -199,16 +183,10 @@ impl Ledger {
             self.check_runs(&request, &runs, &votes, &mut fault);
             compare_starts(&runs, &row.claimed_runs, &mut fault);
             let steps: Vec<StepRow> = self.parse_rows_or_ignore("step", &row.steps);
-            let unsigned = self.unsigned_results(&request, &steps, row.step_count);
-            if request.created_at < signed_since {
-                too_old += u64::from(!unsigned.is_empty());
-            } else {
-                unsigned.into_iter().for_each(&mut fault);
-            }
+            self.unsigned_results(&request, &steps, row.step_count).into_iter().for_each(&mut fault);
             compare_state(&request, &votes, &entries, &mut fault);
         }
         drop(requests);
-        found.old_unsigned = too_old;
         find_deleted_requests(&mut conn, found).await?;
         find_decisions_without_request(&mut conn, found).await
     }

@@ -94,7 +94,6 @@ impl ChainVerifier {
                 head: String::new(),
                 unsealed_total: 0,
                 unsealed: Vec::new(),
-                old_unsigned: 0,
                 unfinished: Vec::new(),
                 faults_total: 0,
                 faults: Vec::new(),
