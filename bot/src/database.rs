@@ -3,8 +3,8 @@
 use crate::config::{Database, DatabaseSource};
 use anyhow::{Context, Result, bail};
 use ledger::private::{PrivateError, PrivatePostgres};
-use ledger::{ConnectSettings, Keys, Ledger, LedgerError};
-use secrecy::ExposeSecret;
+use ledger::{Adoption, ConnectSettings, Keys, Ledger, LedgerError, ServerTrust};
+use secrecy::{ExposeSecret, SecretString};
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -37,9 +37,12 @@ impl OpenDatabase {
 /// the process is stopped while it waits. Fails if the key file belongs to another database.
 pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Option<OpenDatabase>> {
     let (url, private) = match &database.source {
-        DatabaseSource::Url { url, .. } => (url.expose_secret().to_string(), None),
+        DatabaseSource::Url { url, .. } => (secure(url, &database.trust)?, None),
         DatabaseSource::Private(dir) => {
             let private = start_private(dir).await?;
+            if let Some(adoption) = adopt(&private.owner_url(), || keys(database)).await? {
+                tracing::info!("{}", describe(adoption));
+            }
             (private.url(), Some(private))
         }
     };
@@ -67,9 +70,18 @@ pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Optio
     }
 }
 
-/// Whether the database may only be starting. Waiting does not repair a wrong password.
+/// Whether the database may only be starting. Waiting repairs no password or certificate.
 fn is_starting(error: &LedgerError) -> bool {
-    error.is_transient() && !error.is_refused_login()
+    error.is_transient() && !error.is_refused_login() && !error.is_untrusted_server()
+}
+
+/// Returns a URL that makes connections verify the server's certificate.
+fn secure(url: &SecretString, trust: &ServerTrust) -> Result<String> {
+    // Otherwise a missing file would look like a database that is still starting.
+    if let ServerTrust::Private(file) = trust {
+        std::fs::read(file).with_context(|| format!("[database]: cannot read ca_file {}", file.display()))?;
+    }
+    Ok(trust.secure(url.expose_secret())?)
 }
 
 async fn connect_and_check_keys(to: &ConnectSettings) -> Result<Ledger, LedgerError> {
@@ -85,7 +97,7 @@ async fn connect_and_check_keys(to: &ConnectSettings) -> Result<Ledger, LedgerEr
 /// Postgres server of a running `petrel serve`, if there is one.
 pub async fn open_once(database: &Database) -> Result<OpenDatabase> {
     let (url, private) = match &database.source {
-        DatabaseSource::Url { url, .. } => (url.expose_secret().to_string(), None),
+        DatabaseSource::Url { url, .. } => (secure(url, &database.trust)?, None),
         DatabaseSource::Private(dir) => match start_private(dir).await {
             Ok(private) => (private.url(), Some(private)),
             Err(error) if matches!(error.downcast_ref(), Some(PrivateError::InUse(_))) => {
@@ -126,12 +138,18 @@ async fn start_private(dir: &Path) -> Result<PrivatePostgres> {
     Ok(PrivatePostgres::start(dir).await?)
 }
 
-/// Updates the database schema. A private Postgres server does this at every start.
-pub async fn migrate(source: &DatabaseSource) -> Result<()> {
-    match source {
+/// Updates the database schema, and adopts unsigned history. `file` is the configuration. For a
+/// private Postgres server, `petrel serve` does this too.
+pub async fn migrate(file: &Path) -> Result<Option<Adoption>> {
+    let read_keys = || keys(&Database::load(file)?);
+    match &DatabaseSource::load(file)? {
         DatabaseSource::Private(dir) => match start_private(dir).await {
-            Ok(private) => Ok(private.stop().await?),
-            Err(error) if matches!(error.downcast_ref(), Some(PrivateError::InUse(_))) => Ok(()),
+            Ok(private) => {
+                let adopted = adopt(&private.owner_url(), read_keys).await;
+                private.stop().await?;
+                adopted
+            }
+            Err(error) if matches!(error.downcast_ref(), Some(PrivateError::InUse(_))) => Ok(None),
             Err(error) => Err(error),
         },
         DatabaseSource::Url { url, owner_url } => {
@@ -145,18 +163,45 @@ pub async fn migrate(source: &DatabaseSource) -> Result<()> {
                 user(owner.expose_secret()).as_ref() != Some(&serving),
                 "[database] url and owner_url have the same role {serving}; use another role in url, which must not own the schema"
             );
+            let owner = secure(owner, &Database::load_trust(file)?)?;
             let give_up = Instant::now() + DATABASE_START_TIMEOUT;
             loop {
-                match Ledger::migrate(owner.expose_secret(), &serving).await {
+                match Ledger::migrate(&owner, &serving).await {
                     Err(error) if is_starting(&error) && Instant::now() < give_up => {
                         eprintln!("waiting for the database: {error}");
                         tokio::time::sleep(Duration::from_secs(1)).await;
                     }
-                    migrated => return Ok(migrated?),
+                    migrated => break migrated?,
                 }
             }
+            adopt(&owner, read_keys).await
         }
     }
+}
+
+/// Signs the history from before Petrel had a key. Reads the keys only if there is such history.
+async fn adopt(owner_url: &str, keys: impl FnOnce() -> Result<Keys>) -> Result<Option<Adoption>> {
+    if !Ledger::has_unsigned_history(owner_url).await? {
+        return Ok(None);
+    }
+    let keys = keys().context("the database has unsigned history, and signing it needs the key")?;
+    let ledger = Ledger::connect(&ConnectSettings { url: owner_url.into(), connections: 1, keys }).await?;
+    let mask = |plan: &ledger::Plan| actions::catalogue::masked_plan(plan, ledger.keys()).plan;
+    let adopted = ledger.adopt_history(mask, jiff::Timestamp::now()).await;
+    ledger.close().await;
+    Ok(adopted?)
+}
+
+/// Says what an adoption did, and what people must do now.
+pub fn describe(Adoption { requests, incidents, refused, unlinked }: Adoption) -> String {
+    let mut text = format!("signed the old history (requests: {requests}, incidents: {incidents})");
+    if refused > 0 {
+        text += &format!("; rows that differ from the audit log: {refused}, run `petrel audit verify`");
+    }
+    if unlinked > 0 {
+        text += &format!("; identities that people must link again: {unlinked}");
+    }
+    text
 }
 
 /// Returns the role in a database URL: the parameter `user`, or the name before the host.

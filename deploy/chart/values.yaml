@@ -100,12 +100,22 @@ patrol:
 operations:
   enabled: false
 
+# A proxy in each pod that signs queries for Amazon Managed Service for Prometheus (SigV4). It needs
+# Kubernetes 1.29 or newer. docs/METRICS.md has the other settings.
+amazonPrometheus:
+  region: ""                     # the region of the workspaces, such as eu-west-1; empty: no proxy
+  image: public.ecr.aws/aws-observability/aws-sigv4-proxy:1.11.1
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
+    limits: {memory: 256Mi}
+
 # ---- Storage ---------------------------------------------------------------------------------------------------------
 
 database:
   # For production: a Secret with two database URLs. `url` has the role of the server. `owner-url`
   # has the role that owns the schema, and only the migration gets it. docs/INSTALL.md explains how
   # to create the Secret. Empty: a small Postgres in this namespace, FOR TRIALS ONLY.
+  # Petrel verifies the certificate of your server. For a private CA, set `config.database.ca_file`.
   existingSecret: ""
   # For the Secrets of database operators: other keys, and a separate Secret for the owner's URL.
   urlKey: url

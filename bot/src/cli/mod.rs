@@ -28,7 +28,7 @@ mod runbook;
 
 use crate::app::process_name;
 use crate::commands::grammar;
-use crate::config::{Config, DatabaseSource};
+use crate::config::Config;
 use crate::telemetry::Traces;
 use crate::{database, serve};
 use ::heal::rules::RulesHandle;
@@ -209,7 +209,9 @@ async fn serve(config: Config) -> Result<ExitCode> {
 }
 
 async fn migrate(args: ConfigArgs) -> Result<ExitCode> {
-    database::migrate(&DatabaseSource::load(&args.config)?).await?;
+    if let Some(adoption) = database::migrate(&args.config).await? {
+        println!("{}", database::describe(adoption));
+    }
     println!("the schema is up to date");
     Ok(ExitCode::SUCCESS)
 }

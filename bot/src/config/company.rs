@@ -24,6 +24,8 @@ pub struct Oidc {
     pub groups_claim: String,
     /// The scopes to request, separated by spaces. If `None`, they depend on the provider.
     pub scope: Option<String>,
+    /// Certificate authorities that replace those of the operating system.
+    pub ca_file: Option<PathBuf>,
 }
 
 /// More than the largest entry that Petrel writes.
@@ -82,6 +84,7 @@ pub(super) struct RawOidc {
     client_secret_env: Option<String>,
     groups_claim: Option<String>,
     scope: Option<String>,
+    ca_file: Option<PathBuf>,
 }
 
 /// The settings of `[audit_stream]` and `[compliance]`.
@@ -125,6 +128,7 @@ impl RawOidc {
             client_secret: from.secret("[oidc]", "client_secret", file, variable)?,
             groups_claim: self.groups_claim.unwrap_or_else(|| "groups".into()),
             scope: self.scope,
+            ca_file: self.ca_file.map(|file| from.base.join(file)),
         })
     }
 }

@@ -4,7 +4,7 @@ use super::{
     secret::Sources,
     settings::{Database, DatabaseSource},
 };
-use ledger::Keys;
+use ledger::{Keys, ServerTrust};
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
@@ -21,6 +21,8 @@ pub(super) struct RawDatabase {
     owner_url: Option<String>,
     /// The folder of a Postgres that Petrel starts itself.
     private: Option<PathBuf>,
+    ca_file: Option<PathBuf>,
+    verify_certificate: Option<bool>,
     key_file: Option<PathBuf>,
     key_env: Option<String>,
     connections: Option<u32>,
@@ -29,7 +31,7 @@ pub(super) struct RawDatabase {
 
 impl RawDatabase {
     pub(super) fn resolve(self, from: Sources<'_>) -> Result<Database, String> {
-        let source = self.source(from.base)?;
+        let (source, trust) = (self.source(from.base)?, self.trust(from.base)?);
         let keys = read_keys(self.key_file, self.key_env, from)?;
         if matches!(source, DatabaseSource::Url { .. }) && keys.is_none() {
             return Err(
@@ -50,7 +52,7 @@ impl RawDatabase {
                 "[database] event_days = {event_days} is out of range; write 1 to {MAX_EVENT_DAYS}"
             ));
         }
-        Ok(Database { source, connections, keys, event_days })
+        Ok(Database { source, trust, connections, keys, event_days })
     }
 
     pub(super) fn source(&self, base: &Path) -> Result<DatabaseSource, String> {
@@ -69,6 +71,17 @@ impl RawDatabase {
         }
     }
 
+    fn trust(&self, base: &Path) -> Result<ServerTrust, String> {
+        match (&self.ca_file, self.verify_certificate.unwrap_or(true)) {
+            (None, true) => Ok(ServerTrust::Public),
+            (Some(file), true) => Ok(ServerTrust::Private(base.join(file))),
+            (None, false) => Ok(ServerTrust::Unverified),
+            (Some(_), false) => {
+                Err("[database] has both ca_file and verify_certificate = false; keep one".into())
+            }
+        }
+    }
+
     pub(super) fn apply_env_overrides(&mut self, env: &dyn Fn(&str) -> Option<String>) {
         if let Some(url) = env("PETREL_DATABASE__URL") {
             self.url = Some(url);
@@ -78,6 +91,34 @@ impl RawDatabase {
             self.owner_url = Some(url);
         }
     }
+}
+
+impl Database {
+    /// Reads only `[database]`, with its key. The secret files of other tables can be missing.
+    pub fn load(file: &Path) -> anyhow::Result<Database> {
+        read_table(file, RawDatabase::resolve)
+    }
+
+    /// Reads only the settings for the server's certificate. All secret files can be missing.
+    pub fn load_trust(file: &Path) -> anyhow::Result<ServerTrust> {
+        read_table(file, |table, from| table.trust(from.base))
+    }
+}
+
+fn read_table<T>(
+    file: &Path,
+    resolve: impl FnOnce(RawDatabase, Sources<'_>) -> Result<T, String>,
+) -> anyhow::Result<T> {
+    #[derive(Deserialize)]
+    struct DatabaseTable {
+        #[serde(default)]
+        database: RawDatabase,
+    }
+    let DatabaseTable { mut database } = toml::from_str(&std::fs::read_to_string(file)?)?;
+    let env = |name: &str| std::env::var(name).ok();
+    database.apply_env_overrides(&env);
+    let base = file.parent().unwrap_or(Path::new(""));
+    resolve(database, Sources { base, env: &env }).map_err(anyhow::Error::msg)
 }
 
 fn read_keys(

@@ -85,6 +85,7 @@ pub struct ServerSettings {
 #[derive(Clone, Debug)]
 pub struct Database {
     pub source: DatabaseSource,
+    pub trust: ledger::ServerTrust,
     /// Maximum number of database connections of this process.
     pub connections: u32,
     /// The keys from the key file. If not set, a private database stores its own key in its folder.

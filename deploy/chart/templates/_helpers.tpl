@@ -73,6 +73,10 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
   "room" .Values.rooms
   "console" (dict "person" $people)
 }}
+{{- if not .Values.database.existingSecret }}
+{{- /* The trial database has no certificate. */}}
+{{- $_ := set $config.database "verify_certificate" false }}
+{{- end }}
 {{- if or .Values.autoHeal .Values.rules }}
 {{- $_ := set $config "heal" (dict "rules" "rules") }}
 {{- end }}

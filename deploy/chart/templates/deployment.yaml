@@ -41,6 +41,23 @@ spec:
         {{- with .Values.initContainers }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+        {{- with .Values.amazonPrometheus.region }}
+        - name: sigv4-proxy
+          image: {{ $.Values.amazonPrometheus.image }}
+          # A sidecar, so that the proxy stops only after Petrel.
+          restartPolicy: Always
+          args:
+            - --name=aps
+            - --region={{ . }}
+            - --host=aps-workspaces.{{ . }}.amazonaws.com
+            # Listen only on loopback, because the proxy signs every request that it gets.
+            - --port=127.0.0.1:8005
+          {{- with $.Values.env }}
+          env: {{- toYaml . | nindent 12 }}
+          {{- end }}
+          securityContext: {{- include "petrel.restricted" $ | nindent 12 }}
+          resources: {{- toYaml $.Values.amazonPrometheus.resources | nindent 12 }}
+        {{- end }}
         - name: migrate
           image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}

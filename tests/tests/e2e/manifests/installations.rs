@@ -28,6 +28,7 @@ config:
   runner: {concurrency: 4}
   slack: {bot_token_file: slack-bot, app_token_file: slack-app}
 secrets: [slack]
+amazonPrometheus: {region: eu-west-1}
 database: {existingSecret: petrel-database}
 keys: {existingSecret: petrel-keys}
 checkpoints: {existingClaim: audit}

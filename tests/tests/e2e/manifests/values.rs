@@ -135,3 +135,31 @@ fn secrets_of_a_backup_have_no_labels_that_an_upgrade_changes() {
         assert!(!labels.contains("version") && !labels.contains("helm.sh/chart"), "{labels}");
     }
 }
+
+#[test]
+fn only_the_trial_database_needs_no_certificate() {
+    let Some(helm) = Helm::find() else { return };
+    for (values, expected) in [("{}", Some(false)), ("database: {existingSecret: own}", None)] {
+        let config: toml::Table =
+            toml::from_str(data_entry(&helm.render(values), "petrel.toml")).expect("TOML");
+        let setting = config["database"].get("verify_certificate").and_then(toml::Value::as_bool);
+        assert_eq!(setting, expected, "{values}");
+    }
+}
+
+#[test]
+fn the_documented_values_for_amazon_prometheus_send_queries_through_the_proxy() {
+    let Some(helm) = Helm::find() else { return };
+    let examples = include_str!("../../../../docs/METRICS.md").split("```yaml");
+    let example =
+        examples.filter_map(|rest| rest.split("```").next()).find(|it| it.contains("amazonPrometheus:"));
+    let objects = helm.render(example.expect("an example"));
+    let proxy = &first_of_kind(&objects, "Deployment")["spec"]["template"]["spec"]["initContainers"][0];
+    let host = "--host=aps-workspaces.eu-west-1.amazonaws.com";
+    assert_eq!(
+        proxy["args"],
+        serde_json::json!(["--name=aps", "--region=eu-west-1", host, "--port=127.0.0.1:8005"])
+    );
+    assert_eq!(proxy["restartPolicy"], "Always");
+    assert!(data_entry(&objects, "petrel.toml").contains("http://127.0.0.1:8005/workspaces/"));
+}

@@ -93,7 +93,7 @@ impl SignInAttempt {
 /// Returns the identity provider's metadata from the cache, or fetches it.
 async fn discover(oidc: &Oidc, known: &ProviderCache) -> Result<Provider, String> {
     // Log here, so that anonymous visits write at most one line per `FRESH`.
-    let read = Provider::discover(oidc.issuer.clone())
+    let read = Provider::discover(oidc.clone())
         .inspect_err(|why| tracing::warn!(why, "cannot read the description of the identity provider"));
     let provider = known.get((), FRESH, PATIENCE, read).await;
     provider.unwrap_or_else(|| Err("the provider does not answer".into()))
@@ -138,7 +138,7 @@ pub(super) async fn begin(
 pub async fn check(config: &Config) -> Vec<CheckLine> {
     let Some(oidc) = &config.oidc else { return Vec::new() };
     let (what, issuer) = ("identity provider", &oidc.issuer);
-    vec![match Provider::discover(issuer.clone()).await {
+    vec![match Provider::discover(oidc.clone()).await {
         Ok(_) => CheckLine::good(
             what,
             format!("{issuer}; allow the redirect URL {} there", config.address(REDIRECT)),
@@ -146,7 +146,7 @@ pub async fn check(config: &Config) -> Vec<CheckLine> {
         Err(why) => CheckLine::bad(
             what,
             format!("{issuer} cannot be used: {why}"),
-            "set [oidc] issuer to the provider's exact issuer URL",
+            "set [oidc] issuer to the provider's exact issuer URL, and ca_file if it has a private CA",
         ),
     }]
 }

@@ -2,6 +2,7 @@
 
 use super::token::{KeySet, RequiredClaims, verify};
 use crate::config::Oidc;
+use actions::endpoint::{Login, ServiceRoute};
 use actions::{json, webhook::send};
 use jiff::Timestamp;
 use reqwest::{Client, RequestBuilder};
@@ -39,10 +40,10 @@ pub struct Exchange<'a> {
 }
 
 impl Provider {
-    pub async fn discover(issuer: String) -> Result<Provider, String> {
-        let address = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-        let provider: Provider = read(client(&issuer)?.get(address)).await?;
-        match provider.issuer == issuer {
+    pub async fn discover(oidc: Oidc) -> Result<Provider, String> {
+        let address = format!("{}/.well-known/openid-configuration", oidc.issuer.trim_end_matches('/'));
+        let provider: Provider = read(client(&oidc).await?.get(address)).await?;
+        match provider.issuer == oidc.issuer {
             true => Ok(provider),
             false => Err(format!("the provider reports the issuer {}", provider.issuer)),
         }
@@ -64,7 +65,7 @@ impl Provider {
         exchange: &Exchange<'_>,
         now: Timestamp,
     ) -> Result<Map<String, Value>, String> {
-        let http = client(&self.issuer)?;
+        let http = client(oidc).await?;
         let mut form = vec![
             ("grant_type", "authorization_code"),
             ("code", exchange.code),
@@ -128,8 +129,16 @@ fn add_claims(claims: &mut Map<String, Value>, mut more: Map<String, Value>) {
     }
 }
 
-fn client(issuer: &str) -> Result<Client, String> {
-    actions::outside::client_for(issuer).build().map_err(|error| error.to_string())
+async fn client(oidc: &Oidc) -> Result<Client, String> {
+    let login = Login {
+        url: &oidc.issuer,
+        token_file: None,
+        token_env: None,
+        user: None,
+        password_file: None,
+        ca_file: oidc.ca_file.as_deref(),
+    };
+    login.client(ServiceRoute::MayUseProxy).await
 }
 
 async fn read<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, String> {
