@@ -89,6 +89,7 @@ async fn every_stored_request_and_incident_opens_and_passes_verification() {
             assert!(ledger.incident(IncidentId(id)).await.unwrap().is_some(), "{commit}: {id}");
         }
         let found = verify(&ledger).await;
+        assert!(adoption.is_none() || found.unsealed.is_empty(), "the adoption seals its entries");
         assert_eq!((found.faults, found.unfinished, ledger.forged_rows()), (vec![], vec![], 0), "{commit}");
     }
 }

@@ -95,6 +95,8 @@ impl Ledger {
         let record = record.bind(utc(now)).bind(serde_json::json!(adoption).to_string());
         record.execute(&mut *tx).await.map_err(sql(ADOPT))?;
         tx.commit().await.map_err(sql(ADOPT))?;
+        // In a restored dump, new entries look forged until the first seal.
+        self.seal().await?;
         Ok(Some(adoption))
     }
 }
