@@ -59,7 +59,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         disks.retain(|disk| disk.namespace() == namespace);
         pods.retain(|pod| pod.namespace.as_deref() == Some(namespace));
     }
-    let costs = Costs { pods, disks, nodes, usage, prices: &app.config.prices, now: caller.now };
+    let costs = Costs { namespace, pods, disks, nodes, usage, prices: &app.config.prices, now: caller.now };
     let by = GroupBy::from_option(command.text("by").unwrap_or_default());
     let index = objects.iter().map(|object| (object_key(object), object)).collect();
     let guard = Guard::all(needs.into_iter().map(Guard::from).chain([guard]));

@@ -209,6 +209,8 @@ fn count_gpus(amounts: &BTreeMap<String, f64>) -> f64 {
 }
 
 pub(super) struct Costs<'a> {
+    /// The only namespace of the report, if the person has named one.
+    pub namespace: Option<&'a str>,
     pub pods: Vec<&'a KnownObject>,
     pub disks: Vec<Volume<'a>>,
     /// The nodes whose pods are all in `pods`.
@@ -308,11 +310,15 @@ impl Costs<'_> {
             savings.extend(rightsizing(&workload, sum.unneeded_cost));
             *idle_disk_costs.entry(workload.cluster).or_default() += sum.idle_disk_cost;
         }
+        let (place, option) = match self.namespace {
+            Some(namespace) => (format!("/{namespace}"), format!(" -n {namespace}")),
+            None => Default::default(),
+        };
         savings.extend(idle_disk_costs.into_iter().map(|(cluster, monthly_amount)| Saving {
             monthly_amount,
-            description: format!("Volumes in {cluster} that nothing uses"),
-            button_label: format!("Show unused volumes in {cluster}"),
-            command: format!("volumes --orphaned -c {cluster}"),
+            description: format!("Volumes in {cluster}{place} that nothing uses"),
+            button_label: format!("Show unused volumes in {cluster}{place}"),
+            command: format!("volumes --orphaned{option} -c {cluster}"),
         }));
         for (cluster, idle) in self.idle_capacity_by_cluster() {
             savings.extend(idle.savings(cluster, self.prices));

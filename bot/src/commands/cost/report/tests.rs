@@ -16,6 +16,7 @@ fn card(by: GroupBy, objects: &[KnownObject], prices: &Prices) -> Card {
         (format!("prod-eu/shop/{pod}"), Usage { cpu, memory })
     });
     let costs = Costs {
+        namespace: None,
         pods: objects.iter().filter(|one| is_running(one)).collect(),
         disks: volumes(objects, &[], prices),
         nodes: objects.iter().filter(|one| one.kind == "Node").collect(),
