@@ -1,6 +1,6 @@
 //! Describes a change of a Helm release to approvers: differences, pods and warnings.
 
-use super::helm_predict::{CRD_KIND, HookObject};
+use super::helm_predict::HookObject;
 use super::object_change::{
     ObjectChange, POWERFUL, add_rollout_impact, label, new_autoscaler_warnings, new_privileges,
 };
@@ -163,14 +163,11 @@ fn count_by_effect(changes: &[ObjectChange]) -> String {
     if counts.is_empty() { "no changed objects".into() } else { counts.join(", ") }
 }
 
-/// Warns if a change deletes data, touches a powerful object, or grants privileges.
+/// Warns if a change destroys something, touches a powerful object, or grants privileges.
 pub fn warn_of_object(namespace: Option<&str>, change: &ObjectChange, blast: &mut BlastRadius) {
     let ObjectChange { object, before, after } = change;
     let (name, kind) = (label(object, namespace), object.kind.as_str());
-    let has_data = matches!(kind, "PersistentVolumeClaim" | CRD_KIND | "Namespace");
-    if change.deletes() && has_data {
-        blast.notes.push(format!("{name} is deleted, with all its data"));
-    } else if POWERFUL.contains(&kind) {
+    if POWERFUL.contains(&kind) {
         blast.notes.push(format!("{} {name}", ObjectEffect::of(change).verb()));
     }
     blast.notes.extend(new_privileges(change));

@@ -23,8 +23,9 @@ type FieldPath = Vec<String>;
 /// With impersonation, fails if the requester or Petrel lacks a right for the plan.
 pub async fn plan_with_warnings(action: &dyn Action, context: PlanContext<'_>) -> Result<Plan> {
     let targets = || action.changes(context.target, context.parameters).into_iter().map(reference);
-    let planned = action.plan(context).await;
-    if let Ok(plan) = &planned {
+    let mut planned = action.plan(context).await;
+    if let Ok(plan) = &mut planned {
+        super::loss::warn_of_deleted_data(plan);
         super::step_rights::check_steps(context.cluster, plan).await?;
     }
     match planned {

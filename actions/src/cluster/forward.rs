@@ -1,6 +1,7 @@
 //! Forwards API calls of another program, such as `helm`.
 
 use super::connect;
+use super::data::DataConsent;
 use super::error::{ClusterError, Result};
 use super::registry::Cluster;
 use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
@@ -12,11 +13,15 @@ impl Cluster {
     /// Streams the body of the response, because the call can be a watch.
     pub(crate) async fn forward(
         &self,
+        consent: DataConsent<'_>,
         method: Method,
         path: &str,
         headers: &HeaderMap,
         body: Vec<u8>,
     ) -> Result<Response<Body>> {
+        if method == Method::DELETE {
+            consent.check(path)?;
+        }
         let other = |error: http::Error| ClusterError::Invalid { message: error.to_string() };
         let (_turn, client) = self.ready(self.timeout()).await?;
         let request = self.in_the_name_of_user(Request::builder()).method(method).uri(path);

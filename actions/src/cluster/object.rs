@@ -1,6 +1,7 @@
 //! Calls for single objects of any kind, as JSON: get, patch, create, delete, logs.
 
 use super::call::ApiCall;
+use super::data::DataConsent;
 use super::error::{ClusterError, MISSING_NAMESPACE, Result};
 use super::kind::KindLocation;
 use super::registry::Cluster;
@@ -195,9 +196,20 @@ impl Cluster {
         }
     }
 
-    /// Deletes an object if it still has the same uid.
+    /// Deletes an object if it still has the same uid. Refuses objects that hold data.
     pub async fn delete(
         &self,
+        object: &ObjectRef,
+        grace_period_seconds: Option<u32>,
+        mode: WriteMode,
+    ) -> Result<()> {
+        self.delete_with(DataConsent::NONE, object, grace_period_seconds, mode).await
+    }
+
+    /// Like [`Cluster::delete`], but also deletes the data that `consent` covers.
+    pub(crate) async fn delete_with(
+        &self,
+        consent: DataConsent<'_>,
         object: &ObjectRef,
         grace_period_seconds: Option<u32>,
         mode: WriteMode,
@@ -210,11 +222,13 @@ impl Cluster {
         if let Some(seconds) = grace_period_seconds {
             options["gracePeriodSeconds"] = seconds.into();
         }
-        if mode == WriteMode::DryRun {
-            options["dryRun"] = json!(["All"]);
+        let path = self.path_of(object).await?;
+        match mode {
+            WriteMode::DryRun => options["dryRun"] = json!(["All"]),
+            WriteMode::Real => consent.check(&path)?,
         }
         let (method, body) = (Method::DELETE, Some(("application/json", &options)));
-        let call = self.reading(self.path_of(object).await?, &what);
+        let call = self.reading(path, &what);
         self.call(ApiCall { method, body, writes: mode == WriteMode::Real, ..call }).await.map(drop)
     }
 

@@ -2,7 +2,7 @@
 //!
 //! `helm` itself also reads each object that a chart adds. The API calls look the same.
 
-use crate::cluster::{Cluster, ClusterError, refusal};
+use crate::cluster::{Cluster, ClusterError, DataConsent, refusal};
 use crate::json;
 use crate::objects::{mask_with, text};
 use http::header::ACCEPT;
@@ -153,7 +153,8 @@ pub async fn changed_since_lookup(cluster: &Cluster, chart: &Value) -> Result<Op
 /// Returns an object or a list, both as text and parsed. A missing object is null.
 async fn read(cluster: &Cluster, path: &str) -> Result<(Vec<u8>, Value), ClusterError> {
     let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
-    let (parts, body) = cluster.forward(Method::GET, path, &headers, Vec::new()).await?.into_parts();
+    let (parts, body) =
+        cluster.forward(DataConsent::NONE, Method::GET, path, &headers, Vec::new()).await?.into_parts();
     if parts.status == StatusCode::NOT_FOUND {
         return Ok((Vec::new(), Value::Null));
     }

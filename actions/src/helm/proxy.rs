@@ -5,7 +5,7 @@ use super::history::{PlannedBase, check_revisions};
 use super::lookup::Lookups;
 use super::release::Release;
 use super::snapshots::{LastContent, ReleaseSnapshots, WriteTarget};
-use crate::cluster::{Cluster, ClusterError, is_denied_by_webhook, may_be_stored};
+use crate::cluster::{Cluster, ClusterError, DataConsent, is_denied_by_webhook, may_be_stored};
 use futures::{StreamExt, stream::FuturesUnordered};
 use http::header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
@@ -42,6 +42,7 @@ pub type RevisionFilter<'a> = &'a (dyn Fn(&Release) -> bool + Sync);
 pub struct ProxyRules<'a> {
     pub may: CallFilter<'a>,
     pub knows: RevisionFilter<'a>,
+    pub consent: DataConsent<'a>,
     /// `None` unless `helm` changes a release that exists.
     pub base: Option<PlannedBase>,
     /// The proxy updates them with each write. `None` if `helm` only reads.
@@ -55,6 +56,7 @@ impl ProxyRules<'_> {
     pub const OFFLINE: Self = ProxyRules {
         may: &|_, _, _| Err(StatusCode::FORBIDDEN),
         knows: &|_| false,
+        consent: DataConsent::NONE,
         base: None,
         snapshots: None,
         lookups: None,
@@ -134,7 +136,7 @@ impl ApiProxy {
     async fn pass(
         &self,
         cluster: &Cluster,
-        ProxyRules { may, knows, base, snapshots, lookups }: ProxyRules<'_>,
+        ProxyRules { may, knows, consent, base, snapshots, lookups }: ProxyRules<'_>,
         request: Request<Incoming>,
     ) -> Result<Response<Body>, Infallible> {
         let (mut parts, body) = request.into_parts();
@@ -190,7 +192,7 @@ impl ApiProxy {
         let conditional = with_preconditions(&body, preconditions);
         let is_conditional = conditional.is_some();
         let body = escaped_if_yaml(conditional.unwrap_or(body.into()), &parts.headers);
-        let call = cluster.forward(parts.method, path, &parts.headers, body);
+        let call = cluster.forward(consent, parts.method, path, &parts.headers, body);
         let answer = match write {
             Some((snapshots, target)) => {
                 record_write(snapshots, target.content().filter(|_| !deletes), call).await

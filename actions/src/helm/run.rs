@@ -124,8 +124,7 @@ pub async fn render(
         _ => Err(StatusCode::FORBIDDEN),
     };
     // Any revision is acceptable, because the chart gets nothing from it.
-    let rules =
-        ProxyRules { may: &may, knows: &|_| true, base: None, snapshots: None, lookups: Some(lookups) };
+    let rules = ProxyRules { may: &may, knows: &|_| true, lookups: Some(lookups), ..ProxyRules::OFFLINE };
     let options =
         ["--values", &values_path, "--dry-run=server", "--output", "json", "--skip-schema-validation"]
             .map(String::from);

@@ -1,5 +1,6 @@
 //! Plans the runbook steps that have the form of calls.
-//! The calls are `create`, `delete`, `exec`, `http`, `script`, `notify`, and all catalogue actions.
+//! The calls are `create`, `delete`, `exec`, `http`, `script`, `notify`, `warn`, and all catalogue
+//! actions.
 
 use super::plan::{ExpectedObject, Planner};
 use super::planned::{PlannedStep, Undo};
@@ -94,7 +95,12 @@ impl Planner<'_> {
                 let diff = format!("+{}\n", to_approve(&readable(&text)));
                 Ok(vec![PlannedStep { diff, ..PlannedStep::new(Step::Notify { room: room.clone(), text }) }])
             }
-            ("create" | "delete" | "exec" | "http" | "script" | "notify", _) => {
+            ("warn", [(None, text)]) => {
+                let text = self.scope.text(text).await?;
+                self.warnings.push(text.replace(char::is_control, " "));
+                Ok(Vec::new())
+            }
+            ("create" | "delete" | "exec" | "http" | "script" | "notify" | "warn", _) => {
                 invalid(format!("{name}(…) has the wrong arguments"))
             }
             (name, [(None, target), parameters @ ..]) => self.action(name, target, parameters).await,

@@ -28,6 +28,7 @@ mod scope;
 mod secret;
 mod set;
 mod side_effects;
+mod snapshot;
 pub mod template;
 mod value;
 
@@ -106,6 +107,8 @@ pub enum Statement {
         show: Option<Formula>,
     },
     NoUndo,
+    /// A condition for the `set` and `delete` steps that follow directly. The text explains a refusal.
+    Require(Formula, String),
     Each {
         /// The variable for the current item in `steps`.
         name: String,
@@ -125,4 +128,11 @@ pub enum Statement {
         arguments: Vec<(Option<String>, Formula)>,
         binds: Option<String>,
     },
+}
+
+impl Statement {
+    /// Returns true if a `require` directly before this statement applies to it.
+    fn can_be_guarded(&self) -> bool {
+        matches!(self, Statement::Set(_)) || matches!(self, Statement::Call { name, .. } if name == "delete")
+    }
 }

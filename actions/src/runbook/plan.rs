@@ -3,7 +3,7 @@
 
 use super::change::FieldChange;
 use super::impact::Impact;
-use super::planned::{PlannedStep, assemble, insert_on_stop};
+use super::planned::{PlannedRequirement, PlannedStep, assemble, insert_on_stop};
 use super::scope::{Binding, VariableScope, reference_of};
 use super::secret::MaskedValue;
 use super::value::require_value;
@@ -34,12 +34,14 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         expected: BTreeMap::new(),
         can_dry_run: true,
         has_changes: false,
+        is_at_start: true,
         is_cleanup: false,
         blast: BlastRadius::default(),
         risk: runbook.risk,
         impact: Impact::default(),
         answers: BTreeSet::new(),
         written: Vec::new(),
+        warnings: Vec::new(),
         may_fail: 0,
     };
     planner.bind_parameters(definition);
@@ -61,6 +63,10 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
     };
     let assembled = assemble(planned, &target).map_err(PlanError::Invalid)?;
     let mut blast = planner.blast;
+    // The runbook's own warnings come first, because chats shorten long lists.
+    blast.approval_reason = planner.warnings.first().cloned().or(blast.approval_reason);
+    blast.serious_warnings.extend(planner.warnings.iter().cloned());
+    blast.notes.splice(..0, planner.warnings);
     planner.impact.add_to(&mut blast);
     if blast.pods == 0 && !runbook.many {
         blast.facts.push(count_fact(&target.kind, 1));
@@ -90,6 +96,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
             may_fail: planner.may_fail,
             reads: planner.scope.reads,
             policy_per_object: false,
+            requirements: assembled.requirements,
         },
         verify: Verify { conditions: Vec::new(), within_s: UNREACHABLE_TIMEOUT_S },
     };
@@ -118,6 +125,8 @@ pub struct Planner<'a> {
     pub can_dry_run: bool,
     /// True if a step that is already planned changes something.
     has_changes: bool,
+    /// True while only markers are planned, so that the next step finds the state of the plan.
+    is_at_start: bool,
     /// True in an `on stop` block. Its steps can follow any earlier step, so their objects can
     /// differ from `expected`.
     pub is_cleanup: bool,
@@ -129,6 +138,8 @@ pub struct Planner<'a> {
     pub answers: BTreeSet<String>,
     /// The fields that earlier built-in actions set, each after the key of its target.
     pub written: Vec<(String, String)>,
+    /// The texts of `warn(…)`.
+    pub warnings: Vec<String>,
     may_fail: u32,
 }
 
@@ -221,8 +232,16 @@ impl Planner<'_> {
         planned: &'s mut Vec<PlannedStep>,
     ) -> BoxFuture<'s, Result<()>> {
         Box::pin(async move {
+            let mut requirements = Vec::new();
             for statement in statements {
+                if !matches!(statement, Statement::Require(..)) && !statement.can_be_guarded() {
+                    requirements.clear();
+                }
+                let first = planned.len();
                 match statement {
+                    Statement::Require(condition, why) => {
+                        requirements.extend(self.plan_require(condition, why).await?);
+                    }
                     Statement::Let(name, formula) => {
                         let bound = self.scope.bound(formula).await?;
                         self.scope.bind(name, bound);
@@ -257,6 +276,10 @@ impl Planner<'_> {
                         planned.extend(self.call(name, arguments, binds.as_deref()).await?);
                     }
                 }
+                if statement.can_be_guarded() {
+                    planned[first..].iter_mut().for_each(|one| one.requirements.clone_from(&requirements));
+                }
+                self.is_at_start &= planned.iter().all(|one| one.step.is_marker());
                 self.has_changes = self.has_changes || planned.iter().any(|one| one.step.is_change());
                 if planned.len() > MAX_STEPS {
                     let why =
@@ -266,6 +289,19 @@ impl Planner<'_> {
             }
             Ok(())
         })
+    }
+
+    /// Fails if the condition is false already, and no earlier step could change that. Returns
+    /// `None` for a condition that does not depend on the live state.
+    async fn plan_require(&mut self, condition: &Formula, why: &str) -> Result<Option<PlannedRequirement>> {
+        let folded = self.scope.fold(condition).await?;
+        let mut reads = BTreeSet::new();
+        folded.reads(&mut reads);
+        if (reads.is_empty() || self.is_at_start) && !self.is_true(condition).await? {
+            return Err(PlanError::Invalid(why.into()));
+        }
+        let shown = self.scope.fold_to_show(condition).await?.to_string();
+        Ok((!reads.is_empty()).then(|| PlannedRequirement { condition: folded, shown, why: why.into() }))
     }
 
     async fn plan_wait(
@@ -314,8 +350,10 @@ impl Planner<'_> {
         let expected = self.expected.clone();
         let can_dry_run = std::mem::replace(&mut self.can_dry_run, false);
         let is_cleanup = std::mem::replace(&mut self.is_cleanup, true);
+        let is_at_start = self.is_at_start;
         let planned = self.plan_statements(steps).await?;
         (self.expected, self.can_dry_run, self.is_cleanup) = (expected, can_dry_run, is_cleanup);
+        self.is_at_start = is_at_start;
         let diff = planned.iter().map(|one| one.diff.as_str()).collect();
         let steps: Vec<Step> = planned.into_iter().map(|one| one.step).collect();
         self.check_cleanup(&steps).await?;

@@ -4,7 +4,7 @@ use super::change;
 use super::change::FieldChange;
 use crate::objects::{can_adopt, duration};
 use crate::words::whole_step;
-use ledger::{Condition, Item, ObjectRef, Step, Target};
+use ledger::{Condition, Formula, Item, ObjectRef, Step, StepRequirement, Target};
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
 
@@ -20,6 +20,16 @@ pub struct PlannedStep {
     pub items: Vec<String>,
     /// In the last step of a command: how many of its steps an `on stop` moves ahead of.
     pub rest_of_command: usize,
+    pub requirements: Vec<PlannedRequirement>,
+}
+
+/// A `require` that the runner checks before a step.
+#[derive(Clone)]
+pub struct PlannedRequirement {
+    pub condition: Formula,
+    /// The condition without secrets.
+    pub shown: String,
+    pub why: String,
 }
 
 /// How Petrel undoes a step of a runbook.
@@ -38,6 +48,7 @@ pub struct PlanParts {
     pub undo: Vec<Step>,
     pub prior: Value,
     pub items: Vec<Item>,
+    pub requirements: Vec<StepRequirement>,
     pub facts: Vec<(String, String)>,
 }
 
@@ -50,6 +61,7 @@ impl PlannedStep {
             undo: Undo::Nothing,
             items: Vec::new(),
             rest_of_command: 0,
+            requirements: Vec::new(),
         }
     }
 
@@ -93,12 +105,16 @@ pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<PlanParts,
     let undo = undo(&planned)?;
     let (mut diff, mut prior) = (String::new(), Map::new());
     let mut items: Vec<Item> = Vec::new();
-    let mut steps = Vec::new();
+    let (mut steps, mut requirements) = (Vec::new(), Vec::new());
     for (index, one) in planned.into_iter().enumerate() {
         // A parameter with a line break must not look like another step.
         let title = whole_step(&one.step, target).replace(char::is_control, " ");
         // Writing to a `String` cannot fail.
         let _ = write!(diff, "@@ {}. {title} @@\n{}", index + 1, one.diff);
+        for PlannedRequirement { condition, shown, why } in one.requirements {
+            let _ = writeln!(diff, " only if {}", shown.replace(char::is_control, " "));
+            requirements.push(StepRequirement { step: index as u32, condition, why });
+        }
         for name in one.items {
             match items.iter_mut().find(|item| item.name == name) {
                 Some(item) => item.steps.push(index as u32),
@@ -121,7 +137,7 @@ pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<PlanParts,
         facts.push(("Can take".into(), duration(seconds)));
     }
     let prior = if prior.is_empty() { Value::Null } else { Value::Object(prior) };
-    Ok(PlanParts { steps, diff, undo, prior, items, facts })
+    Ok(PlanParts { steps, diff, undo, prior, items, requirements, facts })
 }
 
 /// Estimates how many seconds the waits can take. Of consecutive waits, only the longest counts.
@@ -194,8 +210,7 @@ fn undo(planned: &[PlannedStep]) -> Result<Vec<Step>, String> {
 /// workload, it can then keep these objects too. All other steps keep their order: for example, a
 /// new quota could refuse a later undo step.
 fn delete_workloads_first(undo: &mut [Step]) {
-    const USED_BY_PODS: [&str; 5] =
-        ["ConfigMap", "Secret", "Service", "ServiceAccount", "PersistentVolumeClaim"];
+    const USED_BY_PODS: [&str; 4] = ["ConfigMap", "Secret", "Service", "ServiceAccount"];
     fn deleted_kind(step: &Step) -> &str {
         if let Step::Delete { object, .. } = step { &object.kind } else { "" }
     }

@@ -103,6 +103,7 @@ impl RunbookRights {
                 match (name.as_str(), self.kind_of(formula)) {
                     ("object", Some(kind)) => self.add(&kind, &[Get]),
                     ("pods", _) => self.add("Pod", &[List]),
+                    ("snapshot_class", _) => self.add(super::snapshot::CLASS_KIND, &[List]),
                     _ => {}
                 }
             }
@@ -119,6 +120,7 @@ impl RunbookRights {
                 }
                 Statement::Approve { show, .. } => show.iter().for_each(|formula| self.read(formula)),
                 Statement::NoUndo => {}
+                Statement::Require(condition, _) => self.read(condition),
                 Statement::Each { name, items, steps, .. } => {
                     self.define(name, items);
                     self.steps(steps);

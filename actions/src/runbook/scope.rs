@@ -1,13 +1,13 @@
 //! Stores the variables of a runbook during planning, and evaluates formulas.
 
 use super::secret::{MaskedValue, has_text, marked};
-use super::template;
+use super::{snapshot, template};
 use crate::catalogue::{PlanContext, PlanError, Result};
 use crate::objects::{masked, pods_of, pods_with, text};
 use crate::secret::HIDDEN;
 use crate::{live, policy};
 use futures::future::BoxFuture;
-use ledger::{Formula, LiveValues, ObjectRef, Read, ResolvedName, no_value};
+use ledger::{Formula, FormulaOperation, LiveValues, ObjectRef, Read, ResolvedName, no_value};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,11 +27,13 @@ pub struct VariableScope<'a> {
     names: BTreeMap<String, Binding>,
     /// Objects besides the target whose values the plan can contain.
     pub reads: BTreeSet<ObjectRef>,
+    /// `None` until a formula needs them.
+    snapshot_classes: Option<Vec<Value>>,
 }
 
 impl<'a> VariableScope<'a> {
     pub fn new(context: PlanContext<'a>) -> VariableScope<'a> {
-        VariableScope { context, names: BTreeMap::new(), reads: BTreeSet::new() }
+        VariableScope { context, names: BTreeMap::new(), reads: BTreeSet::new(), snapshot_classes: None }
     }
 
     pub fn bind(&mut self, name: &str, to: Binding) {
@@ -165,11 +167,16 @@ impl<'a> VariableScope<'a> {
                 Formula::Field(from, key) => {
                     Formula::Field(Box::new(self.resolve(from).await?), Box::new(self.resolve(key).await?))
                 }
-                Formula::Operation(left, operation, right) => Formula::Operation(
-                    Box::new(self.resolve(left).await?),
-                    *operation,
-                    Box::new(self.resolve(right).await?),
-                ),
+                Formula::Operation(left, operation, right) => {
+                    let left = self.resolve(left).await?;
+                    // Read nothing for the right side of `and` if the left side is false.
+                    let is_false =
+                        || left.fold(&|name| self.meaning(name)) == Ok(Formula::Value(false.into()));
+                    if *operation == FormulaOperation::And && is_false() {
+                        return Ok(left);
+                    }
+                    Formula::Operation(Box::new(left), *operation, Box::new(self.resolve(right).await?))
+                }
                 Formula::List(items) => Formula::List(self.all(items).await?),
                 Formula::Object(fields) => {
                     let mut resolved = Vec::new();
@@ -235,6 +242,14 @@ impl<'a> VariableScope<'a> {
                     self.bind(&key, Binding::Objects(pods.into_iter().zip(named).collect()));
                 }
                 Formula::Name(key)
+            }
+            ("snapshot_class", [volume]) => {
+                let (volume, _) = self.object(volume).await?;
+                if self.snapshot_classes.is_none() {
+                    self.snapshot_classes = Some(snapshot::classes(self.context.cluster).await?);
+                }
+                let classes = self.snapshot_classes.as_deref().unwrap_or_default();
+                Formula::Value(snapshot::class_for(&volume, classes).into())
             }
             (_, arguments) => Formula::Call(name.to_string(), self.all(arguments).await?),
         })

@@ -2,12 +2,12 @@
 
 use super::attempt::{Attempt, ObjectState, backoff};
 use super::condition::{self, ConditionState, LastWrites};
+use super::data::undo_loses_data;
 use super::drill;
 use super::effect::{self, Intent, StepOutcome};
 use super::lease::Result;
 use super::step::UNSCALED;
 use super::written::{WrittenValues, changes_nothing};
-use crate::catalogue::step_rights::is_never_deleted;
 use crate::gitops;
 use crate::objects::{WORKLOADS, can_adopt, has_adopted, would_adopt};
 use jiff::Timestamp;
@@ -26,7 +26,7 @@ pub(super) enum RestoreCheck {
     /// A ConfigMap, or the object of a temporary change, already has the values that the undo step
     /// writes. Unlike `Restored`, this does not count as a completed undo step.
     HasOldValues,
-    /// The undo step would delete an object that may contain data, such as a bound volume.
+    /// The undo step would lose data, for example by deleting a volume claim.
     MayHaveData,
     /// The object must not be restored, for this reason.
     Changed(String),
@@ -56,6 +56,14 @@ impl Attempt<'_> {
                 return Ok(RestoreCheck::Stuck(format!("{name} cannot be read ({why})")));
             }
         };
+        if undo_loses_data(undo, &seen) {
+            return Ok(match self.compare_with_run(undo, object, &seen) {
+                ObjectComparison::NotChangedByRun => RestoreCheck::NotChangedByRun,
+                // The object is already being deleted, for example by the runbook's cleanup.
+                _ if seen["metadata"]["deletionTimestamp"].is_string() => RestoreCheck::Restored,
+                _ => RestoreCheck::MayHaveData,
+            });
+        }
         if let Some(fault) = self.plan().fault() {
             let is_unchanged_by_drill =
                 self.compare_with_run(undo, object, &seen) == ObjectComparison::NotChangedByRun;
@@ -85,11 +93,6 @@ impl Attempt<'_> {
     fn check_change(&self, undo: &Step, object: &ObjectRef, seen: Value) -> RestoreCheck {
         match self.compare_with_run(undo, object, &seen) {
             ObjectComparison::NotChangedByRun => RestoreCheck::NotChangedByRun,
-            _ if self.keeps_for_data(undo, &seen) => match seen["metadata"]["deletionTimestamp"] {
-                Value::Null => RestoreCheck::MayHaveData,
-                // The object is already being deleted, for example by the runbook's cleanup.
-                _ => RestoreCheck::Restored,
-            },
             ObjectComparison::AsLeftByRun if self.overwrites_change_between_steps(undo, object, &seen) => {
                 changed_by_others(&object_name(undo))
             }
@@ -125,22 +128,6 @@ impl Attempt<'_> {
             && self
                 .values_of_several_steps(object, &old, seen)
                 .is_some_and(|ours| ours.have_foreign_value(&old))
-    }
-
-    /// Returns true if an undo step must not delete its object, because that could lose data.
-    fn keeps_for_data(&self, step: &Step, seen: &Value) -> bool {
-        let Step::Delete { object, .. } = step else { return false };
-        match object.kind.as_str() {
-            // A temporary change must remove everything that it has created (G6).
-            _ if self.is_temporary() => false,
-            _ if is_never_deleted(self.plan(), step) => true,
-            "StatefulSet" => seen["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete",
-            // Runbooks create claims and volumes for their own use, for example for a snapshot.
-            _ if !self.applies_file() => false,
-            "PersistentVolumeClaim" => seen["spec"]["volumeName"].is_string(),
-            "PersistentVolume" => seen["spec"]["claimRef"]["uid"].is_string(),
-            _ => false,
-        }
     }
 
     /// Checks that a new workload has adopted no pods that its plan did not foresee.

@@ -8,7 +8,7 @@ use super::helm_history::{
     is_uninstall, read_newest, result_from_history,
 };
 use super::messages;
-use crate::cluster::{Cluster, ClusterError};
+use crate::cluster::{Cluster, ClusterError, holds_data};
 use crate::helm::names::{CLIENT_SIDE, DEPLOYED, NO_HOOKS, UNINSTALLED, UNINSTALLING};
 use crate::helm::{self, PlannedBase, ProxyRules, Release, ReleaseSnapshots, UpgradedRevision};
 use crate::objects::Secrets;
@@ -59,7 +59,8 @@ pub(super) enum ReadOutcome<T> {
 
 /// Whether `helm` may start.
 enum HelmStart {
-    Ready(Box<ReleaseSnapshots>),
+    /// Contains the objects that `helm` must not delete, although its step lists them.
+    Ready(Box<ReleaseSnapshots>, Vec<ObjectRef>),
     /// An undo could discard somebody's fix. The text says which one.
     Refused(String),
 }
@@ -157,6 +158,7 @@ impl Attempt<'_> {
         }
         let mut retry_until = Instant::now() + self.cluster_timeout();
         let mut exit: Option<HelmExit> = None;
+        let mut kept = Vec::new();
         let mut unchecked = self.plan().step(step.phase, step.index);
         unchecked = unchecked.filter(|_| is_left_over && step.phase == Phase::Act);
         loop {
@@ -195,7 +197,9 @@ impl Attempt<'_> {
             };
             let Some(snapshots) = snapshots else {
                 match self.read_with_retries(retry_until, || self.prepare_helm(&as_requester, step)).await? {
-                    ReadOutcome::Read(HelmStart::Ready(read)) => *snapshots = Some(*read),
+                    ReadOutcome::Read(HelmStart::Ready(read, keep)) => {
+                        (*snapshots, kept) = (Some(*read), keep)
+                    }
                     ReadOutcome::Read(HelmStart::Refused(why)) => return Ok(StepResult::Conflict(why)),
                     ReadOutcome::Unreadable(error) => {
                         return Ok(self.unreadable_result(step, false, "objects", &error));
@@ -204,7 +208,7 @@ impl Attempt<'_> {
                 // These reads can take long, so check the history and the approval again.
                 continue;
             };
-            exit = Some(self.run_helm(&as_requester, step, snapshots).await);
+            exit = Some(self.run_helm(&as_requester, step, snapshots, &kept).await);
             if snapshots.has_unanswered_writes() {
                 self.wait_for_late_write(Timestamp::now()).await?;
             }
@@ -224,12 +228,16 @@ impl Attempt<'_> {
         let snapshots =
             ReleaseSnapshots::read(as_requester, step.release, revision, &manifests, &self.hook_objects())
                 .await?;
-        if step.phase == Phase::Undo
-            && let Some(why) = self.why_helm_must_not_undo(as_requester, &manifests).await?
-        {
+        if step.phase != Phase::Undo {
+            return Ok(HelmStart::Ready(Box::new(snapshots), Vec::new()));
+        }
+        if let Some(why) = self.why_helm_must_not_undo(as_requester, &manifests).await? {
             return Ok(HelmStart::Refused(why));
         }
-        Ok(HelmStart::Ready(Box::new(snapshots)))
+        // Add the objects with data that do not exist now, because a hook can still create them.
+        let mut kept = self.kept_by_helm_undo(step.deletes).await?;
+        kept.extend(step.deletes.iter().filter(|object| holds_data(object)).cloned());
+        Ok(HelmStart::Ready(Box::new(snapshots), kept))
     }
 
     /// Returns the result of a step after Petrel has failed to read `part` of its release.
@@ -283,9 +291,13 @@ impl Attempt<'_> {
         as_requester: &Cluster,
         step: &HelmStep<'_>,
         snapshots: &ReleaseSnapshots,
+        kept: &[ObjectRef],
     ) -> HelmExit {
         let HelmStep { release, arguments, chart, objects, deletes, .. } = *step;
-        let guard = CallGuard::new(&self.cluster, release, objects, deletes).await;
+        // Answer `helm` that kept objects are gone, so that it continues with the rest of its undo.
+        let deletes: Vec<ObjectRef> =
+            deletes.iter().filter(|object| !kept.contains(object)).cloned().collect();
+        let guard = CallGuard::new(&self.cluster, release, objects, &deletes).await;
         let lease = self.lease;
         let authorize = |method: &Method, path: &str, body: &[u8]| match lease.ensure_held() {
             Ok(()) => guard.authorize(method, path, body),
@@ -293,8 +305,14 @@ impl Attempt<'_> {
         };
         let accepts = |content: &Release| self.is_approved(content);
         let base = planned_base(step, &self.plan().undo);
-        let rules =
-            ProxyRules { may: &authorize, knows: &accepts, base, snapshots: Some(snapshots), lookups: None };
+        let rules = ProxyRules {
+            may: &authorize,
+            knows: &accepts,
+            consent: self.data_consent(step.phase),
+            base,
+            snapshots: Some(snapshots),
+            lookups: None,
+        };
         let ended = helm::change(as_requester, rules, release, arguments, chart, &step.key).await;
         match (snapshots.why_stopped(), ended) {
             (Some(why), _) => HelmExit::Stopped(why),

@@ -2,6 +2,7 @@
 //! that still run.
 
 use super::attempt::{Attempt, is_transient};
+use super::data::deletion_loses_data;
 use super::effect::is_terminating;
 use super::helm::ReadOutcome;
 use super::lease::Result;
@@ -34,7 +35,9 @@ impl Attempt<'_> {
         for object in deletes.iter().filter(|object| !hooks.contains(object)) {
             let name = format!("{} {}", object.kind, object.name);
             match self.read_with_retries(retry_until, || self.cluster.find(object)).await? {
-                ReadOutcome::Read(Some(live)) if is_left_behind(&live, release, phase) => left.push(name),
+                ReadOutcome::Read(Some(live)) if is_left_behind(object, &live, release, phase) => {
+                    left.push(name)
+                }
                 ReadOutcome::Unreadable(error) if is_transient(&error) => {
                     return Ok(Some(plain(&format!(
                         "Petrel cannot check whether {name} is deleted: {error}."
@@ -147,10 +150,11 @@ impl Attempt<'_> {
 }
 
 /// Returns true if an object still belongs to a release, although a step should have deleted it.
-fn is_left_behind(live: &Value, release: &ObjectRef, phase: Phase) -> bool {
+fn is_left_behind(object: &ObjectRef, live: &Value, release: &ObjectRef, phase: Phase) -> bool {
     let annotations = &live["metadata"]["annotations"];
-    // Only the undo's list of deletions includes the objects that Helm keeps on purpose.
-    let is_kept = phase == Phase::Undo && annotations[RESOURCE_POLICY_ANNOTATION].is_string();
+    // Only the undo's list of deletions includes objects that stay on purpose.
+    let is_kept = phase == Phase::Undo
+        && (annotations[RESOURCE_POLICY_ANNOTATION].is_string() || deletion_loses_data(object, live));
     !is_kept
         && !is_terminating(live)
         && annotations[RELEASE_NAME_ANNOTATION] == release.name

@@ -59,7 +59,7 @@ fn evaluate(condition: &Condition, live: &LiveValues, over: bool) -> ConditionSt
 }
 
 /// Returns an object in the formula whose status describes an older generation.
-fn late_in(formula: &Formula, live: &LiveValues) -> Option<Read> {
+pub(super) fn late_in(formula: &Formula, live: &LiveValues) -> Option<Read> {
     let mut reads = BTreeSet::new();
     formula.reads(&mut reads);
     reads.into_iter().find(|read| live.get(read).is_some_and(is_old))

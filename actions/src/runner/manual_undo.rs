@@ -2,6 +2,7 @@
 
 use super::report::plain;
 use crate::catalogue::{is_built_in, label};
+use crate::cluster::holds_data;
 use crate::objects::{can_adopt, listed, masked};
 use crate::shorten::truncate_chars;
 use ledger::{ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState, UndoWhen, api_group};
@@ -79,11 +80,11 @@ fn own_undo_command(plan: &Plan, records: &[StepRecord]) -> Option<String> {
 
 /// Returns true if the undo may keep new objects on purpose, to protect data and running pods.
 fn may_keep_objects(plan: &Plan) -> bool {
-    let is_protected =
-        |kind: &str| can_adopt(kind) || matches!(kind, "Namespace" | "CustomResourceDefinition");
-    let creates_one = |step: &Step| matches!(step, Step::Create { object, .. } if is_protected(&object.kind));
-    plan.action == ledger::action_name::APPLY
-        || plan.flow.undo != UndoWhen::Always && plan.steps.iter().any(creates_one)
+    let is_protected = |object: &ObjectRef| {
+        holds_data(object) || can_adopt(&object.kind) && plan.flow.undo != UndoWhen::Always
+    };
+    let creates_one = |step: &Step| matches!(step, Step::Create { object, .. } if is_protected(object));
+    plan.action == ledger::action_name::APPLY || plan.steps.iter().any(creates_one)
 }
 
 /// Returns how to delete the objects that the run has left, or `None` if there are none.

@@ -11,7 +11,7 @@ use super::reported_error::ReportedError;
 use super::written::{WrittenValues, is_discarded, is_undo_overruled};
 use crate::catalogue::change::is_plain_parent;
 use crate::catalogue::json_patch::with_missing_maps;
-use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
+use crate::cluster::{Cluster, ClusterError, DataConsent, ExecLimits, WriteMode};
 use jiff::Timestamp;
 use ledger::{ObjectRef, PatchKind, Phase, Step, StepState, has_placeholder};
 use serde::Deserialize;
@@ -251,15 +251,16 @@ impl Attempt<'_> {
         if context.call == StepCall::ReadBack {
             return self.read_back(context, step, began).await;
         }
-        let obstacle = self.why_must_not_send(context.phase).await?;
+        let unmet = Box::pin(self.unmet_requirement(context.phase, context.index)).await;
+        let obstacle = self.why_must_not_send(context.phase).await?.map(StepResult::NotSent);
         self.lease.ensure_active()?;
-        Ok(match obstacle {
+        Ok(match obstacle.or(unmet.map(StepResult::Failed)) {
             None => self.send_change(context, step, began).await,
             Some(_) if context.may_have_happened() => {
                 context.call = StepCall::ReadBack;
                 AfterCall::Continue
             }
-            Some(why) => AfterCall::End(EndedStep { result: StepResult::NotSent(why), seen: None }),
+            Some(result) => AfterCall::End(EndedStep { result, seen: None }),
         })
     }
 
@@ -288,7 +289,7 @@ impl Attempt<'_> {
             }
             ChangeEvidence::Ours => StepResult::Done,
             ChangeEvidence::Overtaken => context.overtaken_result(seen.as_ref()),
-            ChangeEvidence::NotYet => match self.why_must_not_repeat(context.phase).await? {
+            ChangeEvidence::NotYet => match self.why_not_again(context).await? {
                 Some(why) if has_settled => too_late_result(step, why),
                 Some(why) => return Ok(AfterCall::Wait(why)),
                 None => {
@@ -298,6 +299,17 @@ impl Attempt<'_> {
             },
         };
         Ok(AfterCall::End(EndedStep { result, seen }))
+    }
+
+    /// Returns why a change that has not arrived must not be sent again.
+    async fn why_not_again(&self, context: &StepContext<'_>) -> Result<Option<String>> {
+        match self.why_must_not_repeat(context.phase).await? {
+            // Without an unanswered attempt, the check before the next attempt ends the step.
+            None if context.may_have_happened() => {
+                Ok(Box::pin(self.unmet_requirement(context.phase, context.index)).await)
+            }
+            why => Ok(why),
+        }
     }
 
     /// Sends the change once. Only the steps of the plan use the requester's permissions.
@@ -322,7 +334,9 @@ impl Attempt<'_> {
         }
         let sent = match context.phase {
             Phase::Act => match self.cluster_as_requester() {
-                Ok(cluster) => send(&cluster, to_send, &context.intent, version).await,
+                Ok(cluster) => {
+                    send(&cluster, self.data_consent(Phase::Act), to_send, &context.intent, version).await
+                }
                 Err(error) => Err(error),
             },
             _ => self.send_undo(context, to_send).await,
@@ -365,8 +379,9 @@ impl Attempt<'_> {
     /// to its object first.
     async fn send_undo(&self, context: &StepContext<'_>, step: &Step) -> Result<Option<Value>, ClusterError> {
         let (intent, version) = (&context.intent, context.required_version.as_deref());
+        let consent = self.data_consent(context.phase);
         let (Step::Patch { object, kind: PatchKind::Json, body }, Some(seen)) = (step, &context.seen) else {
-            return send(&self.cluster, step, intent, version).await;
+            return send(&self.cluster, consent, step, intent, version).await;
         };
         let is_touched = !self.is_untouched(step, object, seen);
         let fit = |removes: &dyn Fn(&str) -> bool| Step::Patch {
@@ -375,7 +390,7 @@ impl Attempt<'_> {
             body: fit_undo(body, seen, |parent| is_touched && !removes(parent)),
         };
         let mut patch = fit(&|_| false);
-        let mut sent = send(&self.cluster, &patch, intent, version).await;
+        let mut sent = send(&self.cluster, consent, &patch, intent, version).await;
         // A parent that the patch keeps can be invalid without the run's values. First remove the
         // parent that the error names. If that does not help, remove all that can be invalid.
         for is_last_try in [false, true] {
@@ -384,7 +399,7 @@ impl Attempt<'_> {
             let next = fit(&|parent| is_named_in(message, parent) || is_last_try && can_be_invalid(parent));
             if next != patch {
                 patch = next;
-                sent = send(&self.cluster, &patch, intent, version).await;
+                sent = send(&self.cluster, consent, &patch, intent, version).await;
             }
         }
         sent
@@ -517,6 +532,7 @@ fn too_late_result(step: &Step, why: String) -> StepResult {
 /// Sends the change once. Returns the changed object, if it still exists.
 async fn send(
     cluster: &Cluster,
+    consent: DataConsent<'_>,
     step: &Step,
     intent: &Intent,
     required_version: Option<&str>,
@@ -530,7 +546,7 @@ async fn send(
         Step::Delete { object, grace_period_seconds } => {
             let uid = object.uid.clone().or_else(|| intent.uid.clone());
             let exact = ObjectRef { uid, ..object.clone() };
-            cluster.delete(&exact, *grace_period_seconds, WriteMode::Real).await.map(|()| None)
+            cluster.delete_with(consent, &exact, *grace_period_seconds, WriteMode::Real).await.map(|()| None)
         }
         Step::Exec { object, container, command } => {
             let executed = cluster.exec(object, Some(container), command, EXEC_LIMITS).await?;

@@ -10,13 +10,15 @@ use super::report::{NotUndoneReport, plain};
 use super::stop::with_cleanup_failure;
 use super::undo_step::{UndoStart, UndoStepResult};
 use super::{effect, messages};
-use crate::catalogue::restores_settings;
+use crate::catalogue::{label, restores_settings};
 use crate::objects::{WORKLOADS, listed};
 use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState, UndoCause};
 use tokio::time::Instant;
 
 /// The kinds that run pods, apart from [`WORKLOADS`].
 const OTHER_WORKLOADS: [&str; 4] = ["ReplicaSet", "Job", "CronJob", "Pod"];
+
+const LOSES_DATA: &str = "because a deletion could lose data";
 
 /// The circumstances in which an undo begins.
 struct UndoContext {
@@ -149,6 +151,12 @@ impl Attempt<'_> {
                 continue;
             }
             let result = Box::pin(self.execute_undo_step(index as u32, step, &mut start)).await?;
+            if let (Step::Helm { deletes, .. }, UndoStepResult::Done) = (step, &result) {
+                // A failed read must not turn a finished undo into a failure.
+                let kept = Box::pin(self.kept_by_helm_undo(deletes)).await.unwrap_or_default();
+                let namespace = plan.target.namespace.as_deref();
+                results.kept_for_data.extend(kept.iter().map(|object| label(object, namespace)));
+            }
             if self.must_undo() && matches!((&result, step), (UndoStepResult::Gone, Step::Patch { .. })) {
                 missing.push((index as u32, step));
             } else {
@@ -273,7 +281,7 @@ impl Attempt<'_> {
         let (plan, reason) = (self.plan(), &context.reason);
         if let Some(problem) = Box::pin(self.check_helm_undo()).await? {
             let cause = plain(reason.text.trim_end_matches('.'));
-            return Ok(RunOutcome::Unknown(format!("{cause}. {problem}")));
+            return Ok(RunOutcome::Unknown(results.with_kept(format!("{cause}. {problem}"))));
         }
         let problem = self.watch_undo_rollouts(context.on_cancel, &results.done).await?;
         if let Some(mut obstacle) = self.pods_with_change_after_rollouts(results).await? {
@@ -284,9 +292,13 @@ impl Attempt<'_> {
         }
         let is_healthy = problem.is_none();
         if context.is_planned_end && is_healthy {
-            let failed = describe_failed_items(&plan.flow, &self.records);
+            let kept = &results.kept_for_data;
+            let kept = (!kept.is_empty())
+                .then(|| format!("{}, which Petrel kept, {LOSES_DATA}", listed(kept, " and ")));
+            let exceptions = describe_failed_items(&plan.flow, &self.records).into_iter().chain(kept);
+            let exceptions = exceptions.reduce(|first, second| format!("{first}, and {second}"));
             return Ok(
-                failed.map_or(RunOutcome::Succeeded, |items| RunOutcome::SucceededExcept(plain(&items)))
+                exceptions.map_or(RunOutcome::Succeeded, |all| RunOutcome::SucceededExcept(plain(&all)))
             );
         }
         let note = results.with_kept(messages::rolled_back(plan, reason.cause, &reason.text, problem));
@@ -380,7 +392,7 @@ impl UndoResults {
 
     /// Returns the sentences that name the new objects that Petrel keeps on purpose.
     fn kept(&self) -> Vec<String> {
-        let data = messages::kept(&self.kept_for_data, "because a deletion could lose data");
+        let data = messages::kept(&self.kept_for_data, LOSES_DATA);
         let needed = messages::kept(&self.kept_as_needed, "which the remaining objects may need");
         data.into_iter().chain(needed).collect()
     }

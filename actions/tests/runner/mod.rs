@@ -14,6 +14,7 @@ mod cleanup;
 pub mod compute;
 mod config_set;
 mod crash;
+mod data;
 mod dead_node;
 mod delay;
 mod delete_pod;

@@ -84,6 +84,9 @@ fn statement(step: &ParsedStatement) -> runbook::Statement {
             show: show.as_ref().map(formula),
         },
         ParsedStatement::NoUndo(_) => runbook::Statement::NoUndo,
+        ParsedStatement::Require(condition, why) => {
+            runbook::Statement::Require(formula(condition), why.value.clone())
+        }
         ParsedStatement::If(condition, steps) => {
             runbook::Statement::If(formula(condition), statements(steps))
         }

@@ -227,3 +227,18 @@ fn steps_can_be_nested() {
     let steps = &file.runbooks[0].value.then.value;
     assert!(matches!(&steps.items[0].value, ParsedStatement::Each { steps, .. } if steps.items.len() == 1));
 }
+
+#[test]
+fn a_require_must_guard_a_step() {
+    let found = |steps: &str| {
+        let steps = steps.replace("REQUIRE", "require now(node) is \"Ready\" else \"No.\"");
+        report(&format!(
+            "runbook \"a-b\" {{\n  about \"x\"\n  target node: \"Node\"\n  then [ {steps} ]\n}}\n"
+        ))
+    };
+    assert_eq!(found("REQUIRE, REQUIRE, delete(node)"), "");
+    for steps in ["delete(node), REQUIRE", "REQUIRE, wait 1m, delete(node)", "REQUIRE, drain(node)"] {
+        assert!(found(steps).contains("guards no step"), "{steps}");
+    }
+    assert!(found("on stop { REQUIRE, delete(node) }").contains("not allowed inside `on stop`"));
+}

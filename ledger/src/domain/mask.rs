@@ -26,7 +26,7 @@ impl Mask<'_> {
         serde_json::from_value(self.value(json!(command))).unwrap_or_default()
     }
 
-    fn formula(&self, formula: &Formula) -> Formula {
+    pub fn formula(&self, formula: &Formula) -> Formula {
         serde_json::from_value(self.value(json!(formula)))
             .unwrap_or_else(|_| Formula::Value("(hidden)".into()))
     }

@@ -56,7 +56,7 @@ pub struct Plan<S = Step> {
 }
 
 /// How the runner executes a plan with several steps.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Flow {
     pub undo: UndoWhen,
     /// The items of a `for each`, so that Petrel can show a result for each item.
@@ -69,6 +69,25 @@ pub struct Flow {
     /// Whether the policy is evaluated for each changed object, instead of once for the target.
     #[serde(rename = "each", default, skip_serializing_if = "std::ops::Not::not")]
     pub policy_per_object: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub requirements: Vec<StepRequirement>,
+}
+
+impl Flow {
+    /// Returns the requirements of a step, in the order in which the runner checks them.
+    pub fn requirements_of(&self, step: u32) -> impl Iterator<Item = &StepRequirement> {
+        self.requirements.iter().filter(move |requirement| requirement.step == step)
+    }
+}
+
+/// A condition that must be true just before each attempt of a step. Nobody can skip that step.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StepRequirement {
+    /// An index in [`Plan::steps`].
+    pub step: u32,
+    pub condition: Formula,
+    /// What people read if the condition is false.
+    pub why: String,
 }
 
 /// When the undo steps run.
@@ -154,6 +173,7 @@ impl<S: AsRef<Step>> Plan<S> {
                 step => objects.extend(step.affects().into_iter().cloned()),
             }
         }
+        self.flow.requirements.iter().for_each(|requirement| requirement.condition.reads(&mut reads));
         objects.extend(reads.into_iter().filter_map(|read| match read {
             Read::Object(object) => Some(object),
             _ => None,
@@ -343,6 +363,8 @@ impl Plan {
     pub fn masked(&self, keys: &Keys, hide: impl Fn(&mut Value)) -> MaskedPlanWithDigest {
         let mask = Mask(&hide);
         let step = |step: &Step| MaskedStep(mask.step(step));
+        let mut flow = self.flow.clone();
+        flow.requirements.iter_mut().for_each(|one| one.condition = mask.formula(&one.condition));
         let plan = MaskedPlan {
             action: self.action.clone(),
             parameters: self.parameters.clone(),
@@ -356,7 +378,7 @@ impl Plan {
             risk: self.risk,
             prior: mask.value(self.prior.clone()),
             undo: self.undo.iter().map(step).collect(),
-            flow: self.flow.clone(),
+            flow,
             verify: Verify {
                 conditions: self.verify.conditions.iter().map(|one| mask.condition(one)).collect(),
                 within_s: self.verify.within_s,

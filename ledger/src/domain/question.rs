@@ -80,8 +80,9 @@ impl RunQuestion {
             QuestionKind::Failure { .. } => {
                 let asked = plan.steps.get(self.step as usize).map(AsRef::as_ref);
                 let mut choices = vec![RunChoice::Retry];
-                // People cannot skip a step that asks for approval.
-                if !matches!(asked, Some(Step::Approve { .. })) {
+                // People cannot skip an approval or a safety check.
+                let is_guarded = plan.flow.requirements_of(self.step).next().is_some();
+                if !is_guarded && !matches!(asked, Some(Step::Approve { .. })) {
                     choices.push(RunChoice::Skip);
                 }
                 if !plan.undoable(steps).is_empty() {

@@ -1,10 +1,13 @@
-//! Finds what Kubernetes destroys because of a change, although no step of the plan deletes it.
+//! Warns of what a change destroys, also if Kubernetes does it and no step of the plan.
 
+use crate::catalogue::object_change::label;
 use crate::catalogue::workload::pods;
+use crate::cluster::deleted_data;
 use crate::json::{any_text, items};
 use crate::objects::quantity;
-use ledger::{BlastRadius, ObjectRef};
+use ledger::{BlastRadius, ObjectRef, Plan};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 const EVICTS: &str =
     "evicts all pods that do not tolerate its NoExecute taint, and ignores disruption budgets";
@@ -68,6 +71,21 @@ pub fn warn_of_new_retention(object: &ObjectRef, before: &Value, after: &Value, 
         );
         demand_approval(record_data_loss(&what, blast), blast);
     }
+}
+
+/// Names the objects with data that a plan deletes, and demands a person's approval (G7).
+pub fn warn_of_deleted_data(plan: &mut Plan) {
+    let deleted: BTreeSet<&ObjectRef> = deleted_data(plan).collect();
+    let Some(reason) = deleted.first().map(|first| deletion_warning(first)) else { return };
+    // The diff is enough for an object that the run creates only for its own use.
+    let existing = deleted.into_iter().filter(|object| !plan.steps.iter().any(|step| step.creates(object)));
+    let warnings: Vec<String> = existing.map(deletion_warning).collect();
+    plan.blast.notes.extend(warnings);
+    plan.blast.approval_reason.get_or_insert(reason);
+}
+
+fn deletion_warning(object: &ObjectRef) -> String {
+    format!("{} is deleted, with all its data", label(object, None))
 }
 
 /// Adds a warning that a person must read before the change runs.

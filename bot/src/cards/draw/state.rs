@@ -279,8 +279,9 @@ fn skip_warning(plan: &MaskedPlan, failed: u32) -> &'static str {
     let later = || plan.steps.iter().skip(failed as usize + 1).map(|step| step.for_display());
     let permanent = plan.permanent_steps();
     let own = plan.steps.get(failed as usize).map(|step| step.for_display());
-    // Nobody can skip an approval.
-    if matches!(own, Some(Step::Approve { .. })) || !later().any(Step::is_change) {
+    // Nobody can skip an approval, or a step with a safety check.
+    let is_guarded = plan.flow.requirements_of(failed).next().is_some();
+    if is_guarded || matches!(own, Some(Step::Approve { .. })) || !later().any(Step::is_change) {
         ""
     } else if later().any(|step| permanent.contains(&step)) {
         "\nIf you skip this step, the later steps still run, and some cannot be undone. Check that they are safe without it."

@@ -69,6 +69,9 @@ pub enum ParsedStatement {
         show: Option<Term>,
     },
     NoUndo(Span),
+    /// A condition for the next changes,
+    /// such as `require now(db) is "Ready" else "The database is not ready."`.
+    Require(Term, Text),
     /// Steps that run only if a condition is true,
     /// such as `if pod.status.qosClass == "Guaranteed" { … }`.
     If(Term, List<ParsedStatement>),

@@ -99,6 +99,10 @@ fn statement(statement: &ParsedStatement, depth: usize) -> String {
             sentence(&head, &[("show", show.as_ref())], depth)
         }
         ParsedStatement::NoUndo(_) => "no_undo".into(),
+        ParsedStatement::Require(condition, why) => {
+            let why = WithSpan::new(Part::Text(why.value.clone()), why.span);
+            sentence("", &[("require", Some(condition)), ("else", Some(&why))], depth)
+        }
         ParsedStatement::If(condition, steps) => guarded("if ", Some(condition), steps, depth),
         ParsedStatement::OnStop(None, steps) => guarded("on stop", None, steps, depth),
         ParsedStatement::OnStop(condition, steps) => guarded("on stop if ", condition.as_ref(), steps, depth),

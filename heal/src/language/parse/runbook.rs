@@ -187,6 +187,12 @@ fn statement(input: &mut Input<'_>) -> Parsed<ParsedStatement> {
             Ok(ParsedStatement::Approve { from, within, show: after(input, &["show"], formula)? })
         }
         "no_undo" => Ok(ParsedStatement::NoUndo(next(input).span)),
+        "require" => {
+            next(input);
+            let condition = formula(input)?;
+            word("else").parse_next(input)?;
+            Ok(ParsedStatement::Require(condition, text("an error message in quotes").parse_next(input)?))
+        }
         "if" => {
             next(input);
             let condition = formula(input)?;

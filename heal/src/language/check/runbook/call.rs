@@ -10,13 +10,14 @@ use std::ops::RangeInclusive;
 
 /// Steps that exist only in runbooks: name, number of positional arguments,
 /// names of other arguments, and an example.
-static STEPS: [(&str, RangeInclusive<usize>, &[&str], &str); 6] = [
+static STEPS: [(&str, RangeInclusive<usize>, &[&str], &str); 7] = [
     ("create", 2..=2, &[], "create(\"Job.batch\", { … })"),
     ("delete", 1..=1, &[], "delete(pod)"),
     ("exec", 2..=2, &["container"], "exec(pod, [\"program\", \"argument\"])"),
     ("http", 2..=3, &["undo"], "http(\"PUT\", \"elasticsearch/_cluster/settings\", { … })"),
     ("script", 1..=1, &[], "script([\"program\", \"argument\"])"),
     ("notify", 2..=2, &[], "notify(\"#ops\", \"the brokers are ready\")"),
+    ("warn", 1..=1, &[], "warn(\"This deletes the index.\")"),
 ];
 
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];

@@ -17,10 +17,11 @@ use crate::language::{
 use std::{ops::RangeInclusive, time::Duration};
 
 /// All functions, with the number of their arguments.
-static FUNCTIONS: [(&str, RangeInclusive<usize>); 14] = [
+static FUNCTIONS: [(&str, RangeInclusive<usize>); 15] = [
     ("now", 1..=1),
     ("object", 2..=3),
     ("pods", 1..=1),
+    ("snapshot_class", 1..=1),
     ("promql", 1..=1),
     ("get", 1..=1),
     ("header", 2..=2),

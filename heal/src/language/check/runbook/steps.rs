@@ -25,6 +25,24 @@ impl Checker<'_> {
             self.step(step, is_repeated);
         }
         self.names = outside;
+        self.requirements(steps);
+    }
+
+    /// Reports a `require` that reads the live state, but has no step to guard.
+    fn requirements(&mut self, steps: &List<ParsedStatement>) {
+        for (index, item) in steps.items.iter().enumerate() {
+            let ParsedStatement::Require(condition, _) = &item.value else { continue };
+            let mut later = steps.items[index..].iter().map(|item| &item.value);
+            let is_guarding = match later.find(|step| !matches!(step, ParsedStatement::Require(..))) {
+                Some(ParsedStatement::Set(_)) => true,
+                Some(ParsedStatement::Call { name, .. }) => name.value == "delete",
+                _ => false,
+            };
+            if is_live(condition) && !is_guarding {
+                let help = "write it directly before a `set` or a `delete`";
+                self.error(condition.span, "this `require` guards no step", help);
+            }
+        }
     }
 
     fn step(&mut self, step: &ParsedStatement, is_repeated: bool) {
@@ -61,6 +79,10 @@ impl Checker<'_> {
                 self.error(*span, message, "remove one of them");
             }
             ParsedStatement::NoUndo(_) => {}
+            ParsedStatement::Require(condition, _) => {
+                self.formula(condition);
+                self.known_before_the_run(condition);
+            }
             ParsedStatement::If(condition, steps) => {
                 self.formula(condition);
                 self.known_before_the_run(condition);
@@ -134,6 +156,7 @@ fn not_for_stops(step: &ParsedStatement) -> Option<Span> {
         ParsedStatement::Call { name, .. } | ParsedStatement::Each { name, .. } => Some(name.span),
         ParsedStatement::Approve { within, .. } => Some(within.span),
         ParsedStatement::NoUndo(span) => Some(*span),
+        ParsedStatement::Require(condition, _) => Some(condition.span),
         ParsedStatement::OnStop(_, steps) => Some(steps.span),
     }
 }
