@@ -29,6 +29,25 @@ async fn environment(name: &str) -> Environment {
     Environment::with(name, &config).await
 }
 
+/// Installs the kinds for snapshots, and a class for the driver `example.org`.
+fn enable_snapshots(env: &Environment) {
+    let api_version = format!("{SNAPSHOTS}/v1");
+    env.apply(practice::definition(&api_version, "VolumeSnapshot"));
+    let mut classes = practice::definition(&api_version, "VolumeSnapshotClass");
+    classes["metadata"]["name"] = format!("volumesnapshotclasses.{SNAPSHOTS}").into();
+    classes["spec"]["names"]["plural"] = "volumesnapshotclasses".into();
+    classes["spec"]["scope"] = "Cluster".into();
+    env.apply(classes);
+    env.apply(
+        json!({"apiVersion": api_version, "kind": "VolumeSnapshotClass", "metadata": {"name": "disks"},
+        "driver": "example.org", "deletionPolicy": "Delete"}),
+    );
+}
+
+fn warnings(card: &Card) -> Vec<&str> {
+    card.fields.iter().filter(|field| field.label == "Warning").map(|field| field.value.as_str()).collect()
+}
+
 /// Returns a pod that mounts the PersistentVolumeClaim `data`.
 fn pod() -> Value {
     let container =
@@ -95,7 +114,7 @@ async fn storage(env: &Environment, deletes: bool) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_nothing_uses_is_found_saved_and_deleted() {
     let env = environment("volumes").await;
-    env.apply(practice::definition(&format!("{SNAPSHOTS}/v1"), "VolumeSnapshot"));
+    enable_snapshots(&env);
     env.apply(pod());
     env.apply(released_volume());
     env.answer("ann", "find pod/batch", &["1 object"]).await;
@@ -105,7 +124,8 @@ async fn a_disk_that_nothing_uses_is_found_saved_and_deleted() {
     let line = &found.fields[0].value;
     assert_eq!(line, "release-volumes pv/pv-1 -c prod-eu");
 
-    let card = env.ask(&format!("{line} --snapshot")).await;
+    let card = env.ask(line).await;
+    assert_eq!(warnings(&card)[0], "Deletes the disk of shop/data (100Gi, pv-1) after a snapshot");
     assert_eq!(env.click("bob", "approve", &card).await, None);
     assert!(storage(&env, true).await, "a snapshot comes first");
     env.card("ops", "Succeeded").await;
@@ -114,7 +134,7 @@ async fn a_disk_that_nothing_uses_is_found_saved_and_deleted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_volume_stays_unchanged_if_its_snapshot_has_no_namespace() {
     let env = environment("volumes_namespace").await;
-    env.apply(practice::definition(&format!("{SNAPSHOTS}/v1"), "VolumeSnapshot"));
+    enable_snapshots(&env);
     let mut volume = released_volume();
     volume["spec"]["claimRef"]["namespace"] = "gone".into();
     env.apply(volume);
@@ -143,7 +163,7 @@ async fn no_volume_counts_as_unused_while_petrel_may_not_watch_pods() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_that_is_stopped_during_the_deletion_does_not_advise_deleting_the_snapshot() {
     let env = environment("volumes_stopped").await;
-    env.apply(practice::definition(&format!("{SNAPSHOTS}/v1"), "VolumeSnapshot"));
+    enable_snapshots(&env);
     env.apply(released_volume());
     let card = env.ask("release-volumes pv/pv-1 --snapshot").await;
     assert_eq!(env.click("bob", "approve", &card).await, None);
@@ -161,7 +181,7 @@ async fn a_run_that_is_stopped_during_the_deletion_does_not_advise_deleting_the_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_claim_is_deleted_only_if_no_pod_uses_it() {
     let env = environment("volumes_claims").await;
-    env.apply(practice::definition(&format!("{SNAPSHOTS}/v1"), "VolumeSnapshot"));
+    enable_snapshots(&env);
     env.apply(pod());
     let spec = json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"],
         "storageClassName": "fast", "volumeMode": "Filesystem",
@@ -238,4 +258,52 @@ async fn cost_compares_what_a_pod_requests_with_what_it_needs() {
     let batch = rows.iter().find(|row| row[0] == "prod-eu/shop Pod/batch").expect("the pod");
     assert_eq!(batch[1..4], ["44 USD", "33 USD", "2 cores, 0 KiB"]);
     assert!(batch[4..6].iter().all(|cell| cell.starts_with("0.5 cores, ")), "{batch:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_saving_in_one_namespace_leads_to_a_command_for_its_disks_only() {
+    let env = environment("cost_namespace").await;
+    let mut foreign = released_volume();
+    (foreign["metadata"]["name"], foreign["spec"]["claimRef"]["namespace"]) = ("pv-2".into(), "bank".into());
+    env.apply(foreign);
+    env.apply(released_volume());
+    env.answer("ann", "volumes --orphaned", &["pv-1", "pv-2"]).await;
+    let cost = env.answer("ann", "cost -n shop", &["Save 10 USD"]).await;
+    let mut lines = cost.buttons.iter().filter_map(|button| button.line.as_deref());
+    let line = lines.find(|line| line.starts_with("volumes")).expect("a button");
+    let found = env.answer("ann", line, &["To delete them"]).await;
+    let commands: Vec<&str> = found.fields.iter().map(|field| field.value.as_str()).collect();
+    assert_eq!(commands, ["release-volumes pv/pv-1 -c prod-eu"]);
+
+    // This cluster has no kinds for snapshots.
+    let card = env.ask(commands[0]).await;
+    assert!(warnings(&card)[0].contains("shop/data (100Gi, pv-1) without a snapshot, because"), "{card:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_card_says_which_volumes_get_a_snapshot() {
+    let env = environment("volumes_mixed").await;
+    enable_snapshots(&env);
+    let mut other = released_volume();
+    (other["metadata"]["name"], other["spec"]["csi"]["driver"]) = ("pv-2".into(), "nfs.example.org".into());
+    other["spec"]["claimRef"]["namespace"] = "bank".into();
+    env.apply(other);
+    env.apply(released_volume());
+    let card = env.ask("release-volumes pv/pv-1,pv-2").await;
+    assert!(warnings(&card)[0].ends_with("shop/data (100Gi, pv-1) after a snapshot"), "{card:#?}");
+    assert!(warnings(&card)[1].contains("bank/data (100Gi, pv-2) without a snapshot"), "{card:#?}");
+    let refusal = format!("{:?}", env.reply("ann", "release-volumes pv/pv-1,pv-2 --snapshot").await);
+    assert!(refusal.contains("cannot get a snapshot"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn people_can_do_without_a_snapshot() {
+    let env = environment("volumes_no_snapshot").await;
+    enable_snapshots(&env);
+    env.apply(released_volume());
+    let card = env.ask("release-volumes pv/pv-1 --no-snapshot").await;
+    assert!(warnings(&card)[0].ends_with("without a snapshot, as requested"), "{card:#?}");
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    assert!(!storage(&env, true).await);
+    env.card("ops", "Succeeded").await;
 }

@@ -170,9 +170,9 @@ impl<'a> VariableScope<'a> {
                 Formula::Operation(left, operation, right) => {
                     let left = self.resolve(left).await?;
                     // Read nothing for the right side of `and` if the left side is false.
-                    let is_false =
-                        || left.fold(&|name| self.meaning(name)) == Ok(Formula::Value(false.into()));
-                    if *operation == FormulaOperation::And && is_false() {
+                    if *operation == FormulaOperation::And
+                        && left.fold(&|name| self.meaning(name)) == Ok(Formula::Value(false.into()))
+                    {
                         return Ok(left);
                     }
                     Formula::Operation(Box::new(left), *operation, Box::new(self.resolve(right).await?))
