@@ -3,7 +3,7 @@
 
 use super::{Answer, Copies, Environment, practice, serve};
 use axum::http::{HeaderMap, Method, StatusCode};
-use ledger::{RequestState, testing};
+use ledger::{RequestState, RunChoice, testing};
 use practice::Practice;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
@@ -301,4 +301,25 @@ async fn a_pod_that_names_the_disk_of_a_broker_is_not_rebuilt() {
     env.add_pod_with_claim("debug", "data-kafka-0");
     let refused = env.ask("cruise-control-rebuild-broker pod/debug").await.unwrap_err();
     assert!(refused.contains("Another pod uses this disk"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_retry_does_not_remove_a_broker_that_has_received_data() {
+    let (env, cruise_control) = environment("cc_skip", &["CompletedWithError"]).await;
+    let id = env.ask("cruise-control-remove-broker sts/kafka").await.unwrap();
+    env.fails_with(id, "CompletedWithError").await;
+    // The broker looks empty to the wait, but the cluster refuses to remove it at first.
+    let faults = env.practice.faults();
+    faults.spare_reads(true);
+    faults.fail_only("/statefulsets/kafka");
+    faults.fail_share(1.0, 422);
+    assert!(env.answer(id, RunChoice::Skip).await);
+    env.fails_with(id, "invalid").await;
+    env.practice.faults().clear();
+
+    cruise_control.lock().unwrap().on_last_broker = 1;
+    assert!(env.answer(id, RunChoice::Retry).await);
+    env.fails_with(id, "The broker still has partitions.").await;
+    assert!(!env.answer(id, RunChoice::Skip).await);
+    assert_eq!(env.get("StatefulSet", "kafka")["spec"]["replicas"], 3);
 }

@@ -3,7 +3,7 @@
 
 use super::{Answer, Copies, Environment, practice, serve};
 use axum::http::{HeaderMap, Method, StatusCode};
-use ledger::RequestState;
+use ledger::{RequestState, RunChoice, testing};
 use practice::Practice;
 use serde_json::{Map, Value, json};
 use std::{
@@ -26,6 +26,10 @@ struct Elasticsearch {
     refuses_to_flush_after: Option<usize>,
     /// Whether an index has no replicas.
     has_single_copy: bool,
+    /// The nodes that cannot become the master.
+    data_nodes: Vec<&'static str>,
+    /// Whether the cluster answers all calls with an error.
+    is_down: bool,
 }
 
 type Shared = Arc<Mutex<Elasticsearch>>;
@@ -35,6 +39,7 @@ impl Elasticsearch {
         let ok = |body: Value| (StatusCode::OK, HeaderMap::new(), body);
         let path = address.split('?').next().unwrap_or_default();
         match (method.as_str(), path) {
+            _ if self.is_down => (StatusCode::SERVICE_UNAVAILABLE, HeaderMap::new(), json!({"status": 503})),
             ("PUT", SETTINGS) => {
                 for (name, value) in body["persistent"].as_object().into_iter().flatten() {
                     self.changes.push((name.clone(), value.clone()));
@@ -56,7 +61,13 @@ impl Elasticsearch {
                 ok(json!({"cluster_name": "logs", "status": if is_complete { "green" } else { "yellow" },
                     "timed_out": false, "number_of_nodes": self.copies.pods.len(), "relocating_shards": 0}))
             }
-            ("GET", "/_cat/nodes") => ok(json!([{"name": "es-0"}, {"name": "audit-es-0"}])),
+            ("GET", "/_cat/nodes") => {
+                let node = |name: &str| {
+                    let roles = if self.data_nodes.contains(&name) { "di" } else { "cdfhilmrstw" };
+                    json!({"name": name, "node.role": roles})
+                };
+                ok(["es-0", "es-1", "es-2", "audit-es-0"].map(node).into())
+            }
             ("POST", "/_flush") if self.refuses_to_flush_after.is_some_and(|n| self.changes.len() > n) => {
                 let error = json!({"type": "cluster_block_exception", "reason": "blocked by: [FORBIDDEN/5/index read-only]"});
                 (StatusCode::FORBIDDEN, HeaderMap::new(), json!({"error": error, "status": 403}))
@@ -235,4 +246,66 @@ async fn only_the_own_disk_of_a_node_of_this_cluster_is_rebuilt() {
         let refused = env.ask(&format!("elasticsearch-rebuild-pod pod/{pod}")).await.unwrap_err();
         assert!(refused.contains(why), "{pod}: {refused}");
     }
+}
+
+#[tokio::test]
+async fn a_node_keeps_its_disk_unless_enough_other_masters_exist() {
+    let data_nodes = vec!["es-1", "es-2", "audit-es-0"];
+    let (env, _) = environment("es_master", Elasticsearch { data_nodes, ..Elasticsearch::default() }).await;
+    let refused = env.ask("elasticsearch-rebuild-pod pod/es-0").await.unwrap_err();
+    assert!(refused.contains("can become the master"), "{refused}");
+    env.succeeds("elasticsearch-rebuild-pod pod/es-1").await;
+}
+
+#[tokio::test]
+async fn each_retry_of_a_rebuild_checks_the_copies_again_and_nobody_can_skip_that() {
+    let (env, elasticsearch) = environment("es_retry", Elasticsearch::default()).await;
+    let before = env.uid("Pod", "es-1");
+    let faults = env.practice.faults();
+    faults.spare_reads(true);
+    faults.fail_only("/pods/es-1");
+    faults.fail_share(1.0, 422);
+    let id = env.ask("elasticsearch-rebuild-pod pod/es-1").await.unwrap();
+    env.fails_with(id, "invalid").await;
+    env.practice.faults().clear();
+
+    elasticsearch.lock().unwrap().has_single_copy = true;
+    assert!(env.answer(id, RunChoice::Retry).await);
+    env.fails_with(id, "Some indices have only one copy.").await;
+    assert!(!env.answer(id, RunChoice::Skip).await);
+
+    *elasticsearch.lock().unwrap() = Elasticsearch { is_down: true, ..Elasticsearch::default() };
+    assert!(env.answer(id, RunChoice::Retry).await);
+    env.fails_with(id, "cannot tell whether this step is safe").await;
+    assert_eq!(env.uid("Pod", "es-1"), before);
+
+    elasticsearch.lock().unwrap().is_down = false;
+    assert!(env.answer(id, RunChoice::Retry).await);
+    assert_eq!(env.end(id).await.0, RequestState::Succeeded);
+    assert_ne!(env.uid("Pod", "es-1"), before);
+}
+
+#[tokio::test]
+async fn a_node_of_eck_is_rebuilt_only_if_elasticsearch_confirms_its_copies() {
+    let single = Elasticsearch { has_single_copy: true, ..Elasticsearch::default() };
+    let (env, elasticsearch) = environment("es_eck", single).await;
+    let api = "elasticsearch.k8s.elastic.co/v1";
+    for definition in practice::definitions(practice::Product::Eck) {
+        env.practice.apply(definition);
+    }
+    env.practice.settled().await;
+    for name in ["logs", "other"] {
+        env.practice.apply(json!({"apiVersion": api, "kind": "Elasticsearch",
+            "metadata": {"name": name, "namespace": "default"},
+            "spec": {"version": "9.2.0", "nodeSets": [{"name": "hot", "count": 1}]}}));
+        let es = || env.practice.get(api, "Elasticsearch", Some("default"), name).unwrap();
+        testing::eventually("a green cluster", async || es()["status"]["health"] == "green").await;
+    }
+    let line = "elasticsearch-rebuild-node pod/logs-es-hot-0";
+    let refused = env.ask(line).await.unwrap_err();
+    assert!(refused.contains("Some indices have only one copy."), "{refused}");
+    elasticsearch.lock().unwrap().has_single_copy = false;
+    let refused = env.ask("elasticsearch-rebuild-node pod/other-es-hot-0").await.unwrap_err();
+    assert!(refused.contains("belongs to another cluster"), "{refused}");
+    env.succeeds(line).await;
 }

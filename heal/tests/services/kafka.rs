@@ -95,3 +95,15 @@ async fn a_broker_without_metrics_is_not_rebuilt() {
     let refused = env.ask("kafka-rebuild-broker pod/main-events-4").await.unwrap_err();
     assert!(refused.contains("no metrics of this broker"), "{refused}");
 }
+
+#[tokio::test]
+async fn a_controller_is_not_rebuilt_without_two_others() {
+    let env = environment("kafka_last_controller", "0").await;
+    let labels = json!({"strimzi.io/cluster": "main", "strimzi.io/controller-role": "true"});
+    env.practice.apply(json!({
+        "apiVersion": "v1", "kind": "Pod", "spec": {"containers": [{"name": "kafka", "image": "x:1"}]},
+        "metadata": {"name": "controller", "namespace": "default", "labels": labels},
+    }));
+    let refused = env.ask("kafka-rebuild-broker pod/controller").await.unwrap_err();
+    assert!(refused.contains("fewer than two other controllers"), "{refused}");
+}

@@ -11,7 +11,7 @@ mod nodes;
 use actions::{
     catalogue::action,
     cluster::{ClusterConfig, Clusters, install_tls},
-    gate::{Gate, SubmitOutcome},
+    gate::{Ballot, Gate, RunAnswer, SubmitOutcome},
     policy::{Policy, PolicyHandle},
     runner::{Runner, RunnerConfig},
 };
@@ -22,7 +22,10 @@ use axum::{
 };
 use heal::rules::RulesHandle;
 use jiff::Timestamp;
-use ledger::{Ask, Ledger, RequestId, RequestOrigin, RequestState, RequestView, Target, testing};
+use ledger::{
+    Ask, DecisionOutcome, Ledger, RequestId, RequestOrigin, RequestState, RequestView, RunChoice,
+    RunQuestion, Target, Verdict, testing,
+};
 use practice::{Practice, PracticeConfig};
 use prometheus_client::metrics::histogram::Histogram;
 use sandbox::Sandbox;
@@ -37,6 +40,11 @@ const POLICY: &str = r#"
 name = "ann"
 identities = ["console:ann"]
 
+[[person]]
+name = "bob"
+identities = ["console:bob"]
+groups = ["sre"]
+
 [[rule]]
 name = "node-9 stays"
 action = "*"
@@ -49,6 +57,12 @@ name = "kube-system stays"
 action = "*"
 when = 'target.namespace == "kube-system"'
 decide = "refuse"
+
+[[rule]]
+name = "a person approves the deletion of data"
+action = ["cruise-control-rebuild-broker", "elasticsearch-rebuild-node", "elasticsearch-rebuild-pod"]
+decide = "approve"
+from = ["sre"]
 
 [[rule]]
 name = "everything at once"
@@ -111,7 +125,7 @@ impl Environment {
         Environment { practice, ledger, gate, runner, _folder: folder }
     }
 
-    /// Submits a command, which must not contain `-n` and `-c`.
+    /// Submits a command, which must not contain `-n` and `-c`. Bob approves it if necessary.
     /// If Petrel cannot create a plan, returns the reason.
     async fn ask(&self, line: &str) -> Result<RequestId, String> {
         self.ask_in("default", line).await
@@ -146,9 +160,42 @@ impl Environment {
             ..testing::ask("")
         };
         match self.gate.submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer") {
+            SubmitOutcome::Request { request, .. } if request.state == RequestState::Awaiting => {
+                let ballot = Ballot {
+                    request: request.id,
+                    actor: "console:bob".parse().expect("an actor"),
+                    verdict: Verdict::Approve,
+                    digest: None,
+                    reason: None,
+                    typed: None,
+                    passkey_for: None,
+                };
+                self.gate.vote(&ballot, Timestamp::now()).await.expect("a vote");
+                Ok(request.id)
+            }
             SubmitOutcome::Request { request, .. } => Ok(request.id),
             other => Err(format!("{other:?}")),
         }
+    }
+
+    /// Waits until a step has failed for this reason, or the run has ended.
+    async fn fails_with(&self, id: RequestId, why: &str) -> RequestView {
+        let has_reason =
+            |view: &RequestView| view.asks().is_some_and(|asked| format!("{asked:?}").contains(why));
+        let view = self.until(id, |view| view.request.state.is_final() || has_reason(view)).await;
+        assert!(has_reason(&view), "the run has ended: {:?}", view.request.note);
+        view
+    }
+
+    /// Answers the run's current question as Bob. Returns whether Petrel has accepted the answer.
+    async fn answer(&self, id: RequestId, choice: RunChoice) -> bool {
+        let question = self.until(id, |_| true).await.asks().map(RunQuestion::digest);
+        let bob = "console:bob".parse().expect("an actor");
+        let answer = RunAnswer { why: Some("it is fine"), question, ..RunAnswer::new(id, &bob, choice) };
+        matches!(
+            self.gate.answer(answer, Timestamp::now()).await.expect("an outcome"),
+            DecisionOutcome::Accepted(_)
+        )
     }
 
     /// Waits until `look` returns true for the request, and returns the request.

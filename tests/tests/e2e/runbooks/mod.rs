@@ -63,12 +63,24 @@ impl Runbooks {
             let sample = json!({"metric": {}, "value": [jiff::Timestamp::now().as_second(), value]});
             Json(json!({"status": "success", "data": {"resultType": "vector", "result": [sample]}}))
         };
-        let prometheus = Server::start(Router::new().route("/api/v1/query", get(answer))).await;
+        // The same server answers as a healthy Elasticsearch with three masters.
+        let health =
+            json!({"cluster_name": "logs", "status": "green", "indices": {"a": {"number_of_replicas": 1}}});
+        let nodes = json!([0, 1, 2].map(|n| json!({"name": format!("logs-es-hot-{n}"), "node.role": "dm"})));
+        let routes = Router::new()
+            .route("/api/v1/query", get(answer))
+            .route("/_cluster/health", get(move || std::future::ready(Json(health.clone()))))
+            .route("/_cat/nodes", get(move || std::future::ready(Json(nodes.clone()))));
+        let prometheus = Server::start(routes).await;
         let prometheus = prometheus.expect("a server");
         let cluster = format!(
             "{}[[cluster.host]]\nuser = \"nobody\"\nprograms = [\"df\"]\npod = {{ namespace = \"{}\", image = \"debian:13\" }}\n",
             env.prometheus_cluster_config(&format!("http://{}", prometheus.address())),
             env.cluster.namespace
+        );
+        let cluster = format!(
+            "{cluster}[[cluster.endpoint]]\nname = \"elasticsearch\"\nurl = \"http://{}\"\nnamespaces = [\"*\"]\n",
+            prometheus.address()
         );
         let mut env = env.with_more_config(cluster).expect("a configuration");
         env.start().await.expect("a replica");
