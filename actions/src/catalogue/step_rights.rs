@@ -1,9 +1,9 @@
 //! Finds the rights that the steps of a plan need, and checks them in clusters with impersonation.
 //! Dry runs do not suffice there: some steps have none, and Petrel's own account makes the undo.
 
-use crate::cluster::{Cluster, ClusterError, Verb};
+use crate::cluster::{Cluster, ClusterError, Verb, holds_data};
 use futures::{StreamExt, stream};
-use ledger::{ObjectRef, Plan, Step, UndoWhen};
+use ledger::{ObjectRef, Plan, Step};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -95,16 +95,10 @@ pub(super) async fn check_steps(cluster: &Cluster, plan: &Plan) -> Result<(), Cl
     }
     let rights = plan.steps.iter().flat_map(Step::with_inner).filter_map(right_of);
     require(cluster, RightForObjects::group(rights)).await?;
-    let undo = plan.undo.iter().filter(|step| !is_never_deleted(plan, step));
+    let is_kept = |step: &Step| matches!(step, Step::Delete { object, .. } if holds_data(object));
+    let undo = plan.undo.iter().filter(|step| !is_kept(step));
     let own = plan.steps.iter().flat_map(own_rights).chain(undo.filter_map(right_of));
     require(&cluster.as_petrel(), RightForObjects::group(own)).await
-}
-
-/// Returns true if the runner always skips this undo step, because the deletion could lose data.
-pub(crate) fn is_never_deleted(plan: &Plan, undo: &Step) -> bool {
-    let Step::Delete { object, .. } = undo else { return false };
-    plan.flow.undo != UndoWhen::Always
-        && matches!(object.kind.as_str(), "Namespace" | "CustomResourceDefinition")
 }
 
 /// Returns the rights that Petrel's own account needs to check a step, to end its pause, or to
