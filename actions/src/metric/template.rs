@@ -53,20 +53,23 @@ pub(super) fn fill(template: &str, scope: MetricScope<'_>, window: Duration, lab
 
 /// Returns the built-in query for a metric.
 /// The queries need the metrics of kube-state-metrics and cAdvisor, and `http_requests_total`.
+///
+/// A container often has several series. VictoriaMetrics scrapes it from two paths of the kubelet,
+/// and Prometheus from each Service of the kubelet. So `max` picks one series before each `sum`.
 pub(super) fn usual(metric: &str, kind: &str) -> Option<&'static str> {
     Some(match (metric, kind) {
         ("cpu", CLUSTER) => {
-            r#"sum(rate(container_cpu_usage_seconds_total{$labels container!="",container!="POD"}[$window]))"#
+            r#"sum(max by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{$labels container!="",container!="POD"}[$window])))"#
         }
         ("memory", CLUSTER) => {
-            r#"sum(container_memory_working_set_bytes{$labels container!="",container!="POD"})"#
+            r#"sum(max by (namespace, pod, container) (container_memory_working_set_bytes{$labels container!="",container!="POD"}))"#
         }
         (_, CLUSTER) => return None,
         ("cpu", _) => {
-            r#"sum(rate(container_cpu_usage_seconds_total{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"}[$window]))"#
+            r#"sum(max by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"}[$window])))"#
         }
         ("memory", _) => {
-            r#"sum(container_memory_working_set_bytes{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"})"#
+            r#"sum(max by (namespace, pod, container) (container_memory_working_set_bytes{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"}))"#
         }
         ("qps", _) => {
             r#"sum(rate(http_requests_total{$labels namespace="$namespace",pod=~"$pods"}[$window]))"#
@@ -84,7 +87,9 @@ pub(super) fn usual(metric: &str, kind: &str) -> Option<&'static str> {
         ("replicas", "DaemonSet") => {
             r#"max(kube_daemonset_status_desired_number_scheduled{$labels namespace="$namespace",daemonset="$name"})"#
         }
-        ("replicas", _) => r#"count(kube_pod_info{$labels namespace="$namespace",pod=~"$pods"})"#,
+        ("replicas", _) => {
+            r#"count(max by (pod) (kube_pod_info{$labels namespace="$namespace",pod=~"$pods"}))"#
+        }
         ("ready", "Deployment") => {
             r#"max(kube_deployment_status_replicas_available{$labels namespace="$namespace",deployment="$name"})"#
         }
@@ -92,16 +97,16 @@ pub(super) fn usual(metric: &str, kind: &str) -> Option<&'static str> {
             r#"max(kube_statefulset_status_replicas_ready{$labels namespace="$namespace",statefulset="$name"})"#
         }
         ("cpu-requests", _) => {
-            r#"sum(kube_pod_container_resource_requests{$labels namespace="$namespace",pod=~"$pods",resource="cpu"})"#
+            r#"sum(max by (namespace, pod, container) (kube_pod_container_resource_requests{$labels namespace="$namespace",pod=~"$pods",resource="cpu"}))"#
         }
         ("cpu-limits", _) => {
-            r#"sum(kube_pod_container_resource_limits{$labels namespace="$namespace",pod=~"$pods",resource="cpu"})"#
+            r#"sum(max by (namespace, pod, container) (kube_pod_container_resource_limits{$labels namespace="$namespace",pod=~"$pods",resource="cpu"}))"#
         }
         ("memory-requests", _) => {
-            r#"sum(kube_pod_container_resource_requests{$labels namespace="$namespace",pod=~"$pods",resource="memory"})"#
+            r#"sum(max by (namespace, pod, container) (kube_pod_container_resource_requests{$labels namespace="$namespace",pod=~"$pods",resource="memory"}))"#
         }
         ("memory-limits", _) => {
-            r#"sum(kube_pod_container_resource_limits{$labels namespace="$namespace",pod=~"$pods",resource="memory"})"#
+            r#"sum(max by (namespace, pod, container) (kube_pod_container_resource_limits{$labels namespace="$namespace",pod=~"$pods",resource="memory"}))"#
         }
         _ => return None,
     })

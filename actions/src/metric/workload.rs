@@ -42,13 +42,13 @@ impl Prometheus {
 
     /// Returns a query for the `cpu` or `memory` usage of each container.
     /// The result has one series per pod and container.
-    pub(crate) fn each_container(&self, resource: &str, scope: MetricScope<'_>, step: Duration) -> String {
+    pub fn each_container(&self, resource: &str, scope: MetricScope<'_>, step: Duration) -> String {
         let template = match resource {
             "memory" => {
                 r#"max by (pod, container) (max_over_time(container_memory_working_set_bytes{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"}[$window]))"#
             }
             _ => {
-                r#"sum by (pod, container) (rate(container_cpu_usage_seconds_total{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"}[$window]))"#
+                r#"max by (pod, container) (rate(container_cpu_usage_seconds_total{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"}[$window]))"#
             }
         };
         self.query(template, scope, step)
@@ -64,7 +64,7 @@ impl Prometheus {
             Resource::Cpu => format!("rate(container_cpu_usage_seconds_total{containers}[10m])"),
             Resource::Memory => format!("container_memory_working_set_bytes{containers}"),
         };
-        let week = format!("sum by (namespace, pod) ({used})[7d:1h]");
+        let week = format!("sum by (namespace, pod) (max by (namespace, pod, container) ({used}))[7d:1h]");
         [format!("avg_over_time({week})"), format!("{MARGIN} * quantile_over_time({share}, {week})")]
     }
 
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn one_query_measures_all_pods_of_a_cluster() {
         let queries = prometheus("labels = { cluster = \"lab\" }").each_pod(Resource::Memory);
-        let week = r#"sum by (namespace, pod) (container_memory_working_set_bytes{cluster="lab", container!="",container!="POD"})[7d:1h]"#;
+        let week = r#"sum by (namespace, pod) (max by (namespace, pod, container) (container_memory_working_set_bytes{cluster="lab", container!="",container!="POD"}))[7d:1h]"#;
         let forecast = format!("1.15 * quantile_over_time(0.95, {week})");
         assert_eq!(queries, [format!("avg_over_time({week})"), forecast]);
     }

@@ -187,7 +187,8 @@ async fn past(
     let read = |resource: &str| {
         // kube-state-metrics also reports the requests of pods that have ended.
         let query = format!(
-            "sum by (node) (kube_pod_container_resource_requests{{{labels}resource=\"{resource}\",node!=\"\"}} \
+            "sum by (node) (max by (node, namespace, pod, container) \
+             (kube_pod_container_resource_requests{{{labels}resource=\"{resource}\",node!=\"\"}}) \
              unless on (namespace, pod) kube_pod_status_phase{{{labels}phase=~\"Succeeded|Failed\"}} == 1)",
             labels = prometheus.labels()
         );

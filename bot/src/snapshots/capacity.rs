@@ -45,7 +45,9 @@ pub async fn read(cluster: &Cluster) -> CapacityForecast {
 async fn volumes(cluster: &Cluster, now: Timestamp) -> Option<Vec<ExpectedShortage>> {
     let Ok(prometheus) = cluster.prometheus() else { return Some(Vec::new()) };
     let free = format!("kubelet_volume_stats_available_bytes{{{}}}", prometheus.labels());
-    let query = format!("{free} / -(deriv({free}[1d]) < 0) / 86400 < {DAYS}");
+    // A kubelet with several Services reports each volume several times.
+    let days = format!("{free} / -(deriv({free}[1d]) < 0) / 86400");
+    let query = format!("min by (namespace, persistentvolumeclaim) ({days}) < {DAYS}");
     let found = prometheus.instant(&query, now).await.ok()?;
     let volume = |sample: actions::metric::Sample| {
         let label = |name| sample.labels.get(name).cloned();

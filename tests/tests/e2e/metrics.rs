@@ -110,6 +110,79 @@ async fn a_forecast_in_chat_has_its_numbers_its_reasons_and_its_picture() {
     .await;
 }
 
+/// Returns three hours of two pods, each with a container of 0.5 cores and 100 bytes and a sidecar
+/// of 0.25 cores and 10 bytes. Every container is scraped three times: from cAdvisor, from the
+/// kubelet's `/metrics/resource`, and through a leftover Service. kube-state-metrics has two pods.
+fn scraped_several_times(now: i64) -> String {
+    let kubelets = [
+        r#"service="kubelet",metrics_path="/metrics/cadvisor",id="/kubepods/a",image="shop""#,
+        r#"service="kubelet",metrics_path="/metrics/resource""#,
+        r#"service="old-kubelet",metrics_path="/metrics/cadvisor",id="/kubepods/a",image="shop""#,
+    ];
+    let mut text = String::new();
+    let mut series = |name: &str, labels: String, first: f64, per_second: f64| {
+        for passed in (0..=3 * 3600).step_by(60) {
+            let (value, at) = (first + per_second * passed as f64, now - 3 * 3600 + passed);
+            let _ = writeln!(text, "{name}{{namespace=\"shop\",{labels}}} {value} {at}");
+        }
+    };
+    for pod in ["db-0", "db-1"] {
+        for (container, cores, bytes) in [("app", 0.5, 100.0), ("proxy", 0.25, 10.0)] {
+            let labels = |more: &str| format!(r#"pod="{pod}",container="{container}",{more}"#);
+            for kubelet in kubelets {
+                series("container_cpu_usage_seconds_total", labels(kubelet), 0.0, cores);
+                series("container_memory_working_set_bytes", labels(kubelet), bytes, 0.0);
+            }
+            for (instance, kind) in [("a", "requests"), ("b", "requests"), ("a", "limits"), ("b", "limits")] {
+                for (resource, value) in [("cpu", cores), ("memory", bytes)] {
+                    let labels = labels(&format!(r#"instance="{instance}",resource="{resource}""#));
+                    series(&format!("kube_pod_container_resource_{kind}"), labels, value, 0.0);
+                }
+            }
+        }
+    }
+    text
+}
+
+#[tokio::test]
+async fn a_container_that_is_scraped_several_times_counts_once() {
+    use actions::metric::{CLUSTER, MetricScope};
+    use forecast::capacity::rightsize::Resource;
+    if !Prometheus::is_installed() {
+        return eprintln!("skipped: prometheus and promtool are not installed (./dev test installs them)");
+    }
+    actions::cluster::install_tls();
+    let now = jiff::Timestamp::now();
+    let server = Prometheus::with_past(&scraped_several_times(now.as_second())).await.expect("a prometheus");
+    let config = serde_json::from_value(serde_json::json!({"url": server.url})).expect("a configuration");
+    let prometheus = actions::metric::Prometheus::new("measured", config);
+    let step = std::time::Duration::from_secs(60);
+    let scope = |kind| MetricScope { kind, namespace: "shop", name: "db" };
+    let total = |metric, kind| prometheus.metric(metric, scope(kind), step).expect("a query").promql;
+    let mut queries = vec![
+        (total("cpu", CLUSTER), vec![1.5]),
+        (total("memory", CLUSTER), vec![220.0]),
+        (prometheus.each_container("cpu", scope("StatefulSet"), step), vec![0.25, 0.25, 0.5, 0.5]),
+        (prometheus.each_container("memory", scope("StatefulSet"), step), vec![10.0, 10.0, 100.0, 100.0]),
+        (prometheus.each_pod(Resource::Memory)[0].clone(), vec![110.0, 110.0]),
+    ];
+    queries.extend(["cpu", "cpu-requests", "cpu-limits"].map(|name| (total(name, "StatefulSet"), vec![1.5])));
+    let memory = ["memory", "memory-requests", "memory-limits"];
+    queries.extend(memory.map(|name| (total(name, "StatefulSet"), vec![220.0])));
+    let values = async |query: &str| {
+        let samples = prometheus.instant(query, now).await.expect("an answer").data;
+        let mut found: Vec<f64> = samples.iter().map(|one| (one.value * 100.0).round() / 100.0).collect();
+        found.sort_by(f64::total_cmp);
+        found
+    };
+    for (query, expected) in queries {
+        assert_eq!(values(&query).await, expected, "{query}");
+    }
+    // The first hourly rate can cover only a part of its window, which lowers the average.
+    let average = values(&prometheus.each_pod(Resource::Cpu)[0]).await;
+    assert!(average.len() == 2 && average.iter().all(|cores| (0.5..=0.75).contains(cores)), "{average:?}");
+}
+
 /// Writes the certificates for `[[external_metrics]]` into a folder. Returns what a cluster's API
 /// server needs to call Petrel: its client certificate, and the certificate authority to trust.
 fn certificates(folder: &Path) -> (reqwest::Identity, reqwest::Certificate) {
