@@ -44,3 +44,4 @@ pub(super) type Answer = Result<(u16, Value), No>;
 pub(super) fn ok(body: Value) -> Answer {
     Ok((200, body))
 }
+pub(super) const NOT_FOR_TEXT: No = No::Code(400, 50008, "Cannot send messages in a non-text channel");

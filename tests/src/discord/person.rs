@@ -38,6 +38,7 @@ impl Discord {
             name: name.to_string(),
             recipient: None,
             parent: None,
+            is_forum: false,
             permissions,
             messages: Default::default(),
         };
@@ -50,6 +51,13 @@ impl Discord {
         let permissions = self.lock().channels[channel].permissions;
         let id = self.add_channel(name, permissions);
         self.lock().channels.get_mut(&id).expect("the thread").parent = Some(channel.to_string());
+        id
+    }
+
+    /// Adds a forum channel with these permissions for the bot. Returns the id.
+    pub fn add_forum(&self, name: &str, permissions: u64) -> String {
+        let id = self.add_channel(name, permissions);
+        self.lock().channels.get_mut(&id).expect("the forum").is_forum = true;
         id
     }
 
@@ -131,28 +139,38 @@ impl Discord {
 
     /// Uses a slash command. `options` has the format of `data.options` in an interaction.
     pub async fn command(&self, user: &str, channel: &str, name: &str, options: Value) -> Outcome {
-        self.interact(2, user, channel, None, self.command_data(name, options)).await
+        self.interact(2, user, channel, None, self.command_data(channel, name, options)).await
     }
 
     /// Returns the completions for the option that has the field `focused`.
     pub async fn complete(&self, user: &str, channel: &str, name: &str, options: Value) -> Vec<Value> {
-        let outcome = self.interact(4, user, channel, None, self.command_data(name, options)).await;
+        let outcome = self.interact(4, user, channel, None, self.command_data(channel, name, options)).await;
         let state = self.lock();
         let choices = state.interactions.get(&outcome.token).and_then(|one| one.choices.clone());
         choices.and_then(|choices| choices.as_array().cloned()).unwrap_or_default()
     }
 
-    fn command_data(&self, name: &str, options: Value) -> Value {
-        let state = self.lock();
-        let known =
-            state.guild_commands.iter().chain(&state.commands).find(|command| command["name"] == name);
-        let command = known.unwrap_or_else(|| panic!("no command /{name} is registered"));
+    fn command_data(&self, channel: &str, name: &str, options: Value) -> Value {
+        let known = self.commands_in(channel).into_iter().find(|command| command["name"] == name);
+        let command = known.unwrap_or_else(|| panic!("there is no command /{name} in {channel}"));
         json!({"id": command["id"], "name": name, "type": 1, "options": options})
     }
 
-    pub fn commands(&self) -> Vec<Value> {
+    /// Returns the commands that Discord offers in a channel. The commands of a guild do not exist
+    /// in direct messages, and a global command exists only in its `contexts`.
+    pub fn commands_in(&self, channel: &str) -> Vec<Value> {
         let state = self.lock();
-        state.commands.iter().chain(&state.guild_commands).cloned().collect()
+        let is_direct = state.channels[channel].recipient.is_some();
+        let context = json!(u8::from(is_direct));
+        let fits = |command: &&Value| command["contexts"].as_array().is_none_or(|all| all.contains(&context));
+        let of_guild = state.guild_commands.iter().filter(|_| !is_direct);
+        of_guild.chain(state.commands.iter().filter(fits)).cloned().collect()
+    }
+
+    /// Returns true if there are both global commands and commands of the guild.
+    pub fn has_commands(&self) -> bool {
+        let state = self.lock();
+        !state.commands.is_empty() && !state.guild_commands.is_empty()
     }
 
     /// Clicks the button with this label. The button may belong to an earlier version of the

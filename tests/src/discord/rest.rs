@@ -1,8 +1,8 @@
 //! Simulates version 10 of Discord's REST API. Paths, errors and limits come from its reference.
 
 use super::error::{
-    Answer, MISSING_ACCESS, MISSING_PERMISSIONS, NOT_FOUND, NOT_MINE, NOT_TO_THEM, No, UNAUTHORIZED,
-    UNKNOWN_CHANNEL, UNKNOWN_MESSAGE, ok,
+    Answer, MISSING_ACCESS, MISSING_PERMISSIONS, NOT_FOR_TEXT, NOT_FOUND, NOT_MINE, NOT_TO_THEM, No,
+    UNAUTHORIZED, UNKNOWN_CHANNEL, UNKNOWN_MESSAGE, ok,
 };
 use super::limit::Paced;
 use super::state::{APP, GUILD, Message, State, TOKEN, permission};
@@ -229,6 +229,9 @@ impl Discord {
 
     fn create(&self, state: &mut State, call: &Request, channel: &str) -> Answer {
         let place = &state.channels[channel];
+        if place.is_forum {
+            return Err(NOT_FOR_TEXT);
+        }
         let may_attach = call.files.is_empty() || place.permissions & permission::ATTACH != 0;
         if place.permissions & permission::SEND == 0 || !may_attach {
             return Err(MISSING_PERMISSIONS);

@@ -45,6 +45,8 @@ pub struct Channel {
     pub recipient: Option<String>,
     /// The channel that contains this one, if it is a thread.
     pub parent: Option<String>,
+    /// A forum contains only threads, and takes no messages itself.
+    pub is_forum: bool,
     /// The bot's permissions in this channel.
     pub permissions: u64,
     pub messages: BTreeMap<u64, Message>,
@@ -175,6 +177,7 @@ impl State {
             name: String::new(),
             recipient: Some(user.to_string()),
             parent: None,
+            is_forum: false,
             permissions: permission::ENOUGH,
             messages: BTreeMap::new(),
         };
@@ -245,10 +248,15 @@ impl State {
 
     pub fn channel_json(&self, id: &str) -> Value {
         let channel = &self.channels[id];
+        let kind = match (&channel.parent, channel.is_forum) {
+            (Some(_), _) => 11,
+            (None, true) => 15,
+            (None, false) => 0,
+        };
         match &channel.recipient {
             Some(recipient) => json!({"id": id, "type": 1, "recipients": [self.user_json(recipient)]}),
             None => json!({
-                "id": id, "type": if channel.parent.is_some() { 11 } else { 0 }, "guild_id": GUILD,
+                "id": id, "type": kind, "guild_id": GUILD,
                 "name": channel.name, "parent_id": channel.parent,
                 "permission_overwrites": [{"id": APP, "type": 1, "allow": channel.permissions.to_string(), "deny": "0"}],
             }),

@@ -50,7 +50,7 @@ impl Chats {
             Some((_, EventTransport::Http)) | None => true,
         };
         let discord_is_ready = match &self.discord {
-            Some((discord, _)) => discord.connections() > 0 && !discord.commands().is_empty(),
+            Some((discord, _)) => discord.connections() > 0 && discord.has_commands(),
             None => true,
         };
         slack_is_ready && discord_is_ready

@@ -159,15 +159,27 @@ impl Slack {
 
     /// Types `@petrel text` in a channel.
     pub async fn mention(&self, user: &str, channel: &str, text: &str) -> Outcome {
-        self.write(user, channel, "app_mention", &format!("<@{BOT}> {}", typed(text))).await
+        self.write(user, channel, "app_mention", &format!("<@{BOT}> {}", typed(text)), None).await
+    }
+
+    /// Types `@petrel text` in the thread of a message, with "Also send to channel".
+    pub async fn broadcast(&self, user: &str, channel: &str, thread: &str, text: &str) -> Outcome {
+        self.write(user, channel, "app_mention", &format!("<@{BOT}> {}", typed(text)), Some(thread)).await
     }
 
     pub async fn direct(&self, user: &str, text: &str) -> Outcome {
         let channel = self.direct_channel(user);
-        self.write(user, &channel, "message", &typed(text)).await
+        self.write(user, &channel, "message", &typed(text), None).await
     }
 
-    async fn write(&self, user: &str, channel: &str, kind: &str, text: &str) -> Outcome {
+    async fn write(
+        &self,
+        user: &str,
+        channel: &str,
+        kind: &str,
+        text: &str,
+        broadcast_from: Option<&str>,
+    ) -> Outcome {
         let content = Content { text: text.to_string(), ..Content::default() };
         let ts = self.lock().post(channel, user, None, content);
         let mut event = json!({
@@ -178,6 +190,10 @@ impl Slack {
         });
         if kind == "message" {
             event["channel_type"] = json!("im");
+        }
+        if let Some(thread) = broadcast_from {
+            event["subtype"] = json!("thread_broadcast");
+            event["thread_ts"] = json!(thread);
         }
         self.event(event).await
     }

@@ -1,7 +1,8 @@
 //! Checks the Discord settings for `petrel check`: the token, the application, the guilds and the
 //! channels.
 
-use super::{api::DiscordApi, command, rest::Failed};
+use super::command::{self, RegistrationScope};
+use super::{api::DiscordApi, rest::Failed};
 use crate::config::Config;
 use crate::config::discord::{DIRECT, DiscordConfig};
 use crate::interfaces::check::CheckLine;
@@ -168,8 +169,12 @@ async fn in_guild(api: &DiscordApi, guild: &str, invite: &str, found: &mut Vec<C
 
 async fn commands(api: &DiscordApi, guilds: &[String], invite: &str, found: &mut Vec<CheckLine>) {
     for scope in command::scopes(guilds) {
-        let what = scope.map_or("discord commands".into(), |guild| format!("discord commands in {guild}"));
-        match api.commands(scope).await {
+        let what = match scope {
+            RegistrationScope::Guild(guild) => format!("discord commands in {guild}"),
+            RegistrationScope::DirectMessages => "discord commands in direct messages".into(),
+            RegistrationScope::Everywhere => "discord commands".into(),
+        };
+        match api.commands(scope.guild()).await {
             Ok(there) if command::is_same(&there, &command::definition(scope)) => {
                 found.push(CheckLine::good(&what, "/petrel is registered".into()))
             }
@@ -213,6 +218,14 @@ async fn in_channel(api: &DiscordApi, bot: &Value, guild: &str, channel: &str, f
             "check the guild id and the channel id",
         ));
     }
+    if let Some(kind) = kind_without_messages(&described) {
+        let why = format!("#{name} is a {kind}, which takes no messages");
+        return found.push(CheckLine::bad(
+            &what,
+            why,
+            "use the id of a text channel, a thread or a forum's post",
+        ));
+    }
     let (roles, member) = (
         api.read("describe the roles", format!("guilds/{guild}/roles")).await,
         api.read(
@@ -239,6 +252,18 @@ async fn in_channel(api: &DiscordApi, bot: &Value, guild: &str, channel: &str, f
             format!("in #{name} the bot lacks: {}", missing.join(", ")),
             "grant these permissions to the bot's role in the channel",
         ));
+    }
+}
+
+/// Names the type of a channel that contains only threads or other channels:
+/// <https://docs.discord.com/developers/resources/channel#channel-object-channel-types>.
+fn kind_without_messages(channel: &Value) -> Option<&'static str> {
+    match channel["type"].as_u64()? {
+        4 => Some("category"),
+        14 => Some("directory"),
+        15 => Some("forum"),
+        16 => Some("media channel"),
+        _ => None,
     }
 }
 

@@ -16,8 +16,28 @@ use serenity::builder::{CreateCommand, CreateCommandOption};
 
 const NAME: &str = "petrel";
 
-/// Returns the definition for a guild, or the global one.
-pub fn definition(guild: Option<&str>) -> Value {
+/// Where a registration makes `/petrel` available.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RegistrationScope<'a> {
+    Guild(&'a str),
+    /// A global command for direct messages, where the commands of guilds do not exist. It is not
+    /// available in guilds, which would otherwise list `/petrel` twice.
+    DirectMessages,
+    /// A global command for all guilds and for direct messages.
+    Everywhere,
+}
+
+impl<'a> RegistrationScope<'a> {
+    /// Returns the guild in which Petrel registers the command, or `None` for a global command.
+    pub fn guild(self) -> Option<&'a str> {
+        match self {
+            RegistrationScope::Guild(guild) => Some(guild),
+            RegistrationScope::DirectMessages | RegistrationScope::Everywhere => None,
+        }
+    }
+}
+
+pub fn definition(scope: RegistrationScope<'_>) -> Value {
     let option = |name: &str, description: &str| {
         CreateCommandOption::new(CommandOptionType::String, name, description)
     };
@@ -39,12 +59,15 @@ pub fn definition(guild: Option<&str>) -> Value {
         .kind(CommandType::ChatInput)
         .description("Ask for a change, look at a cluster, or decide on a request")
         .set_options(options);
-    if guild.is_none() {
+    let contexts = match scope {
+        RegistrationScope::Guild(_) => None,
+        RegistrationScope::DirectMessages => Some(vec![InteractionContext::BotDm]),
+        RegistrationScope::Everywhere => Some(vec![InteractionContext::Guild, InteractionContext::BotDm]),
+    };
+    if let Some(contexts) = contexts {
         // Allow installation only in guilds. If people installed Petrel for their own accounts,
         // everybody in their private conversations would see its answers.
-        command = command
-            .add_integration_type(InstallationContext::Guild)
-            .contexts(vec![InteractionContext::Guild, InteractionContext::BotDm]);
+        command = command.add_integration_type(InstallationContext::Guild).contexts(contexts);
     }
     json!([strip_defaults(json!(command))])
 }
@@ -75,18 +98,22 @@ pub fn line(options: &FilledOptions) -> String {
     words.join(" ")
 }
 
-/// Returns the guilds that get `/petrel`. `None` stands for the global registration.
-pub fn scopes(guilds: &[String]) -> Vec<Option<&str>> {
+/// Returns the registrations that `/petrel` needs with these configured guilds.
+pub fn scopes(guilds: &[String]) -> Vec<RegistrationScope<'_>> {
     match guilds {
-        [] => vec![None],
-        guilds => guilds.iter().map(|guild| Some(guild.as_str())).collect(),
+        [] => vec![RegistrationScope::Everywhere],
+        guilds => guilds
+            .iter()
+            .map(|guild| RegistrationScope::Guild(guild))
+            .chain([RegistrationScope::DirectMessages])
+            .collect(),
     }
 }
 
 /// Registers `/petrel` in one of the [`scopes`] if its definition differs there, and returns
 /// whether it did. Several replicas can do this at the same time.
-pub async fn register(api: &DiscordApi, guild: Option<&str>) -> Result<bool, Failed> {
-    let wanted = definition(guild);
+pub async fn register(api: &DiscordApi, scope: RegistrationScope<'_>) -> Result<bool, Failed> {
+    let (wanted, guild) = (definition(scope), scope.guild());
     match api.commands(guild).await {
         Ok(registered) if is_same(&registered, &wanted) => Ok(false),
         Err(failed) if !(failed.is_status(404) || failed.is_status(405)) => Err(failed),
@@ -175,7 +202,7 @@ mod tests {
 
     #[test]
     fn the_definition_is_within_discords_limits() {
-        let definition = definition(Some("1"));
+        let definition = definition(RegistrationScope::Guild("1"));
         let command = &definition[0];
         let options = command["options"].as_array().unwrap();
         let fits = |value: &Value| {
@@ -195,15 +222,18 @@ mod tests {
 
     #[test]
     fn nobody_can_use_the_command_in_a_conversation_with_other_people() {
-        let global = definition(None);
+        let global = definition(RegistrationScope::Everywhere);
         let found = (&global[0]["integration_types"], &global[0]["contexts"]);
         assert_eq!(found, (&json!([0]), &json!([0, 1])), "for servers and the bot's direct messages only");
-        assert!(!is_same(definition(Some("1")).as_array().unwrap(), &global), "an older version is replaced");
+        assert!(
+            !is_same(definition(RegistrationScope::Guild("1")).as_array().unwrap(), &global),
+            "an older version is replaced"
+        );
     }
 
     #[test]
     fn fields_that_discord_adds_do_not_count_as_a_difference() {
-        let wanted = definition(None);
+        let wanted = definition(RegistrationScope::Everywhere);
         let mut there = wanted.as_array().unwrap().clone();
         there[0]["id"] = "1".into();
         there[0]["version"] = "2".into();

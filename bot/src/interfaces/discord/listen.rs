@@ -155,17 +155,18 @@ async fn hold(discord: &Discord, lease: &Lease) {
 pub async fn register(discord: Arc<Discord>) {
     let guilds = discord.app.config.discord.as_ref().map(|config| config.guilds.clone()).unwrap_or_default();
     let mut attempts = Vec::new();
-    for guild in command::scopes(&guilds) {
-        attempts.push(register_in(&discord, guild));
+    for scope in command::scopes(&guilds) {
+        attempts.push(register_in(&discord, scope));
     }
     join_all(attempts).await;
 }
 
 /// Retries until the registration succeeds, or Petrel stops.
-async fn register_in(discord: &Discord, guild: Option<&str>) {
+async fn register_in(discord: &Discord, scope: command::RegistrationScope<'_>) {
+    let guild = scope.guild();
     let mut delay = Duration::from_secs(5);
     loop {
-        match command::register(&discord.api, guild).await {
+        match command::register(&discord.api, scope).await {
             Ok(changed) => return tracing::info!(changed, guild, "/petrel is registered with Discord"),
             Err(error) => {
                 tracing::warn!(%error, guild, retry_in_s = delay.as_secs(), "cannot register /petrel with Discord")

@@ -75,7 +75,8 @@ pub fn event(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
     let channel = message.channel.as_ref().and_then(Value::as_str).unwrap_or_default();
     let is_direct = message.channel_type.as_deref().map_or(channel.starts_with('D'), |kind| kind == "im");
     let is_mention = message.kind == "app_mention";
-    let is_said = message.subtype.as_deref().is_none_or(|subtype| subtype == "file_share");
+    // A reply in a thread with "Also send to channel" is a `thread_broadcast`.
+    let is_said = matches!(message.subtype.as_deref(), None | Some("file_share" | "thread_broadcast"));
     let is_new = message.edited.is_none();
     let is_command = is_said && is_new && (is_mention || message.kind == "message" && is_direct);
     if !is_command {

@@ -69,6 +69,21 @@ async fn petrel_check_says_what_is_missing_and_how_to_fix_it() {
     assert_unreachable_platforms_are_named(&env).await;
 }
 
+#[tokio::test]
+async fn petrel_check_refuses_a_forum_as_a_room_but_accepts_its_posts() {
+    let env = Environment::without_replicas(over_connections()).await.expect("an environment");
+    let forum = env.discord().add_forum("help", permission::ENOUGH);
+    let post = env.discord().add_thread("outage", &forum);
+    let room = |channel: &str| format!("room discord:{}:{channel}", discord::GUILD);
+    edit_config(&env, |config| {
+        let table = |channel: &str| format!("[[room]]\nid = 'discord:{}:{channel}'\n", discord::GUILD);
+        format!("{config}\n{}{}", table(&forum), table(&post))
+    });
+    let output = env.check().await;
+    assert!(output.contains(&format!("ERROR {}: #help is a forum", room(&forum))), "{output}");
+    assert!(output.contains(&format!("ok    {}", room(&post))), "{output}");
+}
+
 /// The bot is not in guild 9. That must not prevent `/petrel` in the next guild.
 async fn start_with_a_foreign_guild(env: &mut Environment) {
     let correct_config = edit_config(env, |config| config.replace("guilds = [", r#"guilds = ["9", "#));

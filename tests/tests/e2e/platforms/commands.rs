@@ -111,3 +111,29 @@ async fn completions(env: &Environment, who: &str, option: &str, typed: &str) ->
     let choices = env.discord().complete(&user, &ops, "petrel", Value::Array(options)).await;
     choices.iter().filter_map(|choice| choice["value"].as_str().map(String::from)).collect()
 }
+
+#[tokio::test]
+async fn a_mention_that_is_also_sent_to_the_channel_is_a_command() {
+    let env = start_environment(over_connections()).await;
+    let (ann, ops) = (slack::account("ann"), slack::channel_id("ops"));
+    env.slack().broadcast(&ann, &ops, "1700000000.000100", "whoami").await;
+    wait::until_true("the answer", || {
+        env.slack().seen_by(&ann, &ops).iter().any(|seen| seen.content.read().contains("You are ann"))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn discord_offers_the_slash_command_once_in_channels_and_in_direct_messages() {
+    let env = start_environment(over_connections()).await;
+    let (discord, ann) = (env.discord(), discord::account("ann"));
+    let direct = discord.direct_channel(&ann);
+    for channel in [&discord::channel_id("ops"), &direct] {
+        assert_eq!(discord.commands_in(channel).len(), 1, "in {channel}");
+    }
+    discord.command(&ann, &direct, "petrel", json!([text_option("command", "whoami")])).await;
+    wait::until_true("the answer", || {
+        discord.seen_by(&ann, &direct).iter().any(|seen| seen.content.read().contains("You are ann"))
+    })
+    .await;
+}

@@ -35,7 +35,7 @@ async fn after_a_kill_discords_session_is_resumed_and_missed_commands_run_once()
 
     let calls = env.discord().calls();
     let registrations = calls.iter().filter(|call| call.name.starts_with("PUT /applications"));
-    assert_eq!(registrations.count(), 1, "all replicas together registered the commands once");
+    assert_eq!(registrations.count(), 2, "once for the guild, and once for direct messages");
 }
 
 #[tokio::test]
