@@ -291,8 +291,16 @@ async fn separate_words_need_no_quotes_and_help_returns_a_card() {
 async fn an_unreachable_cluster_is_named() {
     let env = Environment::new("api_dead").await;
     let (status, problem) = env.ask("restart deploy/checkout -n shop -c prod-eu --why test").await;
-    assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
+    assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{problem}");
     assert!(problem["title"].as_str().unwrap().contains("prod-eu"), "{problem}");
+    for line in [
+        "logs deploy/checkout -n shop -c prod-eu",
+        "inspect prod-eu",
+        "apply shop -n shop -c prod-eu --why test\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}",
+    ] {
+        let (status, problem) = env.ask(line).await;
+        assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{line}: {problem}");
+    }
     let (status, clusters) = env.get("/api/v1/clusters").await;
     assert_eq!(status, StatusCode::OK);
     assert!(clusters[0]["trouble"].is_string(), "{clusters}");
@@ -332,7 +340,7 @@ async fn an_action_can_be_requested_with_typed_parameters() {
     assert!(problem["detail"].as_str().unwrap().contains("'many' is not a number"), "{problem}");
     // The parameters are valid, but the cluster is unreachable.
     let (status, problem) = ask(json!({"replicas": "+2", "max": 12})).await;
-    assert_eq!(status, StatusCode::UNPROCESSABLE_ENTITY, "{problem}");
+    assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{problem}");
     let (_, description) = env.get("/api/openapi.json").await;
     let scale = &description["components"]["schemas"]["scale-parameters"];
     assert_eq!(scale["required"], json!(["replicas"]), "{description}");

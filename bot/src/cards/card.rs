@@ -56,6 +56,9 @@ pub struct Card {
     pub incident: Option<Box<Card>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub news: Option<UnreadSummary>,
+    /// The card reports that a cluster or a service is down or busy, so a retry can succeed.
+    #[serde(skip)]
+    pub is_outage: bool,
     /// The permissions that reading the card needs.
     #[serde(default, skip_serializing_if = "Guard::is_open")]
     pub guard: Guard,
@@ -96,6 +99,7 @@ impl Card {
             finished: false,
             incident: None,
             news: None,
+            is_outage: false,
             guard: Guard::default(),
         }
     }

@@ -9,7 +9,7 @@ use crate::app::App;
 use crate::cards::{Card, Tone, draw, inspection};
 use crate::workers::inspect::run;
 use actions::policy::IncidentAction;
-use heal::inspection::{Selection, accept};
+use heal::inspection::{InspectionError, Selection, accept};
 use jiff::SignedDuration;
 use ledger::AcceptedFinding;
 use std::time::Duration;
@@ -39,25 +39,29 @@ pub async fn inspect(app: &App, caller: &Caller, command: &OwnLine) -> CommandRe
     let selection = selection.map_err(|why| error_reply("Unknown check", why))?;
     let badge = draw::badge(cluster.name(), cluster.labels());
     let of_cluster = Guard::from(guard::cluster(cluster.name()));
-    let failed = |why: String| {
+    let failed = |why: String, is_outage: bool| {
         let text = Some("The console still shows the findings of the last inspection.".into());
         let guard = of_cluster.clone();
         Reply::public_error(Card {
             text,
             cluster: Some(badge.clone()),
             guard,
+            is_outage,
             ..Card::titled(Tone::Bad, why)
         })
     };
     let results = match tokio::time::timeout(DEADLINE, run(app, &cluster, &selection, caller.now)).await {
         Ok(Ok(results)) => results,
-        Ok(Err(error)) => return Ok(failed(format!("Cannot inspect {}: {error}", cluster.name()))),
+        Ok(Err(error)) => {
+            let is_outage = matches!(&error, InspectionError::Cluster(error) if error.is_unavailable());
+            return Ok(failed(format!("Cannot inspect {}: {error}", cluster.name()), is_outage));
+        }
         Err(_) => {
             let why = format!(
                 "The inspection timed out after {} s. Choose fewer checks with `--only`.",
                 DEADLINE.as_secs()
             );
-            return Ok(failed(why));
+            return Ok(failed(why, false));
         }
     };
     let results = app.readable_findings(&caller.who, cluster.name(), results, caller.now).await?;

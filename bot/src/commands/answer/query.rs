@@ -56,6 +56,7 @@ pub(super) async fn run_query(app: &App, caller: &Caller, command: QueryLine) ->
             let hint = "Narrow the query to one namespace or name, or check the cluster with `clusters`.";
             Reply::public_error(Card {
                 text: Some(hint.into()),
+                is_outage: true,
                 ..query_error_card(title, access, badge, &canonical)
             })
         }
@@ -94,7 +95,8 @@ async fn reply_to_query(
             suggestion.unwrap_or_else(|| Reply::private_error(card))
         }
         Err(error) => {
-            let card = query_error_card(error.to_string(), access, badge, canonical);
+            let is_outage = matches!(&error, QueryError::Cluster(error) if error.is_unavailable());
+            let card = Card { is_outage, ..query_error_card(error.to_string(), access, badge, canonical) };
             if matches!(error, QueryError::Cluster(ClusterError::NotFound { .. }))
                 && let Some(suggestion) = private_suggestion(app, caller, canonical, &card).await
             {

@@ -33,8 +33,10 @@ impl ApiProblem {
         ApiProblem::new(StatusCode::BAD_REQUEST, "Invalid request", detail)
     }
 
-    /// Returns an error with the texts of a card.
+    /// Returns an error with the texts of a card. An outage has the status 503 instead of `status`,
+    /// so that clients retry.
     pub fn card(status: StatusCode, card: &Card) -> ApiProblem {
+        let status = if card.is_outage { StatusCode::SERVICE_UNAVAILABLE } else { status };
         let parts =
             [card.text.as_deref(), card.code.as_ref().map(|code| code.text.as_str()), card.footer.as_deref()];
         let detail = parts.into_iter().flatten().collect::<Vec<_>>().join("\n");

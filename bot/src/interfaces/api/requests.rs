@@ -36,7 +36,7 @@ use ledger::{Actor, DecisionOutcome, Person, Refusal, RequestFilter, RequestId, 
         (status = 200, body = CommandResponse),
         (status = 400, body = ApiProblem, description = "Invalid command line"),
         (status = 422, body = ApiProblem, description = "Petrel cannot plan the action, or the key belongs to a different command"),
-        (status = 503, body = ApiProblem, description = "The database does not answer. Repeat the call with the same key"),
+        (status = 503, body = ApiProblem, description = "The cluster or the database does not answer. Repeat the call with the same key"),
     )
 )]
 pub(super) async fn ask(
