@@ -44,7 +44,7 @@ pub fn step(step: &Step, target: &Target) -> String {
         Step::Script { command, .. } => format!("run {} in the sandbox", command[0]),
         Step::OnHost { node, .. } => format!("run a command on {}", name(node)),
         Step::Http { method, address, .. } => format!("call {method} {}", formula_text(address)),
-        Step::Suspend { owner } => format!("pause the sync of {}", name(owner)),
+        Step::Suspend { owner, .. } => format!("pause the sync of {}", name(owner)),
         Step::Helm { release, command, .. } => format!("{} {}", command[0], name(release)),
     }
 }
@@ -52,7 +52,7 @@ pub fn step(step: &Step, target: &Target) -> String {
 /// Describes a step like [`step`], but for its phase. An undo resumes a sync instead of pausing it.
 pub fn step_in(phase: Phase, step: &Step, target: &Target) -> String {
     match (phase, step) {
-        (Phase::Undo, Step::Suspend { owner }) => format!("resume the sync of {}", name(owner, target)),
+        (Phase::Undo, Step::Suspend { owner, .. }) => format!("resume the sync of {}", name(owner, target)),
         _ => self::step(step, target),
     }
 }
@@ -222,7 +222,8 @@ mod tests {
 
     #[test]
     fn the_undo_of_a_pause_resumes_the_sync() {
-        let (pause, target) = (Step::Suspend { owner: testing::object("apps") }, testing::target("checkout"));
+        let (pause, target) =
+            (Step::Suspend { owner: testing::object("apps"), cluster: None }, testing::target("checkout"));
         assert!(step_in(Phase::Act, &pause, &target).starts_with("pause the sync"));
         assert!(step_in(Phase::Undo, &pause, &target).starts_with("resume the sync"));
     }

@@ -1,5 +1,8 @@
 //! Tests pull requests with a fake server for the REST APIs of GitHub and GitLab.
 
+mod argo_cd;
+mod overlay;
+
 use crate::environment::{Environment, ROOM, served, token};
 use axum::{
     Json, Router,
@@ -10,6 +13,7 @@ use axum::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ledger::{PullRequest, PullState, testing::eventually};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 const FILE: &str = ".shop/checkout.yaml";
@@ -34,8 +38,14 @@ spec:
 
 #[derive(Default)]
 struct Repository {
-    /// The manifest in the new branch.
-    proposed: Option<String>,
+    /// More files than [`FILE`], by their paths.
+    files: BTreeMap<String, String>,
+    /// The changed files in the new branch.
+    proposed: BTreeMap<String, String>,
+    /// Somebody pushes the commit `c2` as soon as Petrel has read a file of `c0`.
+    has_new_commit: bool,
+    /// The commit from which the new branch starts.
+    parent: Option<String>,
     /// The text of the pull request.
     text: Option<String>,
     has_branch: bool,
@@ -64,7 +74,7 @@ async fn answer(
     }
     let mut it = repository.lock().unwrap();
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let path = uri.path();
+    let path = uri.path().strip_prefix("/below").unwrap_or(uri.path());
     let Some(path) = path
         .strip_prefix("/api/v3/repos/acme/config")
         .or(path.strip_prefix("/api/v4/projects/acme%2Fconfig/repository"))
@@ -80,32 +90,61 @@ async fn answer(
         "head": {"repo": {"id": source}}, "base": {"ref": base, "repo": {"id": 1}}});
     let request = json!({"iid": 7, "web_url": "https://git.example/7", "state": state, "merged_at": merged_at,
         "target_branch": base, "source_project_id": source, "target_project_id": 1});
-    let files = json!([{"type": "tree", "path": ".shop"}, {"type": "blob", "path": FILE}, {"type": "blob", "path": "other/a.yaml"}]);
-    let content = json!({"encoding": "base64", "content": STANDARD.encode(MANIFEST)});
+    let mut files = it.files.clone();
+    files.insert(FILE.into(), MANIFEST.into());
+    let url = reqwest::Url::parse(&format!("http://git.example{uri}")).unwrap();
+    let query: BTreeMap<_, _> = url.query_pairs().collect();
+    let folder = query.get("path").filter(|path| !path.is_empty()).map(|path| format!("{path}/"));
+    let listed = files.keys().filter(|path| path.starts_with(folder.as_deref().unwrap_or_default()));
+    let listed: Vec<Value> = listed.map(|path| json!({"type": "blob", "path": path})).collect();
+    let file = path.strip_prefix("/contents/").or(path.strip_prefix("/files/"));
+    let head = if it.has_new_commit { "c2" } else { "c0" };
+    if let Some(text) = file.and_then(|file| files.get(&file.replace("%2F", "/"))) {
+        assert_eq!(query["ref"], "c0", "all files come from one commit");
+        it.has_new_commit = true;
+        return ok(json!({"encoding": "base64", "content": STANDARD.encode(text)}));
+    }
+    let changed = |list: &Value, path: &str| -> BTreeMap<String, String> {
+        let text = |value: &Value| value.as_str().unwrap().to_string();
+        list.as_array().unwrap().iter().map(|file| (text(&file[path]), text(&file["content"]))).collect()
+    };
     let is_open = it.text.is_some();
     ok(match (method.as_str(), path) {
         ("GET", "/pulls" | "/merge_requests") if !is_open => json!([]),
         ("GET", "/pulls") => json!([pull]),
         ("GET", "/merge_requests") => json!([request]),
-        ("GET", "/git/trees/main") => json!({"tree": files, "truncated": false}),
-        // GitLab answers 404 unless the path is a folder.
-        ("GET", "/tree") if uri.query().is_some_and(|query| query.contains("&path=.shop&")) => files,
-        ("GET", "/contents/.shop/checkout.yaml" | "/files/.shop%2Fcheckout.yaml") => content,
-        ("GET", "/branches/main") => json!({"name": "main"}),
-        ("GET", "/commits/main") => json!({"sha": "c0", "commit": {"tree": {"sha": "t0"}}}),
-        ("POST", "/git/trees") if body["base_tree"] == "t0" => {
-            it.proposed = body["tree"][0]["content"].as_str().map(String::from);
-            json!({"sha": "t1"})
+        ("GET", "/git/trees/c0") => {
+            json!({"tree": listed, "truncated": false})
         }
-        ("POST", "/git/commits") if body["tree"] == "t1" => json!({"sha": "c1"}),
+        // GitLab answers 404 unless the path is a folder.
+        ("GET", "/tree") if !listed.is_empty() => json!(listed),
+        ("GET", "/branches/main") => json!({"name": "main", "commit": {"id": head}}),
+        ("GET", "/commits/main") => json!({"sha": head, "commit": {"tree": {"sha": format!("tree-{head}")}}}),
+        ("POST", "/git/trees") => {
+            it.proposed = changed(&body["tree"], "path");
+            json!({"sha": format!("changed-{}", body["base_tree"].as_str().unwrap())})
+        }
+        ("POST", "/git/commits") => {
+            let parent = body["parents"][0].as_str().unwrap();
+            assert_eq!(body["tree"], format!("changed-tree-{parent}"));
+            it.parent = Some(parent.into());
+            json!({"sha": "c1"})
+        }
         // Simulate an earlier attempt that died after creating the branch.
         ("POST", "/git/refs") if !it.has_branch => {
             it.has_branch = true;
             return wrong(StatusCode::UNPROCESSABLE_ENTITY, "Reference already exists");
         }
         ("PATCH", reference) if reference.starts_with("/git/refs/heads/petrel/") => json!({}),
-        ("POST", "/commits") if body["start_branch"] == "main" => {
-            it.proposed = body["actions"][0]["content"].as_str().map(String::from);
+        ("POST", "/commits") => {
+            for action in body["actions"].as_array().unwrap() {
+                if files.contains_key(action["file_path"].as_str().unwrap()) != (action["action"] == "update")
+                {
+                    return wrong(StatusCode::BAD_REQUEST, "A file with this name doesn't exist");
+                }
+            }
+            it.proposed = changed(&body["actions"], "file_path");
+            it.parent = Some(body["start_sha"].as_str().unwrap_or(head).into());
             json!({})
         }
         ("POST", _) if body["title"].as_str().is_some_and(|title| title.chars().count() > 255) => {
@@ -175,7 +214,8 @@ async fn merge(host: &str) {
     let (proposed, text) = {
         let mut repository = repository.lock().unwrap();
         repository.is_merged = true;
-        (repository.proposed.clone().unwrap(), repository.text.clone().unwrap())
+        assert_eq!(repository.parent.as_deref(), Some("c0"), "the branch must not revert the new commit");
+        (repository.proposed[FILE].clone(), repository.text.clone().unwrap())
     };
     assert_eq!(proposed, MANIFEST.replace("replicas: 3", "replicas: 6"));
     assert!(text.contains(&format!("/requests/{}", card.subject.unwrap().as_request())), "{text}");
@@ -355,6 +395,25 @@ async fn a_change_of_many_fields_gets_a_title_that_gitlab_accepts() {
     let card = env.card("ops", "Refused").await;
     let said = env.click("ann", "pull-request", &card).await.unwrap();
     assert!(said.contains("https://git.example/7"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn gitlab_below_a_path_is_called_at_its_api_url() {
+    let (address, _) = host().await;
+    let (config, _folder) = config_with_token_file("gitlab", &format!("{address}/below"));
+    let config = config.replace("[[git]]\n", &format!("[[git]]\napi_url = '{address}/below/api/v4'\n"));
+    let env = Environment::under(POLICY, "git_api_url", &config).await;
+    env.post("ann", "scale deploy/checkout 6").await;
+    let said = env.click("ann", "pull-request", &env.card("ops", "Refused").await).await.unwrap();
+    assert!(said.contains("https://git.example/7"), "{said}");
+}
+
+/// Returns the request that ann makes with a command.
+async fn planned(env: &Environment, line: &str) -> ledger::Request {
+    match env.reply("ann", line).await {
+        bot::commands::reply::Reply::Request(request) => *request,
+        other => panic!("{line}: {other:?}"),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

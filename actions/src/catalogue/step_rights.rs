@@ -105,7 +105,10 @@ pub(super) async fn check_steps(cluster: &Cluster, plan: &Plan) -> Result<(), Cl
 /// run its cleanup.
 fn own_rights(step: &Step) -> Vec<NeededRight<'_>> {
     match step {
-        Step::Suspend { owner } => [Verb::Get, Verb::Patch].map(|verb| (verb, "", owner.clone())).into(),
+        // Planning has tried a pause in another cluster with a dry run there.
+        Step::Suspend { owner, cluster: None } => {
+            [Verb::Get, Verb::Patch].map(|verb| (verb, "", owner.clone())).into()
+        }
         Step::OnStop { steps, .. } => {
             steps.iter().flat_map(own_rights).chain(steps.iter().filter_map(right_of)).collect()
         }
@@ -172,6 +175,6 @@ mod tests {
         };
         assert_eq!(rights(helm), ["get Secret", "list Secret"]);
         let owner = ObjectRef { kind: "Application".into(), ..object };
-        assert_eq!(rights(Step::Suspend { owner }), ["get Application", "patch Application"]);
+        assert_eq!(rights(Step::Suspend { owner, cluster: None }), ["get Application", "patch Application"]);
     }
 }

@@ -42,11 +42,13 @@ pub async fn apply_time_limit(context: PlanContext<'_>, plan: Plan) -> Result<Pl
         PauseError::Impossible(why) => PlanError::Invalid(why),
         PauseError::Unavailable(why) => PlanError::Unavailable(why),
     })?;
-    let pause = paused.iter().map(|owner| Step::Suspend { owner: owner.clone() });
+    let pause = paused.iter().cloned();
     let wait = |conditions, within_s| Step::Wait { conditions, within_s };
     let mut blast = plan.blast;
-    if let Some(owner) = &paused {
-        blast.notes.push(format!("the sync of {} {} is paused meanwhile", owner.kind, owner.name));
+    if let Some(Step::Suspend { owner, cluster }) = &paused {
+        // Do not name the other cluster, which the policy may hide from the reader (G13).
+        let place = if cluster.is_some() { " in another cluster" } else { "" };
+        blast.notes.push(format!("the sync of {} {}{place} is paused meanwhile", owner.kind, owner.name));
         blast.in_manifests = true;
     }
     let Verify { conditions, within_s } = plan.verify;

@@ -17,7 +17,7 @@ use arc_swap::ArcSwap;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::read_to_string;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, RwLock, Weak};
 use std::time::Duration;
 
 /// All configured clusters. Clones share them, also after a change of the configuration.
@@ -35,7 +35,11 @@ const CHECKS_AT_ONCE: usize = 8;
 impl Clusters {
     /// Creates the registry without connecting, so that a dead cluster cannot prevent the start.
     pub fn new(configs: Vec<ClusterConfig>) -> Clusters {
-        Clusters(Arc::new(ArcSwap::from_pointee(configs.into_iter().map(Cluster::new).collect())))
+        Clusters(Arc::new_cyclic(|registry| {
+            ArcSwap::from_pointee(
+                configs.into_iter().map(|config| Cluster::new(config, registry.clone())).collect(),
+            )
+        }))
     }
     /// Replaces all clusters. Unchanged clusters keep their connections.
     /// Returns true if the configuration has changed.
@@ -45,7 +49,8 @@ impl Clusters {
             let cluster = before.iter().find(|cluster| cluster.0.config == *config)?;
             server_of(config).is_none_or(|server| Some(server) == cluster.0.server).then_some(cluster)
         };
-        let kept = |config| same(&config).cloned().unwrap_or_else(|| Cluster::new(config));
+        let kept =
+            |config| same(&config).cloned().unwrap_or_else(|| Cluster::new(config, Arc::downgrade(&self.0)));
         let after: Vec<Cluster> = configs.into_iter().map(kept).collect();
         let is_different = after.len() != before.len()
             || after.iter().zip(before.iter()).any(|(after, before)| !after.is_same(before));
@@ -87,6 +92,13 @@ fn server_of(config: &ClusterConfig) -> Option<String> {
     serde_json::to_string(&(cluster, authority)).ok()
 }
 
+/// Returns the URL of a cluster's API server, or `None` for the cluster in which Petrel runs.
+fn url_of(config: &ClusterConfig) -> Option<String> {
+    let Some(path) = &config.kubeconfig else { return config.server.clone() };
+    let file = kube::config::Kubeconfig::read_from(path).ok()?;
+    cluster_of(&file, config.context.as_ref())?.server.clone()
+}
+
 /// Access to one cluster, with Petrel's own account or as an impersonated user.
 /// Clones of the handle share the connection.
 #[derive(Clone)]
@@ -96,6 +108,8 @@ pub(super) struct Inner {
     pub(super) config: ClusterConfig,
     /// The result of [`server_of`] when this cluster was added.
     server: Option<String>,
+    url: Option<String>,
+    registry: Weak<ArcSwap<Vec<Cluster>>>,
     /// The Kubernetes client, created on first use.
     pub(super) client: Arc<tokio::sync::Mutex<Option<kube::Client>>>,
     pub(super) breaker: Mutex<Breaker>,
@@ -112,12 +126,14 @@ pub(super) struct Inner {
 }
 
 impl Cluster {
-    fn new(config: ClusterConfig) -> Cluster {
+    fn new(config: ClusterConfig, registry: Weak<ArcSwap<Vec<Cluster>>>) -> Cluster {
         let prometheus =
             config.prometheus.clone().map(|prometheus| Prometheus::new(&config.name, prometheus));
         let inner = Inner {
             prometheus,
             server: server_of(&config),
+            url: url_of(&config),
+            registry,
             endpoints: config.endpoints.iter().cloned().map(Endpoint::new).collect(),
             config,
             client: Arc::default(),
@@ -137,6 +153,18 @@ impl Cluster {
     }
     pub fn name(&self) -> &str {
         &self.0.config.name
+    }
+    /// Returns the configured URL of the API server.
+    pub(crate) fn url(&self) -> Option<&str> {
+        self.0.url.as_deref()
+    }
+    /// Returns the other configured clusters. Those with `impersonate = true` act as the same user.
+    pub(crate) fn others(&self) -> Vec<Cluster> {
+        let all = self.0.registry.upgrade().map(|registry| registry.load_full()).unwrap_or_default();
+        let others = all.iter().filter(|other| other.name() != self.name());
+        others
+            .map(|other| Cluster(other.0.clone(), self.1.clone().filter(|_| other.impersonates())))
+            .collect()
     }
     pub fn labels(&self) -> &BTreeMap<String, String> {
         &self.0.config.labels

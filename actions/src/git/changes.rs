@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// A changed field of a manifest, with a path such as
 /// `["spec", "template", "spec", "containers", "app", "image"]`.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ManifestChange {
     pub path: Vec<String>,
     pub old: Value,

@@ -2,6 +2,7 @@
 
 use crate::endpoint::EndpointConfig;
 use form_urlencoded::byte_serialize;
+use reqwest::Url;
 use serde::Deserialize;
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -18,6 +19,9 @@ pub struct GitConfig {
     pub host: Host,
     /// The address of the repository, as in Argo CD or Flux: `https://github.com/acme/shop`.
     pub repository: String,
+    /// The URL of the host's REST API, if it is not at the usual place. For GitLab below a path:
+    /// `https://example.org/gitlab/api/v4`.
+    pub api_url: Option<String>,
     /// The branch into which pull requests are merged.
     #[serde(default = "main")]
     pub branch: String,
@@ -49,6 +53,32 @@ pub(super) fn encoded(text: &str) -> String {
     byte_serialize(text.as_bytes()).collect::<String>().replace('+', "%20")
 }
 
+/// Parses the address of a repository. `git@github.com:acme/shop` is short for an SSH URL.
+fn parse(address: &str) -> Result<Url, String> {
+    let short = address.split_once(':').filter(|_| !address.contains("://"));
+    let url = short.map_or(address.into(), |(host, path)| format!("ssh://{host}/{path}"));
+    Url::parse(&url).map_err(|error| error.to_string())
+}
+
+/// Returns the path of a repository's URL, such as `acme/shop`.
+fn path_of(url: &Url) -> &str {
+    url.path().trim_matches('/').trim_end_matches(".git")
+}
+
+/// Returns the host of a repository's URL. GitHub and GitLab have subdomains for SSH on port 443.
+fn host_of(url: &Url) -> String {
+    let host = url.host_str().unwrap_or_default().to_lowercase();
+    match host.as_str() {
+        "ssh.github.com" => "github.com".into(),
+        "altssh.gitlab.com" => "gitlab.com".into(),
+        _ => host,
+    }
+}
+
+fn is_ssh(url: &Url) -> bool {
+    !matches!(url.scheme(), "http" | "https")
+}
+
 fn main() -> String {
     "main".into()
 }
@@ -68,20 +98,44 @@ impl GitConfig {
         [&mut self.token_file, &mut self.ca_file].into_iter().flatten()
     }
 
-    /// Returns the address and the credentials of the repository in the host's API.
-    pub(super) fn endpoint(&self) -> Result<EndpointConfig, String> {
-        let url = reqwest::Url::parse(&self.repository).map_err(|error| error.to_string())?;
-        let (server, path) = (url.origin().ascii_serialization(), url.path().trim_matches('/'));
-        let path = path.trim_end_matches(".git");
-        if !path.contains('/') {
+    /// Returns the URL of the host's API, without a slash at its end.
+    fn api(&self) -> Result<String, String> {
+        if let Some(url) = &self.api_url {
+            return Ok(url.trim_end_matches('/').into());
+        }
+        let url = parse(&self.repository)?;
+        let host = host_of(&url);
+        let server =
+            if is_ssh(&url) { format!("https://{host}") } else { url.origin().ascii_serialization() };
+        Ok(match self.host {
+            Host::GitHub if host == "github.com" || host.ends_with(".ghe.com") => {
+                format!("https://api.{host}")
+            }
+            Host::GitHub => format!("{server}/api/v3"),
+            Host::GitLab => format!("{server}/api/v4"),
+        })
+    }
+
+    /// Returns the host's name for the repository, such as `acme/shop`. If the host is below a
+    /// path, `api_url` and `repository` both start with that path.
+    pub(super) fn project(&self) -> Result<String, String> {
+        let url = parse(&self.repository)?;
+        let api = Url::parse(&self.api()?).map_err(|error| format!("api_url: {error}"))?;
+        let root = api.path().rsplit_once("/api/").map_or("", |(root, _)| root.trim_start_matches('/'));
+        let below = path_of(&url).strip_prefix(&format!("{root}/")).filter(|_| !is_ssh(&url));
+        let project = below.unwrap_or(path_of(&url));
+        if !project.contains('/') {
             return Err("write the address of a repository, such as https://github.com/acme/shop".into());
         }
+        Ok(project.into())
+    }
+
+    /// Returns the address and the credentials of the repository in the host's API.
+    pub(super) fn endpoint(&self) -> Result<EndpointConfig, String> {
+        let (api, project) = (self.api()?, self.project()?);
         let url = match self.host {
-            Host::GitHub if url.host_str() == Some("github.com") => {
-                format!("https://api.github.com/repos/{path}")
-            }
-            Host::GitHub => format!("{server}/api/v3/repos/{path}"),
-            Host::GitLab => format!("{server}/api/v4/projects/{}", encoded(path)),
+            Host::GitHub => format!("{api}/repos/{project}"),
+            Host::GitLab => format!("{api}/projects/{}", encoded(&project)),
         };
         Ok(EndpointConfig {
             name: "git".into(),
@@ -99,12 +153,14 @@ impl GitConfig {
     /// Returns true if an address means this repository.
     /// The address can have any form, such as `git@github.com:acme/shop.git`.
     pub(super) fn is_at(&self, address: &str) -> bool {
-        let name = |address: &str| {
-            let name = address.rsplit("://").next().unwrap_or_default();
-            let name = name.rsplit('@').next().unwrap_or_default().replace(':', "/").to_lowercase();
-            name.trim_end_matches('/').trim_end_matches(".git").to_string()
+        let (Ok(own), Ok(other), Ok(project)) = (parse(&self.repository), parse(address), self.project())
+        else {
+            return false;
         };
-        name(&self.repository) == name(address)
+        let is_same_server = host_of(&own) == host_of(&other)
+            && (is_ssh(&own) || is_ssh(&other) || own.port() == other.port());
+        is_same_server
+            && [path_of(&own), &project].iter().any(|path| path.eq_ignore_ascii_case(path_of(&other)))
     }
 
     /// Returns true if a revision in Argo CD or Flux names the configured branch.
@@ -166,6 +222,26 @@ mod tests {
     }
 
     #[test]
+    fn an_ssh_url_has_its_own_port_and_lacks_the_path_of_the_web_server() {
+        let api_url = Some("https://example.org/gitlab/api/v4/".into());
+        let shop = GitConfig { api_url, ..config("gitlab", "https://example.org/gitlab/acme/shop") };
+        assert_eq!(shop.endpoint().unwrap().url, "https://example.org/gitlab/api/v4/projects/acme%2Fshop");
+        for (address, expected) in [
+            ("ssh://git@example.org:2222/acme/shop.git", true),
+            ("git@example.org:acme/shop.git", true),
+            ("https://example.org:443/gitlab/acme/shop.git", true),
+            ("https://example.org:8443/gitlab/acme/shop", false),
+            ("ssh://git@example.org:2222/other/acme/shop.git", false),
+            ("ssh://git@example.com:2222/acme/shop.git", false),
+        ] {
+            assert_eq!(shop.is_at(address), expected, "{address}");
+        }
+        assert!(
+            config("github", "https://github.com/acme/shop").is_at("ssh://git@ssh.github.com:443/acme/shop")
+        );
+    }
+
+    #[test]
     fn only_the_configured_branch_fits() {
         let shop = config("github", "https://github.com/acme/shop");
         assert!(["main", "refs/heads/main"].iter().all(|revision| shop.has_revision(revision)));
@@ -192,6 +268,8 @@ mod tests {
         let found = url("github", "https://github.com/acme/shop.git");
         assert_eq!(found, "https://api.github.com/repos/acme/shop");
         assert_eq!(url("github", "https://git.acme.org/a/b"), "https://git.acme.org/api/v3/repos/a/b");
+        assert_eq!(url("github", "https://acme.ghe.com/a/b"), "https://api.acme.ghe.com/repos/a/b");
+        assert_eq!(url("github", "ssh://git@git.acme.org:2222/a/b"), "https://git.acme.org/api/v3/repos/a/b");
         assert_eq!(url("gitlab", "https://gitlab.com/a/b/c"), "https://gitlab.com/api/v4/projects/a%2Fb%2Fc");
         assert!(config("gitlab", "https://gitlab.com/a").check().unwrap_err().contains("such as"));
     }

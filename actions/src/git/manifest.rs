@@ -2,6 +2,7 @@
 //! Supports plain YAML, the `replicas` and `images` of Kustomize, and values of Helm charts.
 
 use super::changes::ManifestChange;
+use super::paths::is_kustomization;
 use crate::objects::yaml;
 use crate::yaml::{YamlNode, format_scalar_like};
 use ledger::{ImageRef, ObjectRef};
@@ -12,7 +13,7 @@ use std::path::Path;
 
 /// The lists of named items in a pod. Petrel adds no such list to a manifest, because a request may
 /// not contain all fields of its items.
-const NAMED_LISTS: &[&str] = &[
+pub const NAMED_LISTS: &[&str] = &[
     "claims",
     "containers",
     "env",
@@ -28,7 +29,6 @@ const NAMED_LISTS: &[&str] = &[
     "volumeMounts",
     "volumes",
 ];
-const KUSTOMIZATIONS: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
 /// Why [`edit`] changed no file.
 #[derive(Debug, thiserror::Error)]
@@ -36,10 +36,13 @@ pub enum EditError {
     /// The files have no place for this field. Other files may have one.
     #[error("no manifest sets {0}")]
     NotSet(String),
+    #[error("the manifests contain this change already")]
+    Unchanged,
     #[error("{0}")]
     Refused(String),
 }
 
+#[derive(Clone)]
 pub struct ManifestFile {
     pub path: String,
     pub text: String,
@@ -190,7 +193,7 @@ fn find_edits(
         }
     } else {
         let (kustomizations, manifests): (Vec<&Document>, Vec<&Document>) =
-            documents.iter().partition(|document| is_kustomization(&files[document.file]));
+            documents.iter().partition(|document| is_kustomization(&files[document.file].path));
         // If a Kustomization sets the field, change only that, because it overrides the manifests.
         let overrides = find_kustomization_edits(files, &kustomizations, object, change)?;
         if !overrides.is_empty() {
@@ -203,10 +206,6 @@ fn find_edits(
     }
     by_document.retain(|document| !document.edits.is_empty());
     Ok(by_document)
-}
-
-pub fn is_kustomization(file: &ManifestFile) -> bool {
-    KUSTOMIZATIONS.contains(&file.path.rsplit('/').next().unwrap_or_default())
 }
 
 /// Like [`find_edits`], for Kustomizations. Fails if only those of other namespaces set the field.
@@ -270,7 +269,7 @@ fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<Manif
     let changed: Vec<ManifestFile> =
         files.into_iter().zip(changed).filter_map(|(file, is_changed)| is_changed.then_some(file)).collect();
     if changed.is_empty() {
-        return Err(EditError::Refused("the manifests contain this change already".into()));
+        return Err(EditError::Unchanged);
     }
     Ok(changed)
 }

@@ -1,39 +1,53 @@
 //! Opens pull requests that change manifests as a request would change the cluster.
 
 mod changes;
+mod checkout;
 mod config;
 mod host;
 mod manifest;
+mod overlay;
+mod paths;
+mod usage;
 
 pub use config::{GitConfig, GitPath, Host};
 
 use crate::cluster::Cluster;
 use crate::gitops;
 use crate::shorten::truncate_chars;
+use checkout::Checkout;
 use host::Repository;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, PullRequest, Request, Step};
+use manifest::EditError;
 use std::collections::BTreeMap;
 
 /// Tolerated difference between the clocks of the Git host and the cluster.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(5);
 /// GitLab refuses titles with more than 255 characters.
 const MAX_TITLE_CHARS: usize = 250;
-/// The policy has decided only about one cluster, and Petrel cannot see who else reads a file.
+/// The policy has decided only about one cluster, and Petrel does not know all readers of a file.
 const SHARED_FILES_WARNING: &str = "The merge also changes every other cluster that deploys these files. \
     Settings in Argo CD or Flux can override the new value.";
 /// Petrel does not render manifests, so the pull request asks its reviewers to do that.
 const KUSTOMIZE_WARNING: &str = "\n\nCheck the output of `kustomize build` before you merge. A patch can \
     override this change, and an entry in `images` changes all containers with that image.";
 
+pub struct OpenedPullRequest {
+    pub pull: PullRequest,
+    /// Names the other clusters that deploy the changed files. `None` for an existing pull request.
+    pub warning: Option<String>,
+}
+
 /// Opens the pull request for a request, or returns the existing one.
 /// `link` is the address of the request's page. The error is shown to people.
+/// The warning names only clusters in `visible` (G13).
 pub async fn open(
     configs: &[GitConfig],
     cluster: &Cluster,
     request: &Request,
     link: &str,
-) -> Result<PullRequest, String> {
+    visible: &[String],
+) -> Result<OpenedPullRequest, String> {
     let (object, changes) = changes::of_plan(&request.plan)?;
     let branch = format!("petrel/{}", request.id);
     let mut missing = format!(
@@ -43,17 +57,26 @@ pub async fn open(
     for (config, path, values) in find(configs, cluster, &object).await? {
         let repository = Repository::of(config)?;
         if let Some(known) = repository.find(&branch).await? {
-            return Ok(known);
+            return Ok(OpenedPullRequest { pull: known, warning: None });
         }
-        let files = repository.files(&path).await?;
-        let warning = if files.iter().any(manifest::is_kustomization) { KUSTOMIZE_WARNING } else { "" };
-        let files = match manifest::edit(files, &object, &changes, &values) {
-            Err(error @ manifest::EditError::NotSet(_)) => {
+        let checkout = Checkout::of(&repository).await?;
+        let files = checkout.files(&path).await?;
+        let has_kustomization = files.iter().any(|file| paths::is_kustomization(&file.path));
+        let advice = if has_kustomization { KUSTOMIZE_WARNING } else { "" };
+        let files = match manifest::edit(files.clone(), &object, &changes, &values) {
+            Err(error @ EditError::NotSet(_)) => {
                 missing = error.to_string();
-                continue;
+                let Some(files) = overlay::edit(&checkout, &files, &object, &changes).await? else {
+                    continue;
+                };
+                files
             }
             edited => edited.map_err(|error| error.to_string())?,
         };
+        let others = usage::other_clusters(configs, config, &checkout, cluster, &files).await;
+        let others: Vec<String> = others.into_iter().filter(|name| visible.contains(name)).collect();
+        let warning = (!others.is_empty())
+            .then(|| format!("The merge also changes these clusters: {}.", others.join(", ")));
         let fields: Vec<String> =
             changes.iter().map(|change| format!("{} to {}", change.path.join("."), change.new)).collect();
         let place = match &object.namespace {
@@ -63,9 +86,11 @@ pub async fn open(
         let target = format!("{} {} in {place}", object.kind, object.name);
         let title = format!("{target}: set {}", fields.join(", "));
         let text = format!("Applies the change from [this Petrel request]({link}) to {target}.");
-        let text = format!("{text}\n\n{SHARED_FILES_WARNING}{warning}");
-        repository.commit(&branch, &files, &format!("{title}\n\n{link}")).await?;
-        return repository.open(&branch, &truncate_chars(&title, MAX_TITLE_CHARS), &text).await;
+        let known = warning.as_ref().map(|warning| format!("\n\n**{warning}**")).unwrap_or_default();
+        let text = format!("{text}{known}\n\n{SHARED_FILES_WARNING}{advice}");
+        checkout.commit(&branch, &files, &format!("{title}\n\n{link}")).await?;
+        let pull = repository.open(&branch, &truncate_chars(&title, MAX_TITLE_CHARS), &text).await?;
+        return Ok(OpenedPullRequest { pull, warning });
     }
     Err(missing)
 }
@@ -100,7 +125,7 @@ pub async fn is_flux_behind(
     merged_at: Timestamp,
 ) -> bool {
     let first = request.plan.steps.first().map(|step| step.for_display());
-    let Some(Step::Suspend { owner }) = first else { return false };
+    let Some(Step::Suspend { owner, cluster: None }) = first else { return false };
     let source = match gitops::paused_source(cluster, owner).await {
         Ok(Some(source)) => source,
         Ok(None) => return false,

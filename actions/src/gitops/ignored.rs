@@ -34,7 +34,16 @@ pub fn without_ignored_by_set(spec: &Value, application: &Value, change: &Value)
 
 /// Applies `driftDetection.ignore` in the `spec` of a HelmRelease.
 pub fn without_ignored_by_release(spec: &Value, object: &Value, change: &Value) -> Value {
-    let rules = items(&spec["driftDetection"]["ignore"]).take(MAX_FLUX_RULES);
+    without_ignored_by_flux(&spec["driftDetection"]["ignore"], object, change)
+}
+
+/// Applies `ignore` in the `spec` of a Kustomization.
+pub fn without_ignored_by_kustomization(spec: &Value, object: &Value, change: &Value) -> Value {
+    without_ignored_by_flux(&spec["ignore"], object, change)
+}
+
+fn without_ignored_by_flux(rules: &Value, object: &Value, change: &Value) -> Value {
+    let rules = items(rules).take(MAX_FLUX_RULES);
     without(change, object, rules.filter(|rule| flux_selects(&rule["target"], object)))
 }
 

@@ -1,7 +1,10 @@
 //! Warns if Argo CD, Flux or Helm will revert a change, and detects when they have done so.
 //! These tools apply their manifests regularly, so a change of the live object may not last.
 
+mod application;
+mod deployed;
 mod fields;
+mod hub;
 mod ignored;
 mod owner;
 mod pause;
@@ -19,6 +22,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
+pub use deployed::deployed_from;
 pub use pause::{PauseError, pause, resume, reverts_after_pause, sync_condition, to_pause};
 
 /// Maximum time to look for warnings, because people wait for the plan.
@@ -34,16 +38,14 @@ static ANYTHING: Value = Value::Null;
 /// Returns the Kubernetes permissions to read the settings of Argo CD and Flux, and to pause them.
 /// Without these permissions, warnings are less exact.
 pub fn rights() -> Vec<Right> {
-    let flux = [
-        RbacResource("kustomize.toolkit.fluxcd.io", "kustomizations"),
-        RbacResource("helm.toolkit.fluxcd.io", "helmreleases"),
-    ];
+    let kustomizations = RbacResource("kustomize.toolkit.fluxcd.io", "kustomizations");
+    let releases = RbacResource("helm.toolkit.fluxcd.io", "helmreleases");
     let [applications, sets] =
         ["applications", "applicationsets"].map(|name| RbacResource("argoproj.io", name));
     [
-        may([Verb::Get, Verb::List, Verb::Patch], [applications]),
+        may([Verb::Get, Verb::List, Verb::Patch], [applications, kustomizations]),
         may([Verb::Get], [sets]),
-        may([Verb::Get, Verb::Patch], flux),
+        may([Verb::Get, Verb::Patch], [releases]),
         may([Verb::Get], [RbacResource("source.toolkit.fluxcd.io", "gitrepositories")]),
     ]
     .concat()
@@ -59,10 +61,7 @@ pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
     }
     let changes: Vec<(&ObjectRef, &Value)> = plan.steps.iter().filter_map(change).collect();
     let until = Instant::now() + WITHIN;
-    let asked = changes.iter().map(|(object, change)| async move {
-        let predicted = timeout_at(until, predict_revert(cluster, object, change)).await;
-        predicted.unwrap_or_else(|_| Some(unknown_revert("the cluster is too slow")))
-    });
+    let asked = changes.iter().map(|(object, change)| predict_revert(cluster, object, change, until));
     let predicted: Vec<_> = stream::iter(Vec::from_iter(asked)).buffered(CHECKS_AT_ONCE).collect().await;
     let mut objects: BTreeMap<String, Vec<&ObjectRef>> = BTreeMap::new();
     for (warning, (object, _)) in predicted.into_iter().zip(&changes) {
@@ -83,6 +82,7 @@ pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
 }
 
 /// A place in Git from which Argo CD or Flux take manifests.
+#[derive(Clone)]
 pub struct ManifestSource {
     pub address: String,
     /// The branch, tag or commit. Empty if an Application of Argo CD names none.
@@ -90,6 +90,18 @@ pub struct ManifestSource {
     pub path: String,
     /// When Flux last fetched a new commit. `None` for Argo CD.
     pub fetched_at: Option<Timestamp>,
+}
+
+impl ManifestSource {
+    /// Returns a path in the repository and revision of an Application's source.
+    fn of_argo_cd(source: &Value, path: &str) -> ManifestSource {
+        ManifestSource {
+            address: text(&source["repoURL"]),
+            revision: text(&source["targetRevision"]),
+            path: path.into(),
+            fetched_at: None,
+        }
+    }
 }
 
 /// Returns the places from which Argo CD or Flux take the manifest of an object.
@@ -102,15 +114,11 @@ pub async fn sources(cluster: &Cluster, object: &ObjectRef) -> Vec<ManifestSourc
 }
 
 fn argo_sources(spec: &Value) -> Vec<ManifestSource> {
-    let all = items(&spec["sources"]).chain([&spec["source"]]).filter(|source| source["repoURL"].is_string());
+    // People edit the dry source of a hydrator. Argo CD overwrites the hydrated manifests.
+    let all = items(&spec["sources"]).chain([&spec["source"], &spec["sourceHydrator"]["drySource"]]);
     // A source without a path is a chart, or only lends its files to a chart.
-    all.filter(|source| source["path"].is_string())
-        .map(|source| ManifestSource {
-            address: text(&source["repoURL"]),
-            revision: text(&source["targetRevision"]),
-            path: text(&source["path"]),
-            fetched_at: None,
-        })
+    all.filter(|source| source["repoURL"].is_string())
+        .filter_map(|source| Some(ManifestSource::of_argo_cd(source, source["path"].as_str()?)))
         .collect()
 }
 
@@ -198,26 +206,39 @@ fn change(step: &Step) -> Option<(&ObjectRef, &Value)> {
     (!matches!(object.kind.as_str(), "Pod" | "Node")).then_some((object, change))
 }
 
-async fn predict_revert(cluster: &Cluster, object: &ObjectRef, change: &Value) -> Option<RevertPrediction> {
-    let seen = match cluster.get(object).await {
-        Ok(seen) => seen,
+/// Predicts whether a tool reverts a change. Gives up reading at `until`.
+async fn predict_revert(
+    cluster: &Cluster,
+    object: &ObjectRef,
+    change: &Value,
+    until: Instant,
+) -> Option<RevertPrediction> {
+    let too_slow = || Some(unknown_revert("the cluster is too slow"));
+    let seen = match timeout_at(until, cluster.get(object)).await {
+        Ok(Ok(seen)) => seen,
         // An earlier step of the plan creates the object.
-        Err(ClusterError::NotFound { .. }) => return None,
-        Err(_) => return Some(unknown_revert("Petrel cannot read the object")),
+        Ok(Err(ClusterError::NotFound { .. })) => return None,
+        Ok(Err(_)) => return Some(unknown_revert("Petrel cannot read the object")),
+        Err(_) => return too_slow(),
     };
     if controller(&seen).is_some() {
-        let warning = operated(cluster, object, seen, change).await?;
-        return Some(RevertPrediction { warning, in_manifests: false, within_s: None });
+        let Ok(warning) = timeout_at(until, operated(cluster, object, seen, change)).await else {
+            return too_slow();
+        };
+        return Some(RevertPrediction { warning: warning?, in_manifests: false, within_s: None });
     }
     let owner = Owner::of(&seen)?;
-    match owner.source(cluster, object, &seen).await {
+    match timeout_at(until, owner.source(cluster, object, &seen)).await {
+        Ok(source) if !source.as_ref().is_err_and(leaves_settings_unknown) => {
+            owner.predict_revert(source.ok().flatten().as_ref(), &seen, change)
+        }
+        Err(_) if !owner.is_certain => too_slow(),
         // Assume the worst. Otherwise one failed call would skip the check after the next sync.
-        Err(error) if leaves_settings_unknown(&error) => {
+        _ => {
             owner.reverts(&seen, change)?;
             let unknown = unknown_revert(&format!("Petrel cannot read the settings of {owner}"));
             Some(RevertPrediction { in_manifests: owner.is_certain, within_s: Some(MAX_WAIT_S), ..unknown })
         }
-        source => owner.predict_revert(source.ok().flatten().as_ref(), &seen, change),
     }
 }
 
@@ -275,7 +296,8 @@ mod tests {
         let config = toml::from_str("name = 'prod'\nkubeconfig = '/dev/null'").unwrap();
         let cluster = crate::cluster::Clusters::new(vec![config]).get("prod").unwrap();
         let object = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "web");
-        let warning = predict_revert(&cluster, &object, &ANYTHING).await.unwrap().warning;
+        let warning =
+            predict_revert(&cluster, &object, &ANYTHING, Instant::now() + WITHIN).await.unwrap().warning;
         assert!(warning.starts_with("it is unknown"), "{warning}");
     }
 }

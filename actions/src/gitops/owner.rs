@@ -1,21 +1,23 @@
 //! Finds the GitOps tool that manages an object, and predicts when it reverts a change.
 
+use super::application::{applications, only_manager};
 use super::fields::{differs, may_override, overrides, run_comparison};
-use super::ignored::{without_ignored_by_application, without_ignored_by_release};
-use crate::cluster::{Cluster, ClusterError, is_dns_subdomain, may_be_shortened};
+use super::hub::{find_application, may_be_remote};
+use super::ignored::{
+    without_ignored_by_application, without_ignored_by_kustomization, without_ignored_by_release,
+};
+use crate::cluster::{Cluster, ClusterError, is_dns_subdomain};
 use crate::json::items;
 use jiff::SignedDuration;
 use ledger::{ObjectRef, api_group};
 use serde_json::Value;
 use std::fmt;
 
-/// Limit for listing Applications with the same name in different namespaces.
-const MAX_APPLICATIONS: u32 = 20;
+pub const KUSTOMIZE: &str = "kustomize.toolkit.fluxcd.io/v1";
+/// Seconds until Argo CD has healed an Application at the latest. See [`next_self_heal`].
+const LONGEST_SELF_HEAL_S: u32 = 310;
 /// The annotation with the last manifest from Argo CD. It is missing with server-side apply.
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-/// The annotation that confirms that an Application, Kustomization or HelmRelease deploys to its
-/// own cluster.
-pub const IN_CLUSTER: &str = "petrel.dev/in-cluster";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tool {
@@ -149,12 +151,32 @@ impl Owner {
         object: &ObjectRef,
         seen: &Value,
     ) -> Result<Option<Value>, ClusterError> {
-        match self.read_source(cluster, object).await {
-            Ok(source) => Ok(source.filter(|source| !deploys_elsewhere(self.tool, source, seen))),
-            Err(ClusterError::NotFound { .. }) => Ok(None),
-            Err(error) if self.is_certain || error.is_unavailable() => Err(error),
+        Ok(self.locate(cluster, object, seen).await?.map(|(_, source)| source))
+    }
+
+    /// Like [`Owner::source`], and also returns the cluster that contains the resource.
+    pub async fn locate(
+        &self,
+        cluster: &Cluster,
+        object: &ObjectRef,
+        seen: &Value,
+    ) -> Result<Option<(Cluster, Value)>, ClusterError> {
+        let missing = match self.read_source(cluster, object).await {
+            Ok(Some(source)) if !deploys_elsewhere(self.tool, &source, seen) => {
+                return Ok(Some((cluster.clone(), source)));
+            }
+            Err(error) if error.is_unavailable() || self.is_certain && leaves_settings_unknown(&error) => {
+                return Err(error);
+            }
+            Ok(_) | Err(ClusterError::NotFound { .. }) => Ok(None),
+            Err(error) if self.is_certain => Err(error),
             Err(_) => Ok(None),
+        };
+        if self.tool != Tool::ArgoCd || !self.is_certain {
+            return missing;
         }
+        let in_hub = Box::pin(find_application(cluster, self.namespace.as_deref(), &self.name, object)).await;
+        in_hub.map_or(missing, |found| Ok(Some(found)))
     }
 
     /// Reads the Application, Kustomization or HelmRelease that lists an object with this name.
@@ -165,18 +187,12 @@ impl Owner {
     ) -> Result<Option<Value>, ClusterError> {
         let (api_version, kind) = match self.tool {
             Tool::ArgoCd => {
-                let (namespace, name) = (self.namespace.as_deref(), format!("metadata.name={}", self.name));
-                let version = "argoproj.io/v1alpha1";
-                let found = cluster
-                    .list(version, "Application", namespace, None, Some(&name), MAX_APPLICATIONS)
-                    .await?;
-                if found.iter().any(may_be_shortened) {
-                    let message = format!("Application {} is too large for Petrel", self.name);
-                    return Err(ClusterError::Unreadable { message });
-                }
-                return Ok(only_manager(found, object));
+                return Ok(only_manager(
+                    applications(cluster, self.namespace.as_deref(), &self.name).await?,
+                    object,
+                ));
             }
-            Tool::Kustomization => ("kustomize.toolkit.fluxcd.io/v1", "Kustomization"),
+            Tool::Kustomization => (KUSTOMIZE, "Kustomization"),
             Tool::HelmRelease => ("helm.toolkit.fluxcd.io/v2", "HelmRelease"),
             Tool::Helm => return Ok(None),
         };
@@ -208,12 +224,18 @@ impl Owner {
                 let automated = &policy["automated"];
                 let heals = automated["selfHeal"] == true && automated["enabled"] != false;
                 match source {
-                    None => ("at its next sync, or within seconds if self-heal is on".to_string(), None),
+                    None => (
+                        "at its next sync, or within seconds if self-heal is on".to_string(),
+                        Some(LONGEST_SELF_HEAL_S),
+                    ),
                     Some(application) if heals && !is_ignored => next_self_heal(application),
                     Some(_) => ("at its next sync".to_string(), None),
                 }
             }
-            Tool::Kustomization => next_reconciliation(spec),
+            Tool::Kustomization => {
+                self.reverts(object, &without_ignored_by_kustomization(spec, object, change))?;
+                next_reconciliation(spec)
+            }
             Tool::HelmRelease => {
                 let detects = spec["driftDetection"]["mode"] == "enabled"
                     && !has_flux_option(object, "helm.toolkit.fluxcd.io/driftDetection", "disabled")
@@ -294,31 +316,6 @@ fn next_self_heal(application: &Value) -> (String, Option<u32>) {
     (format!("{when}, because self-heal is on"), Some(backoff_s + 10))
 }
 
-/// Returns the Application that manages an object, or `None` unless there is exactly one.
-/// Petrel does not know Argo CD's own namespace, so it cannot recognize a look-alike.
-fn only_manager(applications: Vec<Value>, object: &ObjectRef) -> Option<Value> {
-    // A list that has reached its limit may lack the real Application.
-    let is_complete = applications.len() < MAX_APPLICATIONS as usize;
-    let mut managers = applications.into_iter().filter(|application| manages(application, object));
-    let first = managers.next()?;
-    (is_complete && managers.next().is_none()).then_some(first)
-}
-
-/// Returns true if the manifests of an Application contain an object, and not as a hook.
-/// Argo CD also lists objects that only have its tracking id, with `requiresPruning`. They prove
-/// nothing, because everybody who can edit an object can set the id.
-fn manages(application: &Value, object: &ObjectRef) -> bool {
-    let group = api_group(&object.api_version);
-    items(&application["status"]["resources"]).any(|resource| {
-        resource["requiresPruning"] != true
-            && resource["hook"] != true
-            && resource["group"].as_str().unwrap_or_default() == group
-            && resource["kind"] == object.kind.as_str()
-            && resource["name"] == object.name.as_str()
-            && resource["namespace"].as_str() == object.namespace.as_deref()
-    })
-}
-
 /// Returns true if a Kustomization or HelmRelease confirms that it manages an object.
 /// The labels of the object prove nothing, because everybody who can edit it can set them.
 /// A failed apply keeps the previous inventory, so only new objects are missing from it.
@@ -334,19 +331,6 @@ fn flux_manages(source: &Value, object: &ObjectRef) -> bool {
     let name = object.name.replace(':', "__");
     let id = format!("{}_{name}_{group}_{}", namespace.unwrap_or_default(), object.kind);
     items(&inventory["entries"]).any(|entry| entry["id"] == id.as_str())
-}
-
-/// Returns true unless a source itself says that it deploys to this cluster.
-/// Any URL, name or kubeconfig can lead to this cluster, and only [`IN_CLUSTER`] confirms that.
-pub fn may_be_remote(source: &Value) -> bool {
-    let spec = &source["spec"];
-    let differs_from = |field: &str, local: &str| {
-        spec["destination"][field].as_str().is_some_and(|value| !value.is_empty() && value != local)
-    };
-    let has_other_destination = differs_from("server", "https://kubernetes.default.svc")
-        || differs_from("name", "in-cluster")
-        || spec["kubeConfig"].is_object();
-    has_other_destination && source["metadata"]["annotations"][IN_CLUSTER] != "true"
 }
 
 /// Returns true if a source may deploy to another cluster, and its tool has never written to the

@@ -1,4 +1,5 @@
 use super::*;
+use crate::gitops::application::{MAX_APPLICATIONS, manages};
 use serde_json::json;
 
 /// Returns a Deployment `shop/checkout` whose manifest sets two replicas.

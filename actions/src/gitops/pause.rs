@@ -4,8 +4,9 @@
 //! The annotation stores the requests that need the pause, and the setting before the pause.
 //! When the last request ends, Petrel restores the setting.
 
+use super::hub::{DESTINATION, IN_CLUSTER, may_be_remote};
 use super::ignored::without_ignored_by_set;
-use super::owner::{IN_CLUSTER, Owner, Tool, leaves_settings_unknown, may_be_remote};
+use super::owner::{Owner, Tool, leaves_settings_unknown};
 use super::{above, change, operated};
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
@@ -16,6 +17,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 const HELD: &str = "petrel.dev/paused";
+const NOT_FOUND: &str = "Petrel cannot pause it: its settings are in or for another cluster, they do not list \
+    this object, or they are ambiguous";
 
 #[derive(Default, Serialize, Deserialize)]
 struct PauseRecord {
@@ -115,14 +118,14 @@ impl PauseError {
     }
 }
 
-/// Returns the Application, Kustomization or HelmRelease that would revert the change of a plan.
-/// Petrel must pause it. Returns `None` if nothing reverts the change.
+/// Returns the step that pauses the Application, Kustomization or HelmRelease that would revert the
+/// change of a plan. Returns `None` if nothing reverts the change.
 /// Fails if a pause is impossible.
 pub async fn to_pause(
     cluster: &Cluster,
     plan: &Plan,
     request: RequestId,
-) -> Result<Option<ObjectRef>, PauseError> {
+) -> Result<Option<Step>, PauseError> {
     let Some((object, change)) = plan.steps.iter().find_map(change) else { return Ok(None) };
     let seen = cluster.get(object).await;
     let seen = seen.map_err(|error| PauseError::from_cluster("cannot read the target", &error))?;
@@ -134,12 +137,14 @@ pub async fn to_pause(
     let reverts = format!("{owner} {would} revert this");
     let impossible = |why: &str| Err(PauseError::Impossible(format!("{reverts}, and {why}")));
     let failed = |error| PauseError::from_cluster(&format!("{reverts}, and Petrel cannot pause it"), &error);
-    let Some(source) = owner.source(cluster, object, &seen).await.map_err(failed)? else {
+    let Some((home, source)) = owner.locate(cluster, object, &seen).await.map_err(failed)? else {
         return match owner.is_certain {
-            true => impossible(
-                "Petrel cannot pause it: its settings are in or for another cluster, they do not list this \
-                 object, or they are ambiguous",
-            ),
+            true if owner.tool == Tool::ArgoCd => impossible(&format!(
+                "{NOT_FOUND}; if Argo CD runs in another cluster, add that cluster to Petrel, and give the \
+                 Application the annotation {DESTINATION}={}",
+                cluster.name()
+            )),
+            true => impossible(NOT_FOUND),
             false => Ok(None),
         };
     };
@@ -152,8 +157,10 @@ pub async fn to_pause(
     if PauseRecord::of(&source).by.is_empty() && !is_active(&source, &found.kind) {
         return Ok(None);
     }
+    let hub = (home.name() != cluster.name()).then(|| home.name().to_string());
     // Trust only the source, because people who can edit the object can forge all of its metadata.
-    if may_be_remote(&source) {
+    // An Application in a hub has already named this cluster as its destination.
+    if hub.is_none() && may_be_remote(&source) {
         return impossible(&format!(
             "Petrel does not pause it, because it may deploy to another cluster; \
              if it deploys to this cluster, give the {} the annotation {IN_CLUSTER}=true",
@@ -161,17 +168,17 @@ pub async fn to_pause(
         ));
     }
     if let Some(body) = pause(&source, &found.kind, request).map_err(PauseError::Impossible)? {
-        cluster.try_patch(&found, PatchKind::Merge, &body).await.map_err(failed)?;
+        home.try_patch(&found, PatchKind::Merge, &body).await.map_err(failed)?;
         let spec = json!({"spec": body["spec"]});
         // Check whether an ApplicationSet owns the Application. The ApplicationSet would revert the
         // pause, unless it ignores differences in the paused field.
         let set = match above(&source, &found) {
-            Some(set) => default_if_absent(cluster.get(&set).await).map_err(failed)?,
+            Some(set) => default_if_absent(home.get(&set).await).map_err(failed)?,
             None => Value::Null,
         };
         let left = without_ignored_by_set(&set["spec"], &source, &spec);
         if left.pointer(setting(&found.kind).0).is_some()
-            && let Some(warning) = why_pause_ends(cluster, &source, &spec).await.map_err(failed)?
+            && let Some(warning) = why_pause_ends(&home, &source, &spec).await.map_err(failed)?
         {
             return impossible(&format!("a pause would not last: {warning}"));
         }
@@ -186,7 +193,7 @@ pub async fn to_pause(
             ));
         }
     }
-    Ok(Some(found))
+    Ok(Some(Step::Suspend { owner: found, cluster: hub }))
 }
 
 /// Returns a warning if an operator or another GitOps tool would revert the pause of `source`.
@@ -237,7 +244,8 @@ fn without_pause(mut source: Value) -> Option<Value> {
 /// Returns the condition to wait for after an undo step has resumed a GitOps tool.
 /// The condition is true when the tool has applied its manifests, or is paused for another change.
 pub fn sync_condition(step: &Step) -> Option<Condition> {
-    let Step::Suspend { owner } = step else { return None };
+    // A condition can read only the cluster of the target.
+    let Step::Suspend { owner, cluster: None } = step else { return None };
     let is = |path: &str, value: Value| {
         let object = Formula::Read(Read::Object(owner.clone()));
         let names = path.split('/').filter(|name| !name.is_empty());

@@ -24,15 +24,22 @@ impl Attempt<'_> {
         }
         let give_up = Instant::now() + WITHIN;
         let changed = changed(self.plan());
-        let disown = |(object, created)| self.disown_one(object, created, give_up);
+        let disown = |(object, created, hub)| self.disown_one(object, created, hub, give_up);
         stream::iter(changed).map(Ok).try_for_each_concurrent(AT_ONCE, disown).await
     }
 
-    async fn disown_one(&self, object: &ObjectRef, created: bool, give_up: Instant) -> Result<()> {
+    async fn disown_one(
+        &self,
+        object: &ObjectRef,
+        created: bool,
+        hub: Option<&str>,
+        give_up: Instant,
+    ) -> Result<()> {
+        let Ok(cluster) = self.cluster_or_own(hub) else { return Ok(()) };
         let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
         loop {
             self.lease.ensure_held()?;
-            match self.cluster.disown(object, created).await {
+            match cluster.disown(object, created).await {
                 Ok(()) | Err(ClusterError::NotFound { .. }) => return Ok(()),
                 Err(error) if self.is_part_of_outage(&error) && Instant::now() < give_up => {
                     self.lease.pause(backoff.next()).await?;
@@ -49,16 +56,16 @@ impl Attempt<'_> {
     }
 }
 
-/// Returns each changed object once, and whether `apply` has created it.
+/// Returns each changed object once, whether `apply` has created it, and its cluster if that is not
+/// the cluster of the target.
 /// Leaves out other created objects, such as Jobs, because no other tool manages them.
-fn changed(plan: &Plan) -> Vec<(&ObjectRef, bool)> {
-    let mut objects: Vec<(&ObjectRef, bool)> = Vec::new();
+fn changed(plan: &Plan) -> Vec<(&ObjectRef, bool, Option<&str>)> {
+    let mut objects = Vec::new();
     for step in plan.steps.iter().flat_map(Step::with_inner).chain(&plan.undo) {
         let object = match step {
-            Step::Patch { object, .. }
-            | Step::Subresource { object, .. }
-            | Step::Suspend { owner: object } => (object, false),
-            Step::Create { object, .. } if plan.flow.policy_per_object => (object, true),
+            Step::Patch { object, .. } | Step::Subresource { object, .. } => (object, false, None),
+            Step::Suspend { owner, cluster } => (owner, false, cluster.as_deref()),
+            Step::Create { object, .. } if plan.flow.policy_per_object => (object, true, None),
             _ => continue,
         };
         if !objects.contains(&object) {

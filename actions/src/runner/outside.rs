@@ -104,7 +104,9 @@ impl<'a> Attempt<'a> {
             }
             step => {
                 let (result, answer) = match step {
-                    Step::Suspend { owner } => (Box::pin(self.suspend(phase, index, owner)).await?, None),
+                    Step::Suspend { owner, cluster } => {
+                        (Box::pin(self.suspend(phase, index, owner, cluster.as_deref())).await?, None)
+                    }
                     Step::Notify { room, text } => {
                         (Box::pin(self.notify(phase, index, room, text)).await?, None)
                     }

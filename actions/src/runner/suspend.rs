@@ -5,12 +5,12 @@ use super::comparison::object_name;
 use super::effect::{is_terminating, uid};
 use super::for_each::{describe_failed_items, item_failed};
 use super::report::plain;
-use crate::cluster::{ClusterError, WriteMode};
-use crate::gitops;
+use crate::cluster::{Cluster, ClusterError, WriteMode};
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff};
 use crate::runner::lease::Result;
 use crate::runner::messages;
 use crate::runner::reported_error::ReportedError;
+use crate::{gitops, identity};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, PatchKind, Phase, RunOutcome, RunWait, Step, StepState};
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,10 +18,24 @@ use tokio::time::Instant;
 
 impl Attempt<'_> {
     /// Pauses a GitOps tool, or resumes it in the undo phase. Safe to repeat after a crash, because
-    /// the tool's object `owner` records which requests need the pause.
-    pub async fn suspend(&self, phase: Phase, index: u32, owner: &ObjectRef) -> Result<StepResult> {
+    /// the tool's object `owner` records which requests need the pause. `hub` names the cluster of
+    /// `owner`, if that is not the cluster of the target.
+    pub async fn suspend(
+        &self,
+        phase: Phase,
+        index: u32,
+        owner: &ObjectRef,
+        hub: Option<&str>,
+    ) -> Result<StepResult> {
         let (resumes, request) = (phase == Phase::Undo, self.request().id);
         let what = format!("{} {}", owner.kind, owner.name);
+        let not_resumed =
+            |error| StepResult::Failed(format!("{what} is still paused: {error}. Resume it by hand"));
+        let home = match self.cluster_or_own(hub) {
+            Ok(home) => home,
+            Err(error) if resumes => return Ok(not_resumed(error)),
+            Err(error) => return Ok(StepResult::Failed(format!("{what} cannot be paused: {error}"))),
+        };
         let began = Instant::now();
         let give_up = began + self.cluster_timeout();
         let (mut backoff, mut reported) = (backoff(), ReportedError::default());
@@ -34,7 +48,7 @@ impl Attempt<'_> {
                 break why;
             }
             self.lease.ensure_active()?;
-            let error = match self.cluster.get(owner).await {
+            let error = match home.get(owner).await {
                 Ok(seen) => {
                     let body = match resumes {
                         true => gitops::resume(&seen, &owner.kind, request),
@@ -45,8 +59,14 @@ impl Attempt<'_> {
                     };
                     let Some(mut body) = body else { return Ok(StepResult::Done) };
                     body["metadata"]["resourceVersion"] = seen["metadata"]["resourceVersion"].clone();
-                    let cluster =
-                        if resumes { Ok(self.cluster.clone()) } else { self.cluster_as_requester() };
+                    let cluster = match resumes {
+                        true => Ok(home.clone()),
+                        false => identity::cluster_for(
+                            &self.request().ask.person,
+                            &self.runner.policy.current(),
+                            &home,
+                        ),
+                    };
                     let sent = match cluster {
                         Ok(cluster) => cluster.patch(owner, PatchKind::Merge, &body, WriteMode::Real).await,
                         Err(error) => Err(error),
@@ -74,9 +94,7 @@ impl Attempt<'_> {
                 continue;
             }
             return Ok(match (resumes, may_be_paused) {
-                (true, _) => {
-                    StepResult::Failed(format!("{what} is still paused: {error}. Resume it by hand"))
-                }
+                (true, _) => not_resumed(error),
                 (false, true) => break format!("{what} may be paused: {error}"),
                 (false, false) => StepResult::Failed(format!("{what} cannot be paused: {error}")),
             });
@@ -85,6 +103,11 @@ impl Attempt<'_> {
             self.wait_for_late_write(at).await?;
         }
         Ok(StepResult::Unknown(why_unknown))
+    }
+
+    /// Returns the cluster with this name, or the cluster of the target.
+    pub fn cluster_or_own(&self, name: Option<&str>) -> Result<Cluster, ClusterError> {
+        name.map_or_else(|| Ok(self.cluster.clone()), |name| self.runner.clusters.get(name))
     }
 
     /// Ends a verified run.

@@ -101,6 +101,24 @@ async fn people_see_when_a_tool_will_revert_the_change() {
 }
 
 #[tokio::test]
+async fn a_field_that_a_kustomization_ignores_is_not_reverted() {
+    let env = Environment::new("runner_flux_ignore").await;
+    let flux = json!({"kustomize.toolkit.fluxcd.io/name": "apps", "kustomize.toolkit.fluxcd.io/namespace": "flux-system"});
+    apply(&env, "kustomize-controller", "cart", json!({"labels": flux})).await;
+    kustomization(&env).await;
+    let reverts = ["Flux (Kustomization apps) will revert this within 10 minutes"];
+    assert_eq!(warnings(&env, "scale deploy/cart 3").await, reverts);
+
+    let apps =
+        env.practice.get("kustomize.toolkit.fluxcd.io/v1", "Kustomization", Some("flux-system"), "apps");
+    let mut apps = apps.expect("the Kustomization");
+    apps["spec"]["ignore"] = json!([{"paths": ["/spec/replicas"], "target": {"kind": "Deployment"}}]);
+    env.practice.apply(apps);
+    assert_eq!(warnings(&env, "scale deploy/cart 3").await, [""; 0]);
+    assert_eq!(warnings(&env, "set-image deploy/cart app=shop/app:2").await, reverts);
+}
+
+#[tokio::test]
 async fn a_change_that_argo_cd_reverts_has_failed() {
     let env = Environment::new("runner_reverted").await;
     apply(&env, "argocd-controller", "checkout", json!({})).await;

@@ -5,9 +5,9 @@ use super::reply::{Caller, CommandResult, Reply};
 use super::requests::resolve_id;
 use crate::app::App;
 use crate::cards::{Card, Tone, visible::without_backticks};
-use actions::git;
+use actions::git::{self, OpenedPullRequest};
 use jiff::Timestamp;
-use ledger::{Actor, LedgerError, PullRequest, PullState, Refusal, Request, RequestId};
+use ledger::{Actor, LedgerError, PullState, Refusal, Request, RequestId};
 use std::time::Duration;
 
 /// How long the command waits. Each manifest needs several calls to the Git host.
@@ -29,10 +29,12 @@ pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Re
         return Ok(Reply::Refused(refusal));
     }
     if let Some(known) = view.pull_request {
-        return Ok(reply(Ok(known)));
+        return Ok(reply(Ok(OpenedPullRequest { pull: known, warning: None })));
     }
+    let clusters = app.clusters_for(&who, now);
+    let visible = [clusters.listed, clusters.unlisted].concat();
     // A separate task stores the pull request even if the caller disconnects.
-    let task = tokio::spawn(open_and_store(app.clone(), view.request, actor.clone(), now));
+    let task = tokio::spawn(open_and_store(app.clone(), view.request, actor.clone(), visible, now));
     match tokio::time::timeout(GIT_HOST_TIMEOUT, task).await {
         Ok(Ok(answer)) => answer,
         _ => Ok(reply(Err("the Git host is slow; the card shows the pull request if it opens later".into()))),
@@ -43,24 +45,28 @@ async fn open_and_store(
     app: App,
     request: Request,
     actor: Actor,
+    visible: Vec<String>,
     now: Timestamp,
 ) -> Result<Reply, LedgerError> {
     let link = app.config.address(&format!("/requests/{}", request.id));
     let opened = match app.clusters.get(&request.plan.target.cluster) {
-        Ok(cluster) => git::open(&app.config.git, &cluster, &request, &link).await,
+        Ok(cluster) => git::open(&app.config.git, &cluster, &request, &link, &visible).await,
         Err(error) => Err(error.to_string()),
     };
-    if let Ok(pull) = &opened {
+    if let Ok(OpenedPullRequest { pull, .. }) = &opened {
         app.ledger.store_pull_request(request.id, pull, actor.as_str(), now).await?;
     }
     Ok(reply(opened))
 }
 
 /// Describes a pull request, or why the Git host has not opened it.
-fn reply(opened: Result<PullRequest, String>) -> Reply {
+fn reply(opened: Result<OpenedPullRequest, String>) -> Reply {
     let (tone, title, text) = match opened {
-        Ok(pull) => match pull.state {
-            PullState::Open => (Tone::Good, "The pull request is open", pull.url),
+        Ok(OpenedPullRequest { pull, warning }) => match pull.state {
+            PullState::Open => {
+                let lines = [Some(pull.url), warning].into_iter().flatten();
+                (Tone::Good, "The pull request is open", Vec::from_iter(lines).join("\n"))
+            }
             PullState::Merged => (Tone::Good, "The pull request was merged", pull.url),
             PullState::Closed => (
                 Tone::Neutral,

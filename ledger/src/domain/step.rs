@@ -115,7 +115,12 @@ pub enum Step {
     },
     /// Pauses the Application, Kustomization or HelmRelease that would revert a temporary change.
     /// As an undo step, resumes it, unless other temporary changes still need the pause.
-    Suspend { owner: ObjectRef },
+    Suspend {
+        owner: ObjectRef,
+        /// The cluster of `owner`, if that is not the cluster of the target.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cluster: Option<String>,
+    },
     /// Changes a Helm release. The history of the release shows whether the step is done.
     Helm {
         release: ObjectRef,
@@ -280,7 +285,7 @@ impl Step {
             (Step::Http { address, .. }, Step::Http { method, address: called, .. }) => {
                 address == called && method != "GET"
             }
-            (Step::Suspend { owner }, Step::Suspend { owner: paused }) => owner == paused,
+            (Step::Suspend { .. }, Step::Suspend { .. }) => self == done,
             (Step::Helm { release, .. }, Step::Helm { release: changed, .. }) => release == changed,
             _ => self.object().zip(done.object()).is_some_and(|(own, changed)| own.is_same(changed)),
         }
