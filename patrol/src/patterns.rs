@@ -135,12 +135,19 @@ fn has_digit(word: &[u8]) -> bool {
 
 /// Hashes a message, ignoring words that contain digits.
 fn shape(line: &[u8]) -> u64 {
-    line.split(|byte| *byte == b' ').fold(0, |shape: u64, word| {
-        let (hash, has_digit) = word.iter().fold((0_u64, false), |(hash, has_digit), byte| {
-            (hash.rotate_left(7) ^ u64::from(*byte), has_digit | byte.is_ascii_digit())
-        });
-        (shape ^ if has_digit { 1 } else { hash }).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(32)
-    })
+    let add = |shape: u64, word: u64, has_digit: bool| {
+        (shape ^ if has_digit { 1 } else { word }).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(32)
+    };
+    // This runs for every record. One pass over the bytes is much faster than splitting them first.
+    let (mut shape, mut word, mut has_digit) = (0, 0_u64, false);
+    for &byte in line {
+        match byte {
+            b'0'..=b'9' => has_digit = true,
+            b' ' => (shape, word, has_digit) = (add(shape, word, has_digit), 0, false),
+            _ => word = word.rotate_left(7) ^ u64::from(byte),
+        }
+    }
+    add(shape, word, has_digit)
 }
 
 /// Returns the number of the most similar pattern, or `None` if no pattern is similar enough.

@@ -21,7 +21,7 @@ pub fn rule(name: &str, pattern: &str) -> LogRule {
     }
 }
 
-fn seen(count: u32, seconds: u64, per: &[&str]) -> When {
+pub fn seen(count: u32, seconds: u64, per: &[&str]) -> When {
     let per = per.iter().map(|name| name.to_string()).collect();
     When::Seen { count, within: Duration::from_secs(seconds), per }
 }
@@ -30,24 +30,24 @@ fn now() -> Timestamp {
     "2026-01-31T12:00:00Z".parse().unwrap()
 }
 
-fn at(seconds: i64) -> Timestamp {
+pub fn at(seconds: i64) -> Timestamp {
     now() + SignedDuration::from_secs(seconds)
 }
 
 /// Reads one log with the given rules. Findings about new messages are kept separately.
-struct Reading {
-    rules: Arc<CompiledRules>,
-    engine: Engine,
-    log: Log,
-    framing: Framing,
+pub struct Reading {
+    pub rules: Arc<CompiledRules>,
+    pub engine: Engine,
+    pub log: Log,
+    pub framing: Framing,
     offset: u64,
-    found: Vec<Finding>,
+    pub found: Vec<Finding>,
     /// Findings about new messages.
-    new: Vec<Finding>,
+    pub new: Vec<Finding>,
 }
 
 impl Reading {
-    fn new(rules: &[LogRule]) -> Reading {
+    pub fn new(rules: &[LogRule]) -> Reading {
         let rules = Arc::new(CompiledRules::compile(rules).unwrap());
         let log = Log::new("a", LogSource::new(), Default::default(), Timestamp::MIN);
         Reading {
@@ -61,7 +61,7 @@ impl Reading {
         }
     }
 
-    fn pass(&mut self, text: &[u8], next: AfterInput, now: Timestamp) -> usize {
+    pub fn pass(&mut self, text: &[u8], next: AfterInput, now: Timestamp) -> usize {
         let input = ReadChunk { bytes: text, framing: self.framing, file: 1, offset: self.offset, next, now };
         let done = self.engine.read(&mut self.log, input, &mut self.found);
         self.offset += done as u64;
@@ -82,12 +82,12 @@ impl Reading {
     }
 
     /// Reads a complete text, and returns the findings.
-    fn read(&mut self, text: &str, now: Timestamp) -> Vec<Finding> {
+    pub fn read(&mut self, text: &str, now: Timestamp) -> Vec<Finding> {
         assert_eq!(self.pass(text.as_bytes(), AfterInput::Quiet, now), text.len());
         std::mem::take(&mut self.found)
     }
 
-    fn tick(&mut self, now: Timestamp) -> Vec<Finding> {
+    pub fn tick(&mut self, now: Timestamp) -> Vec<Finding> {
         self.log.tick(&self.rules, now, &mut self.found);
         std::mem::take(&mut self.found)
     }

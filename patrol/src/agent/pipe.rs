@@ -195,7 +195,7 @@ impl Pipe {
             }
             PipeSource::Input => {
                 let Some(log) = self.logs.get_mut("") else { return false };
-                let (framing, offset) = (Framing::of(&self.rest), self.offset);
+                let (framing, offset) = (Framing::Container, self.offset);
                 engine.read(
                     log,
                     ReadChunk { bytes: &self.rest, framing, file: self.file, offset, next, now },
@@ -374,7 +374,7 @@ mod tests {
         while !pipe.has_ended {
             pipe.read(&mut engine, Timestamp::now(), &mut found);
         }
-        assert_eq!(found[0].per["message"], "no space left");
+        assert_eq!(found[0].per["message"], "error: no space left");
     }
 
     #[test]

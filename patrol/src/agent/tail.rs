@@ -308,6 +308,11 @@ impl Tail {
             report_unread(&self.log.name, self.size, self.offset);
             self.size = self.offset;
         }
+        if let Some(content) = &mut self.open {
+            let mut first_bytes = [0; 2];
+            content.fill(&mut first_bytes, 0)?;
+            self.log.detect_encoding(&first_bytes);
+        }
         Ok(())
     }
 

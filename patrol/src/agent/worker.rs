@@ -112,7 +112,8 @@ impl Workers {
 
     fn grow_to(&mut self, count: usize) {
         while self.all.len() < count {
-            let engine = Engine::new(self.rules.clone(), self.hide);
+            let mut engine = Engine::new(self.rules.clone(), self.hide);
+            engine.local_zone = jiff::tz::TimeZone::system();
             self.all.push(Worker { engine, buffer: vec![0; BUFFER], findings: Vec::new() });
         }
     }

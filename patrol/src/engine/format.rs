@@ -1,9 +1,14 @@
-//! Detects the format of a log line, and reads its fields, level and time.
+//! Detects the format of a log line, and reads its message, fields, level and time.
 
-use super::json;
-use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+use super::{
+    header::like,
+    json,
+    level::Level,
+    pairs::{is_pair, logfmt, pair, pairs},
+    time::StatedTime,
+};
 use memchr::memmem;
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::LazyLock};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -15,32 +20,43 @@ pub enum Format {
     Syslog,
     /// The format of Kubernetes components: `E0131 12:00:00.123456 17 file.go:9] text`
     Klog,
-    /// Text after a date and time.
-    Dated,
-    /// Any other text.
+    /// Any other text. It can begin with a time and a level.
     Plain,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Level {
-    Error,
-    Warning,
-    Other,
+/// Ranks the names of JSON fields that can contain the message. The lowest rank is preferred.
+fn message_rank(name: &[u8]) -> Option<u8> {
+    match name {
+        b"msg" => Some(0),
+        b"message" => Some(1),
+        b"MESSAGE" | b"Message" | b"RenderedMessage" | b"@message" | b"@m" => Some(2),
+        b"MessageTemplate" | b"@mt" => Some(3),
+        b"log" => Some(4),
+        b"event" => Some(5),
+        b"error" => Some(6),
+        _ => None,
+    }
 }
 
-/// Names of JSON fields that can contain the message, in order of preference.
-const MESSAGES: [&[u8]; 6] = [b"msg", b"message", b"MESSAGE", b"log", b"event", b"error"];
-/// Names of fields that can contain the time.
-const TIMES: [&str; 5] = ["time", "ts", "timestamp", "@timestamp", "__REALTIME_TIMESTAMP"];
+/// Names of fields that contain the time, in any case. The second group counts only without the
+/// first, because programs also use its names for their own data.
+const TIMES: [&[&str]; 2] = [
+    &["time", "ts", "timestamp", "@timestamp", "__REALTIME_TIMESTAMP", "@t", "asctime", "timeMillis"],
+    &["t", "time_local", "time_iso8601", "instant", "datetime", "date", "start_time", "StartUTC"],
+];
+/// Names of fields that contain the level, in any case, and grouped like [`TIMES`].
+const LEVELS: [&[&str]; 2] = [
+    &["level", "levelname", "loglevel", "log_level", "log.level", "@level", "@l"],
+    &["severity", "lvl", "severity_text", "SeverityText", "error_severity"],
+];
 
 impl Format {
     pub fn of(line: &[u8]) -> Format {
         match line {
             [b'{', ..] => Format::Json,
             [b'<', b'0'..=b'9', ..] if has_priority(line) => Format::Syslog,
-            [b'I' | b'W' | b'E' | b'F', rest @ ..] if like(rest, b"0000 00:00:00") => Format::Klog,
-            [b'[', rest @ ..] if is_dated(rest) => Format::Dated,
-            _ if is_dated(line) => Format::Dated,
+            [b'I' | b'W' | b'E' | b'F', rest @ ..] if like(rest, "0000 00:00:00") => Format::Klog,
+            [_, _, _, _, b'-', _, _, b'-', ..] if like(line, "0000-00") => Format::Plain,
             _ if is_pair(line) => Format::Logfmt,
             _ => Format::Plain,
         }
@@ -57,10 +73,9 @@ impl Format {
         if self != Format::Json {
             return record.into();
         }
-        let mut best = MESSAGES.len();
-        let mut message = record;
+        let (mut best, mut message) = (u8::MAX, record);
         for (key, value) in json::members(record) {
-            let rank = MESSAGES.iter().position(|name| *name == key).unwrap_or(best);
+            let rank = message_rank(key).unwrap_or(best);
             if rank < best && value.starts_with(b"\"") {
                 (best, message) = (rank, value);
                 if rank == 0 {
@@ -78,138 +93,127 @@ impl Format {
     }
 
     /// Returns a field: a member of a JSON object, or the value of `name=value` in a text.
+    /// Without such a field, `level` is the level that the record states in another way.
     pub fn field<'r>(self, record: &'r [u8], name: &str) -> Option<Cow<'r, [u8]>> {
+        let level = || self.stated_level(record).map(|level| level.name().as_bytes().into());
         match self {
-            Format::Json => json::get(record, name).map(json::text).or_else(|| journal_field(record, name)),
-            Format::Klog if name == "level" => Some(level(record[0]).as_bytes().into()),
-            Format::Syslog if name == "level" => Some(severity(record).as_bytes().into()),
+            Format::Syslog if name == "level" => Some(severity_name(record).as_bytes().into()),
+            Format::Klog if name == "level" => level(),
+            _ => self
+                .own_field(record, name)
+                .or_else(|| self.wrapped_field(record, name))
+                .or_else(|| (name == "level").then(level)?),
+        }
+    }
+
+    fn own_field<'r>(self, record: &'r [u8], name: &str) -> Option<Cow<'r, [u8]>> {
+        match self {
+            Format::Json => json::get(record, name).map(json::text),
             Format::Logfmt => logfmt(record, name),
             _ => pair(record, name),
         }
     }
 
-    /// Returns the time of the record, if it contains one. Times without a time zone are UTC.
-    pub fn time(self, record: &[u8], now: Timestamp) -> Option<Timestamp> {
-        let ascii = |bytes: &[u8]| std::str::from_utf8(bytes).ok().map(str::to_string);
+    /// Returns a field of the wrapped line. Does not look for a further wrapper in that line,
+    /// because a program can nest thousands of them.
+    fn wrapped_field<'r>(self, record: &[u8], name: &str) -> Option<Cow<'r, [u8]>> {
+        let line = self.wrapped_line(record)?;
+        Some(Format::of(&line).own_field(&line, name)?.into_owned().into())
+    }
+
+    /// Returns the program's own line, if journald or a log collector has wrapped it in JSON.
+    fn wrapped_line(self, record: &[u8]) -> Option<Cow<'_, [u8]>> {
+        // Search the text first, because that is much faster for other JSON records.
+        static WRAPPERS: LazyLock<[memmem::Finder<'_>; 2]> =
+            LazyLock::new(|| ["\"MESSAGE\"", "\"log\""].map(memmem::Finder::new));
+        if self != Format::Json || WRAPPERS.iter().all(|name| name.find(record).is_none()) {
+            return None;
+        }
+        let (_, line) = json::members(record).find(|(name, _)| matches!(*name, b"MESSAGE" | b"log"))?;
+        Some(json::text(line))
+    }
+
+    /// Returns the time that the record states.
+    pub fn time(self, record: &[u8]) -> Option<StatedTime> {
+        self.own_time(record).or_else(|| {
+            let line = self.wrapped_line(record)?;
+            Format::of(&line).own_time(&line)
+        })
+    }
+
+    fn own_time(self, record: &[u8]) -> Option<StatedTime> {
+        match self {
+            Format::Json => TIMES.iter().find_map(|names| {
+                let mut values = json::members(record).filter(|(name, _)| is_any(name, names));
+                values.find_map(|(_, value)| {
+                    // MongoDB and log4j write an object, whose first member is the time.
+                    let value = json::members(value).next().map_or(value, |(_, first)| first);
+                    StatedTime::in_field(&json::text(value))
+                })
+            }),
+            Format::Logfmt => TIMES.iter().find_map(|names| {
+                // A time without quotes can contain a space, so it continues after the value.
+                pairs(record).filter(|(name, ..)| is_any(name, names)).find_map(|(_, value, rest)| {
+                    let text = if value.starts_with(b"\"") { json::text(value) } else { rest.into() };
+                    StatedTime::in_field(&text)
+                })
+            }),
+            Format::Klog => StatedTime::in_field(&record[1..]),
+            Format::Syslog | Format::Plain => StatedTime::in_header(record),
+        }
+    }
+
+    /// Returns the level of the record. If it states no level, words such as `failed` decide.
+    pub fn level(self, record: &[u8]) -> Level {
+        self.stated_level(record).unwrap_or_else(|| Level::guess(record))
+    }
+
+    fn stated_level(self, record: &[u8]) -> Option<Level> {
+        if self != Format::Json {
+            return self.own_level(record);
+        }
+        self.own_level(record).or_else(|| {
+            // journald gives all lines of a program the same priority, unless it marks an error.
+            let priority = match json::get(record, "PRIORITY").map(json::text).as_deref() {
+                Some([digit @ b'0'..=b'7']) => Some(Level::of_severity(digit - b'0')),
+                _ => None,
+            };
+            let message = self.text(record);
+            let in_message = || Format::of(&message).own_level(&message);
+            priority.filter(|level| level.is_error()).or_else(in_message).or(priority)
+        })
+    }
+
+    fn own_level(self, record: &[u8]) -> Option<Level> {
+        // A level with an unknown name is still a stated level.
+        let read = |value: &[u8]| Level::in_field(&json::text(value)).unwrap_or(Level::Info);
         match self {
             Format::Json => {
-                let value = TIMES.iter().find_map(|name| json::get(record, name))?;
-                moment(&ascii(&json::text(value))?)
+                let find = |names| json::members(record).find(|(name, _)| is_any(name, names));
+                let value = LEVELS.into_iter().find_map(find).map(|(_, value)| value);
+                // The Elastic Common Schema nests the level, and MongoDB writes a letter. Serilog
+                // omits the level of information.
+                (value.or_else(|| json::get(record, "log.level")).map(read))
+                    .or_else(|| {
+                        Level::in_field(&json::text(json::get(record, "s").filter(|s| like(s, "\"A"))?))
+                    })
+                    .or_else(|| json::get(record, "@t").map(|_| Level::Info))
             }
-            Format::Logfmt => moment(&ascii(&TIMES.iter().find_map(|name| logfmt(record, name))?)?),
-            Format::Syslog => moment(&ascii(record.split(|byte| *byte == b' ').nth(1)?)?),
-            Format::Klog => {
-                let year = now.to_zoned(TimeZone::UTC).year();
-                let at = ascii(record.get(1..14)?)?;
-                let in_year = |year: i16| {
-                    let time = DateTime::strptime("%Y%m%d %H:%M:%S", format!("{year:04}{at}")).ok()?;
-                    Some(time.to_zoned(TimeZone::UTC).ok()?.timestamp())
-                };
-                // Klog times have no year. East of UTC, the next year begins early. Discard a time
-                // in the future, which happens when a line from December is read in January.
-                let latest = now + jiff::SignedDuration::from_hours(24);
-                [year + 1, year].into_iter().filter_map(in_year).find(|time| *time <= latest)
+            Format::Logfmt => {
+                let find = |names| pairs(record).find(|(name, ..)| is_any(name, names));
+                LEVELS.into_iter().find_map(find).map(|(_, value, _)| read(value))
             }
-            Format::Dated => {
-                let record = record.strip_prefix(b"[").unwrap_or(record);
-                let end = record.iter().skip(19).position(|byte| !b"0123456789.,:+-Z".contains(byte));
-                let (text, rest) = record.split_at(end.map_or(record.len(), |end| end + 19));
-                let text = ascii(text)?.replace('/', "-").replace(',', ".");
-                separate_offset(rest)
-                    .and_then(|offset| moment(&format!("{text}{offset}")))
-                    .or_else(|| moment(&text))
-            }
-            Format::Plain => None,
-        }
-    }
-
-    /// Returns the level of the record. If it names no level, words such as `failed` decide.
-    pub fn level(self, record: &[u8]) -> Level {
-        // If journald has marked an error, no word in the message can overrule that.
-        if self == Format::Json && matches!(self.field(record, "PRIORITY").as_deref(), Some([b'0'..=b'3'])) {
-            return Level::Error;
-        }
-        for name in ["level", "severity", "lvl", "PRIORITY"] {
-            if let Some(level) = self.field(record, name) {
-                let level = level.to_ascii_lowercase();
-                let begins = |words: &[&str]| words.iter().any(|word| level.starts_with(word.as_bytes()));
-                // journald and pino write the level as a number.
-                return match &level[..] {
-                    b"3" | b"50" | b"60" => Level::Error,
-                    b"4" | b"40" => Level::Warning,
-                    _ if begins(&["err", "crit", "fatal", "panic", "alert", "emerg", "severe"]) => {
-                        Level::Error
-                    }
-                    _ if begins(&["warn"]) => Level::Warning,
-                    _ => Level::Other,
-                };
-            }
-        }
-        let start = record[..record.len().min(300)].to_ascii_lowercase();
-        let has = |words: &[&str]| words.iter().any(|word| memmem::find(&start, word.as_bytes()).is_some());
-        match () {
-            () if has(&["error", "fatal", "panic", "exception", "failed", "critical"]) => Level::Error,
-            () if has(&["warn"]) => Level::Warning,
-            () => Level::Other,
+            Format::Syslog => Some(Level::of_severity(severity(record))),
+            Format::Klog => Level::of_letter(record[0]),
+            Format::Plain => Level::in_header(record).or_else(|| {
+                ["level", "severity", "lvl"].iter().find_map(|name| Some(read(&pair(record, name)?)))
+            }),
         }
     }
 }
 
-/// Returns a field of the message in an entry of journald. Its `PRIORITY` is usually the same for
-/// everything that a program prints.
-fn journal_field<'r>(record: &[u8], name: &str) -> Option<Cow<'r, [u8]>> {
-    // Search the text first, because that is much faster for other JSON records.
-    memmem::find(record, b"\"MESSAGE\"")?;
-    let message = json::text(json::get(record, "MESSAGE")?);
-    let value = match Format::of(&message) {
-        // Do not look for a further `MESSAGE`, because a program can nest thousands of them.
-        Format::Json => json::get(&message, name).map(json::text),
-        format => format.field(&message, name),
-    };
-    Some(value?.into_owned().into())
-}
-
-/// Parses a time such as `2026-01-31T12:00:00Z`, `2026-01-31 12:00:00.5` or `1769860800.5`.
-fn moment(text: &str) -> Option<Timestamp> {
-    if let Ok(number) = text.parse::<f64>() {
-        // The number can be in seconds, milliseconds, microseconds or nanoseconds.
-        let seconds =
-            [1.0, 1e3, 1e6, 1e9].iter().map(|unit| number / unit).find(|seconds| *seconds < 1e11)?;
-        return Timestamp::from_microsecond((seconds * 1e6) as i64).ok();
-    }
-    let zoned = text.parse::<Timestamp>().ok();
-    zoned.or_else(|| Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp()))
-}
-
-/// Returns the offset from UTC if it follows a time after a space, as in `12:00:00 -0800`.
-fn separate_offset(after_time: &[u8]) -> Option<&str> {
-    let examples: [&[u8]; 4] = [b" +0000", b" -0000", b" +00:00", b" -00:00"];
-    let length = examples.into_iter().find(|example| like(after_time, example))?.len();
-    let offset = std::str::from_utf8(&after_time[1..length]).ok()?;
-    let is_whole_word = !after_time.get(length).is_some_and(u8::is_ascii_alphanumeric);
-    (is_whole_word && ["00", "30", "45"].iter().any(|minutes| offset.ends_with(minutes))).then_some(offset)
-}
-
-/// Returns true if the text starts like the example, in which `0` stands for any digit.
-fn like(text: &[u8], example: &[u8]) -> bool {
-    text.len() >= example.len()
-        && text.iter().zip(example).all(|(byte, example)| match example {
-            b'0' => byte.is_ascii_digit(),
-            other => byte == other,
-        })
-}
-
-/// Recognises `2026-01-31T12:00:00`, `2026/01/31 12:00:00` and `Jan 31 12:00:00`.
-fn is_dated(text: &[u8]) -> bool {
-    match text {
-        [b'0'..=b'9', ..] => ["0000-00-00T00:00:00", "0000-00-00 00:00:00", "0000/00/00 00:00:00"]
-            .iter()
-            .any(|example| like(text, example.as_bytes())),
-        [b'A'..=b'Z', b'a'..=b'z', b'a'..=b'z', b' ', b' ' | b'0'..=b'3', rest @ ..] => {
-            like(rest, b"0 00:00:00")
-        }
-        _ => false,
-    }
+fn is_any(name: &[u8], names: &[&str]) -> bool {
+    names.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
 }
 
 /// Returns true if the line starts with a syslog priority such as `<34>1 `.
@@ -218,77 +222,27 @@ fn has_priority(line: &[u8]) -> bool {
     digits <= 3 && line[1 + digits..].starts_with(b">1 ")
 }
 
-fn severity(record: &[u8]) -> &'static str {
+fn severity(record: &[u8]) -> u8 {
     let digits = record[1..].iter().take_while(|byte| byte.is_ascii_digit());
-    match digits.fold(0_u32, |number, digit| number * 10 + u32::from(digit - b'0')) % 8 {
-        0..=2 => "critical",
-        3 => "error",
-        4 => "warning",
-        5 | 6 => "info",
-        _ => "debug",
+    digits.fold(0, |number, digit| (number * 10 + (digit - b'0')) % 8)
+}
+
+/// Syslog calls its highest levels `critical`.
+fn severity_name(record: &[u8]) -> &'static str {
+    match Level::of_severity(severity(record)) {
+        Level::Fatal => "critical",
+        level => level.name(),
     }
-}
-
-fn level(letter: u8) -> &'static str {
-    match letter {
-        b'F' => "fatal",
-        b'E' => "error",
-        b'W' => "warning",
-        _ => "info",
-    }
-}
-
-/// Returns true if the text starts with `name=`.
-fn is_pair(text: &[u8]) -> bool {
-    let name = text.iter().take(40).take_while(|byte| is_name(**byte)).count();
-    name > 0 && text.get(name) == Some(&b'=') && text.get(name + 1).is_some_and(|byte| !b" =".contains(byte))
-}
-
-fn is_name(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"_-.@".contains(&byte)
-}
-
-/// Returns the value of `name=value` or `name="a value"` in any text.
-fn pair<'r>(text: &'r [u8], name: &str) -> Option<Cow<'r, [u8]>> {
-    let is_named =
-        |at: &usize| (*at == 0 || !is_name(text[at - 1])) && text.get(at + name.len()) == Some(&b'=');
-    let value = &text[memmem::find_iter(text, name).find(is_named)? + name.len() + 1..];
-    Some(json::text(&value[..value_length(value)]))
-}
-
-/// Returns the value of a field of a logfmt line. Ignores quoted text that looks like a field.
-fn logfmt<'r>(line: &'r [u8], name: &str) -> Option<Cow<'r, [u8]>> {
-    let mut rest = line;
-    loop {
-        rest = rest.trim_ascii_start();
-        let end = rest.iter().position(|byte| b" =".contains(byte))?;
-        let (found, behind) = rest.split_at(end);
-        rest = behind;
-        if let Some(value) = behind.strip_prefix(b"=") {
-            let (value, behind) = value.split_at(value_length(value));
-            if found == name.as_bytes() {
-                return Some(json::text(value));
-            }
-            rest = behind;
-        }
-    }
-}
-
-/// Returns the length of the value at the start of the text, including its quotes.
-fn value_length(text: &[u8]) -> usize {
-    if text.first() != Some(&b'"') {
-        return text.iter().position(|byte| b" ,;)\n".contains(byte)).unwrap_or(text.len());
-    }
-    let mut end = 1;
-    while end < text.len() && text[end] != b'"' {
-        end += if text[end] == b'\\' { 2 } else { 1 };
-    }
-    text.len().min(end + 1)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use jiff::{Timestamp, tz::TimeZone};
+
+    fn time_of(line: &[u8], now: Timestamp) -> Option<Timestamp> {
+        Format::of(line).time(line)?.complete(now, &TimeZone::UTC)
+    }
 
     const LINES: [(&str, Format, &str, &str); 8] = [
         (
@@ -315,9 +269,14 @@ mod tests {
             "2026-01-31T12:00:00Z",
             "3s",
         ),
-        ("E0131 12:00:00.123456      17 file.go:9] lost took=3s", Format::Klog, "2026-01-31T12:00:00Z", "3s"),
-        ("2026-01-31 12:00:00,5 ERROR lost took=3s", Format::Dated, "2026-01-31T12:00:00.5Z", "3s"),
-        ("[2026/01/31 12:00:00] [error] lost (took=3s)", Format::Dated, "2026-01-31T12:00:00Z", "3s"),
+        (
+            "E0131 12:00:00.123456      17 file.go:9] lost took=3s",
+            Format::Klog,
+            "2026-01-31T12:00:00.123456Z",
+            "3s",
+        ),
+        ("2026-01-31 12:00:00,5 ERROR lost took=3s", Format::Plain, "2026-01-31T12:00:00.5Z", "3s"),
+        ("[2026/01/31 12:00:00] [error] lost (took=3s)", Format::Plain, "2026-01-31T12:00:00Z", "3s"),
         ("an error: lost took=3s", Format::Plain, "", "3s"),
     ];
 
@@ -327,7 +286,7 @@ mod tests {
         for (line, format, time, took) in LINES {
             let line = line.as_bytes();
             assert_eq!(Format::of(line), format);
-            assert_eq!(format.time(line, now).map(|time| time.to_string()).unwrap_or_default(), time);
+            assert_eq!(time_of(line, now).map(|time| time.to_string()).unwrap_or_default(), time);
             assert_eq!(format.field(line, "took").unwrap().as_ref(), took.as_bytes());
             assert_eq!(format.level(line), Level::Error, "{}", String::from_utf8_lossy(line));
         }
@@ -341,8 +300,8 @@ mod tests {
             (r#"{"PRIORITY":"4","MESSAGE":"slow"}"#, Level::Warning),
             ("W0131 12:00:00.123456      17 file.go:9] slow", Level::Warning),
             ("2026-01-31 12:00:00,5 WARNING slow", Level::Warning),
-            (r#"{"level":"info","msg":"no errors, no warnings"}"#, Level::Other),
-            ("started", Level::Other),
+            (r#"{"level":"info","msg":"no errors, no warnings"}"#, Level::Info),
+            ("started", Level::Info),
         ] {
             assert_eq!(Format::of(line.as_bytes()).level(line.as_bytes()), level, "{line}");
         }
@@ -365,10 +324,10 @@ mod tests {
             ("2026-12-31 15:30:00 -0800 [error]: lost", "2026-12-31T23:30:00Z"),
             ("[2027-01-01 05:00:00.5 +05:30] lost", "2026-12-31T23:30:00.5Z"),
             ("2026-12-31 23:30:00 -1000000 is no balance", "2026-12-31T23:30:00Z"),
-            ("E0101 00:30:00.123456      17 file.go:9] lost", "2027-01-01T00:30:00Z"),
+            ("E0101 00:30:00.123456      17 file.go:9] lost", "2027-01-01T00:30:00.123456Z"),
         ] {
             let line = line.as_bytes();
-            assert_eq!(Format::of(line).time(line, now), time.parse().ok());
+            assert_eq!(time_of(line, now), time.parse().ok());
         }
     }
 
@@ -379,7 +338,7 @@ mod tests {
         {
             let format = Format::of(line.as_bytes());
             assert!(matches!(format, Format::Plain | Format::Json), "{line}: {format:?}");
-            format.time(line.as_bytes(), Timestamp::UNIX_EPOCH);
+            assert_eq!(time_of(line.as_bytes(), Timestamp::UNIX_EPOCH), None);
             format.level(line.as_bytes());
         }
     }
@@ -389,7 +348,7 @@ mod tests {
         for (message, level) in [
             ("level=error took=12s", Level::Error),
             ("E0131 12:00:00.123456 17 kubelet.go:9] no network took=12s", Level::Error),
-            ("0 jobs failed took=12s", Level::Other),
+            ("0 jobs failed took=12s", Level::Info),
         ] {
             let entry = format!(r#"{{"PRIORITY":"6","MESSAGE":"{message}"}}"#);
             assert_eq!(Format::Json.level(entry.as_bytes()), level, "{message}");

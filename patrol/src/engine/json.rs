@@ -2,6 +2,7 @@
 //! On common log lines this is four times as fast as a complete parser.
 //! Invalid JSON ends the search.
 
+use super::colours::remove_colours;
 use memchr::{memchr, memchr2};
 use std::borrow::Cow;
 
@@ -40,8 +41,16 @@ pub fn get<'a>(object: &'a [u8], path: &str) -> Option<&'a [u8]> {
     })
 }
 
-/// Returns the text of a value, without quotes and escapes.
+/// Returns the text of a value, without quotes, escapes and escaped colours.
 pub fn text(value: &[u8]) -> Cow<'_, [u8]> {
+    match unquoted(value) {
+        Cow::Owned(text) => remove_colours(&text).unwrap_or(text).into(),
+        borrowed => borrowed,
+    }
+}
+
+/// Returns the text of a value, without quotes and escapes.
+pub fn unquoted(value: &[u8]) -> Cow<'_, [u8]> {
     let Some(inner) = value.strip_prefix(b"\"").and_then(|value| value.strip_suffix(b"\"")) else {
         return value.into();
     };

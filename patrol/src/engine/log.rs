@@ -2,10 +2,10 @@
 
 use super::{
     excerpt::{Samples, mask_value},
-    format::Level,
+    level::Level,
     matched::{DecodedRecord, MatchedRecord},
     memory::{AbsenceState, ActiveFinding, Memory, counter_key},
-    record::Record,
+    record::{LogEncoding, Record},
     rules::{CompiledRule, CompiledRules, Set, signed},
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     report::{Finding, NEW_ERROR, NEW_WARNING, Pattern},
     rule::{LogRule, LogSource, When},
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use regex_automata::nfa::thompson::pikevm::Cache;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -22,6 +22,9 @@ const NEW_ERROR_THRESHOLD: Threshold = Threshold { records: 1, within: SignedDur
 /// Severities of the findings about new messages, from 1 (lowest) to 5.
 const NEW_WARNING_SEVERITY: u8 = 2;
 const NEW_ERROR_SEVERITY: u8 = 3;
+/// A line that states a time this long before the previous match is not just late: the clock was set
+/// back, or the file consists of several logs.
+const SET_BACK: SignedDuration = SignedDuration::from_mins(30);
 
 /// A log of a container, a file or a systemd unit. It can consist of several files.
 pub struct Log {
@@ -33,6 +36,7 @@ pub struct Log {
     pub since: Timestamp,
     /// When [`super::Engine::read`] was last called for this log.
     pub last_read: Timestamp,
+    pub(super) encoding: LogEncoding,
     rules: Arc<CompiledRules>,
     /// The rules whose filter selects this log.
     selected_rules: Set,
@@ -81,7 +85,7 @@ struct PatternStats {
 
 impl PatternStats {
     fn new(level: Level, first_seen: Timestamp) -> PatternStats {
-        let is_watched = level != Level::Other;
+        let is_watched = level.is_error() || level == Level::Warning;
         PatternStats { count: 0, first_seen, level, is_watched, counter_key: None, is_new: true }
     }
 }
@@ -92,16 +96,18 @@ pub(super) struct RecordContext<'a> {
     /// The id of the file.
     pub file: u64,
     pub now: Timestamp,
+    pub local_zone: &'a TimeZone,
     pub cache: &'a mut Option<Cache>,
     pub out: &'a mut Vec<Finding>,
     /// Match counts, indexed by rule number.
     pub matches: &'a mut Vec<u64>,
+    pub matches_without_time: &'a mut u64,
 }
 
 impl RecordContext<'_> {
     /// Returns when a record was written, but never a time in the future.
     fn time_of(&self, record: &Record<'_>) -> Timestamp {
-        record.written(self.now).min(self.now)
+        record.written(self.now, self.local_zone).map_or(self.now, |written| written.min(self.now))
     }
 
     fn count_match(&mut self, rule_number: usize) {
@@ -120,6 +126,7 @@ impl Log {
             memory,
             since,
             last_read: Timestamp::MIN,
+            encoding: LogEncoding::default(),
             rules: Arc::default(),
             selected_rules: Set::default(),
             message_patterns: MessagePatterns::default(),
@@ -127,6 +134,12 @@ impl Log {
             samples: Samples::default(),
             has_warned_of_overflow: false,
         }
+    }
+
+    /// Sets the encoding by the first bytes of the file. Call this before reading from the middle of
+    /// a file.
+    pub fn detect_encoding(&mut self, first_bytes: &[u8]) {
+        self.encoding = LogEncoding::of(first_bytes);
     }
 
     /// Sets the rules. Call this again after a change of `source`.
@@ -158,7 +171,8 @@ impl Log {
         if candidates.is_empty() {
             return;
         }
-        let written = context.time_of(&record);
+        let stated = record.written(context.now, context.local_zone);
+        let written = stated.map_or(context.now, |written| written.min(context.now));
         if written < self.since {
             return;
         }
@@ -176,6 +190,7 @@ impl Log {
                 && self.after_conditions_hold(rule, written)
             {
                 context.count_match(number);
+                *context.matches_without_time += u64::from(stated.is_none());
                 self.apply_rule(&rule.rule, &matched, context);
             }
         }
@@ -222,7 +237,10 @@ impl Log {
         let Some(count) = self.memory.count_or_insert(&key, rule, group_values, threshold.within) else {
             return;
         };
-        count.forget_future(context.now);
+        let is_far_ahead =
+            |newest: &i64| i128::from(newest - written.as_millisecond()) > SET_BACK.as_millis();
+        let is_set_back = raw.time.is_none() && count.times.back().is_some_and(is_far_ahead);
+        count.forget_future(if is_set_back { written } else { context.now });
         context.out.extend(count.end_if_quiet(&self.source, written));
         let is_reached = count.add(written, threshold.records, threshold.within);
         // A finding that a late record completes must not look so old that it ends at once.
@@ -234,7 +252,7 @@ impl Log {
             }
             return;
         }
-        self.samples.store(&key, raw.text);
+        self.samples.store(&key, raw.original);
         if !is_reached {
             return;
         }
@@ -346,7 +364,7 @@ impl Log {
         if message.trim_ascii().is_empty() {
             return;
         }
-        let is_error = || record.format.level(record.text) == Level::Error;
+        let is_error = || record.format.level(record.text).is_error();
         let index = match self.message_patterns.find_or_add(&message, is_error, context.hide) {
             PatternMatch::None => return,
             PatternMatch::Known(index) => index,
@@ -406,7 +424,7 @@ impl Log {
             patterns.push(Pattern {
                 text: mask_value(hide, self.message_patterns.text(index).as_bytes()),
                 count: std::mem::take(&mut stats.count),
-                is_error: stats.level == Level::Error,
+                is_error: stats.level.is_error(),
                 first: stats.first_seen,
             });
         }

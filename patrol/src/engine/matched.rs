@@ -68,7 +68,7 @@ impl<'a> MatchedRecord<'a> {
     fn mask_in_context(&self, name: &str, hide: fn(&str) -> String) -> String {
         let value = self.field(name);
         let value_text = String::from_utf8_lossy(&value);
-        let sources = [self.record.raw.text, self.record.text];
+        let sources = [self.record.raw.original, self.record.raw.text, self.record.text];
         let masked = |text: &str| mask_personal_data(&hide(text));
         let alone = masked(&value_text);
         let is_visible = match sources.into_iter().find(|source| memmem::find(source, &value).is_some()) {

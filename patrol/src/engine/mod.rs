@@ -5,18 +5,24 @@
 //! The caller passes the other bytes again, followed by new ones.
 //! So the engine needs no buffers, and can continue at this position after a crash.
 
+mod colours;
 mod excerpt;
 mod expression;
 mod format;
+mod header;
 mod json;
+mod level;
 mod literal;
 mod log;
 mod mask;
 mod matched;
 mod memory;
+mod pairs;
 mod read;
 mod record;
 mod rules;
+mod time;
+mod trace;
 mod value;
 
 pub use log::Log;

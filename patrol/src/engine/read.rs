@@ -1,16 +1,17 @@
 //! Splits bytes into records, and passes each record to its log.
 
 use super::{
+    colours::{has_colours, remove_colours},
     format::Format,
     log::{Log, RecordContext},
-    record::{Framing, LogLine, Record, continues},
+    record::{Framing, LogEncoding, LogLine, Record},
     rules::{CompiledRules, Set},
+    trace::{TracePosition, is_from_logger},
 };
 use crate::report::Finding;
-use jiff::Timestamp;
-use memchr::memchr;
+use jiff::{Timestamp, tz::TimeZone};
 use regex_automata::nfa::thompson::pikevm::Cache;
-use std::{ops::ControlFlow, sync::Arc};
+use std::{borrow::Cow, ops::ControlFlow, sync::Arc};
 
 /// Maximum length of a record in bytes. The engine ignores the rest of a longer record.
 pub const MAX_RECORD_BYTES: usize = 64 * 1024;
@@ -25,6 +26,10 @@ pub struct Engine {
     cache: Option<Cache>,
     /// The number of matching records by rule.
     pub matches: Vec<u64>,
+    /// How many of the `matches` state no time, and so count as written when they were read.
+    pub matches_without_time: u64,
+    /// Times without a zone are in this zone or in UTC.
+    pub local_zone: TimeZone,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +58,10 @@ pub enum AfterInput {
 /// A record that may continue on the next line.
 struct UnfinishedRecord<'a> {
     first: LogLine<'a>,
+    /// The first line without its colours, if it has any.
+    uncoloured: Option<Vec<u8>>,
     format: Format,
+    trace: TracePosition,
     /// The position of the record's first line in the chunk.
     start: usize,
     /// The text of the record is in `RecordAssembler::joined`.
@@ -65,9 +73,12 @@ struct UnfinishedRecord<'a> {
 }
 
 impl UnfinishedRecord<'_> {
-    /// Returns the text of all lines so far. A record with a single line is never copied.
-    fn text<'t>(&'t self, joined: &'t [u8]) -> &'t [u8] {
-        if self.is_joined { joined } else { self.first.text }
+    /// Returns the position in the record's stack trace after a line of plain text, or `None` if
+    /// that line does not continue the record.
+    fn trace_after(&self, line: &[u8]) -> Option<TracePosition> {
+        let first = self.uncoloured.as_deref().unwrap_or(&self.first.text);
+        let was_logged = || self.format == Format::Klog || is_from_logger(first);
+        if self.format.is_one_line() { None } else { self.trace.after(line, was_logged) }
     }
 }
 
@@ -80,6 +91,8 @@ impl Engine {
             joined: Vec::new(),
             cache: None,
             matches: Vec::new(),
+            matches_without_time: 0,
+            local_zone: TimeZone::UTC,
         }
     }
 
@@ -87,6 +100,7 @@ impl Engine {
     pub fn load(&mut self, rules: Arc<CompiledRules>) {
         self.rules = rules;
         self.matches.clear();
+        self.matches_without_time = 0;
     }
 
     /// Reads records, and adds findings to `out`. Returns the number of processed bytes.
@@ -98,16 +112,24 @@ impl Engine {
             log.load(&self.rules);
         }
         log.last_read = input.now;
+        if input.offset == 0 {
+            log.detect_encoding(input.bytes);
+        }
+        let is_last = input.next == AfterInput::End;
+        let bytes = if is_last { input.bytes } else { log.encoding.whole_units(input.bytes) };
         let mut context = RecordContext {
             hide: self.hide,
             file: input.file,
             now: input.now,
+            local_zone: &self.local_zone,
             cache: &mut self.cache,
             out,
             matches: &mut self.matches,
+            matches_without_time: &mut self.matches_without_time,
         };
         let assembler = RecordAssembler {
-            input,
+            input: ReadChunk { bytes, ..input },
+            has_colours: has_colours(bytes),
             at: 0,
             pending: None,
             joined: &mut self.joined,
@@ -122,6 +144,8 @@ impl Engine {
 /// Combines the lines of one chunk into records, and passes each complete record to the log.
 struct RecordAssembler<'a, 'c> {
     input: ReadChunk<'a>,
+    /// One search in the whole chunk is faster than one in each line.
+    has_colours: bool,
     /// The position of the next line in the chunk.
     at: usize,
     /// The last record, if the next line may belong to it.
@@ -138,7 +162,7 @@ impl<'a> RecordAssembler<'a, '_> {
     fn run(mut self) -> usize {
         self.skip_rest_of_long_line();
         while let Some((line, start)) = self.next_line() {
-            if self.was_already_read(line, start) {
+            if self.was_already_read(&line, start) {
                 continue;
             }
             // Drop the remaining parts of a split line whose record was too long.
@@ -158,9 +182,9 @@ impl<'a> RecordAssembler<'a, '_> {
     /// Skips to the first newline if the previous chunk ended in a line that is too long.
     fn skip_rest_of_long_line(&mut self) {
         if self.log.memory.skips_rest_of_line {
-            let end = memchr(b'\n', self.input.bytes);
+            let end = self.log.encoding.line_feed(self.input.bytes);
             self.log.memory.skips_rest_of_line = end.is_none() && self.input.next != AfterInput::End;
-            self.at = end.map_or(self.input.bytes.len(), |end| end + 1);
+            self.at = end.map_or(self.input.bytes.len(), |line_feed| line_feed.end);
         }
     }
 
@@ -171,8 +195,8 @@ impl<'a> RecordAssembler<'a, '_> {
         if start >= bytes.len() {
             return None;
         }
-        let (end, next) = match memchr(b'\n', &bytes[start..]) {
-            Some(length) => (start + length, start + length + 1),
+        let (end, next) = match self.log.encoding.line_feed(&bytes[start..]) {
+            Some(line_feed) => (start + line_feed.start, start + line_feed.end),
             None if self.input.next == AfterInput::End => (bytes.len(), bytes.len()),
             None if bytes.len() - start > MAX_RECORD_BYTES => {
                 self.log.memory.skips_rest_of_line = true;
@@ -181,11 +205,11 @@ impl<'a> RecordAssembler<'a, '_> {
             None => return None,
         };
         self.at = next;
-        Some((self.input.framing.line(&bytes[start..end]), start))
+        Some((self.log.encoding.line(self.input.framing, &bytes[start..end]), start))
     }
 
     /// Returns true if `complete_cut_record` has already added the line at `start` to a record.
-    fn was_already_read(&self, line: LogLine<'_>, start: usize) -> bool {
+    fn was_already_read(&self, line: &LogLine<'_>, start: usize) -> bool {
         let is_part_of_pending =
             |pending: &UnfinishedRecord<'_>| pending.first.is_error == line.is_error && start < pending.end;
         start < self.log.memory.ahead[usize::from(line.is_error)].bytes
@@ -194,20 +218,39 @@ impl<'a> RecordAssembler<'a, '_> {
 
     /// Adds a line to the pending record if the line continues it. Otherwise passes the pending
     /// record to the log, and starts a new record.
-    fn start_or_extend(&mut self, line: LogLine<'a>, start: usize) {
-        let format = Format::of(line.text);
+    fn start_or_extend(&mut self, mut line: LogLine<'a>, start: usize) {
+        match &mut line.text {
+            Cow::Borrowed(text) => *text = &text[..text.len().min(MAX_RECORD_BYTES)],
+            Cow::Owned(text) => text.truncate(MAX_RECORD_BYTES),
+        }
+        // A line that was decoded from JSON can have colours that the chunk does not show.
+        let can_have_colours = self.has_colours || matches!(line.text, Cow::Owned(_));
+        let uncoloured = if can_have_colours { remove_colours(&line.text) } else { None };
+        let text = uncoloured.as_deref().unwrap_or(&line.text);
+        let format = Format::of(text);
         if let Some(pending) = &mut self.pending
             && pending.first.is_error == line.is_error
-            && continues((pending.format, pending.text(&self.joined[..])), (format, line.text))
+            && format == Format::Plain
+            && let Some(trace) = pending.trace_after(text)
         {
-            join(pending, self.joined, line);
+            pending.trace = trace;
+            join(pending, self.joined, &line);
             return;
         }
         self.flush();
-        let first = LogLine { text: &line.text[..line.text.len().min(MAX_RECORD_BYTES)], ..line };
-        let record = UnfinishedRecord { first, format, start, is_joined: false, is_cut: line.is_cut, end: 0 };
-        if format.is_one_line() && !line.is_cut {
-            self.pass_to_log(record);
+        let (trace, is_cut) = (TracePosition::of(text), line.is_cut);
+        let record = UnfinishedRecord {
+            first: line,
+            uncoloured,
+            format,
+            trace,
+            start,
+            is_joined: false,
+            is_cut,
+            end: 0,
+        };
+        if format.is_one_line() && !is_cut {
+            self.pass_to_log(&record);
         } else {
             self.pending = Some(record);
         }
@@ -223,9 +266,9 @@ impl<'a> RecordAssembler<'a, '_> {
         let (input, is_error) = (self.input, pending.first.is_error);
         let mut from = self.at;
         while pending.is_cut
-            && let Some((part, end)) = next_part(input, from, is_error)
+            && let Some((part, end)) = next_part(input, self.log.encoding, from, is_error)
         {
-            join(pending, self.joined, part);
+            join(pending, self.joined, &part);
             (pending.end, from) = (end, end);
         }
         if pending.is_cut {
@@ -263,27 +306,42 @@ impl<'a> RecordAssembler<'a, '_> {
     /// Passes the pending record to the log, if there is one.
     fn flush(&mut self) {
         if let Some(pending) = self.pending.take() {
-            self.pass_to_log(pending);
+            self.pass_to_log(&pending);
         }
     }
 
     /// Lets the log apply its rules to a record, and marks all parts of the record as processed.
-    fn pass_to_log(&mut self, record: UnfinishedRecord<'_>) {
+    fn pass_to_log(&mut self, record: &UnfinishedRecord<'_>) {
         let stream = &mut self.log.memory.ahead[usize::from(record.first.is_error)];
         stream.bytes = stream.bytes.max(record.end);
-        let text = record.text(&self.joined[..]);
+        let uncoloured_lines;
+        // A record with a single line and no colours is never copied.
+        let (original, uncoloured) = if record.is_joined {
+            let empty_lines = self.joined.iter().rev().take_while(|byte| **byte == b'\n').count();
+            let lines = &self.joined[..self.joined.len() - empty_lines];
+            uncoloured_lines = remove_colours(lines);
+            (lines, &uncoloured_lines)
+        } else {
+            (&*record.first.text, &record.uncoloured)
+        };
+        let (text, time) = (uncoloured.as_deref().unwrap_or(original), record.first.time.as_deref());
         let offset = self.input.offset + record.start as u64;
-        let complete = Record { text, format: record.format, time: record.first.time, offset };
+        let complete = Record { text, original, format: record.format, time, offset };
         self.log.process_record(complete, self.candidates, self.context);
     }
 }
 
 /// Returns the next part of a line that the container runtime has split, and the end of this part.
 /// Lines of the other stream (stdout or stderr) can come between the parts.
-fn next_part(input: ReadChunk<'_>, mut at: usize, is_error: bool) -> Option<(LogLine<'_>, usize)> {
-    while let Some(length) = memchr(b'\n', &input.bytes[at..]) {
-        let line = input.framing.line(&input.bytes[at..at + length]);
-        at += length + 1;
+fn next_part(
+    input: ReadChunk<'_>,
+    encoding: LogEncoding,
+    mut at: usize,
+    is_error: bool,
+) -> Option<(LogLine<'_>, usize)> {
+    while let Some(line_feed) = encoding.line_feed(&input.bytes[at..]) {
+        let line = encoding.line(input.framing, &input.bytes[at..at + line_feed.start]);
+        at += line_feed.end;
         if line.is_error == is_error {
             return Some((line, at));
         }
@@ -292,10 +350,10 @@ fn next_part(input: ReadChunk<'_>, mut at: usize, is_error: bool) -> Option<(Log
 }
 
 /// Appends a line to a record.
-fn join(record: &mut UnfinishedRecord<'_>, joined: &mut Vec<u8>, line: LogLine<'_>) {
+fn join(record: &mut UnfinishedRecord<'_>, joined: &mut Vec<u8>, line: &LogLine<'_>) {
     if !record.is_joined {
         joined.clear();
-        joined.extend_from_slice(record.first.text);
+        joined.extend_from_slice(&record.first.text);
         record.is_joined = true;
     }
     if !record.is_cut {

@@ -1,6 +1,6 @@
 //! Compares fields with numbers, durations, sizes and texts.
 
-use super::{expression::LazyRegex, literal};
+use super::{expression::LazyRegex, literal, pairs::list_items};
 use crate::rule::{FieldOperator, FieldTest, FieldValue};
 
 #[derive(Debug)]
@@ -42,7 +42,23 @@ impl Compare {
     }
 
     /// Compares the value of a field. `text` is empty if the field is missing.
+    /// The durations in a list add up. In another list, one matching item is enough.
     pub fn holds(&self, text: &[u8]) -> bool {
+        let Some(items) = list_items(text) else { return self.holds_for_one(text) };
+        if let FieldValue::Duration(wanted) = self.value {
+            let known = items.filter_map(|item| seconds(std::str::from_utf8(item).ok()?, &self.field));
+            return self.holds_for_number(known.reduce(|sum, item| sum + item), wanted.as_secs_f64());
+        }
+        let mut values = items.chain([text]);
+        match self.operator {
+            FieldOperator::NotEqual | FieldOperator::MatchesNot => {
+                values.all(|item| self.holds_for_one(item))
+            }
+            _ => values.any(|item| self.holds_for_one(item)),
+        }
+    }
+
+    fn holds_for_one(&self, text: &[u8]) -> bool {
         let number = || std::str::from_utf8(text).ok().map(str::trim);
         let (found, wanted) = match &self.value {
             FieldValue::Text(wanted) => {
@@ -62,6 +78,10 @@ impl Compare {
             }
             FieldValue::Size(wanted) => (number().and_then(bytes), *wanted as f64),
         };
+        self.holds_for_number(found, wanted)
+    }
+
+    fn holds_for_number(&self, found: Option<f64>, wanted: f64) -> bool {
         match (self.operator, found) {
             (FieldOperator::Equal, Some(found)) => found == wanted,
             (FieldOperator::NotEqual, found) => found != Some(wanted),

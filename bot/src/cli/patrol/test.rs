@@ -41,7 +41,7 @@ impl Test {
             let length = file.read(&mut chunk).context("cannot read the log")?;
             rest.extend_from_slice(&chunk[..length]);
             next = if length == 0 { AfterInput::End } else { AfterInput::More };
-            let framing = Framing::of(&rest);
+            let framing = Framing::Container;
             let input = ReadChunk { bytes: &rest, framing, file: 0, offset, next, now: Timestamp::now() };
             let done = engine.read(&mut log, input, &mut found);
             rest.drain(..done);
@@ -53,6 +53,13 @@ impl Test {
                 print(&format!("{:.0}  {}: {line}\n", finding.started, finding.rule))?;
                 *findings.entry(finding.rule).or_default() += 1;
             }
+        }
+        if engine.matches_without_time > 0 {
+            eprintln!(
+                "warning: Petrel cannot read a time in {} of the matches, and counts them as written now. \
+                 A date such as 01/02/2026 is ambiguous; write it as 2026-02-01.",
+                engine.matches_without_time
+            );
         }
         print("\n   lines  findings  rule\n")?;
         for (number, name) in rules.names().enumerate() {

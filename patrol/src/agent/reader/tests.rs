@@ -335,6 +335,24 @@ fn no_line_is_lost_when_logrotate_compresses_a_log_or_copies_and_truncates_it() 
 }
 
 #[test]
+fn a_file_in_utf16_is_also_read_after_a_restart() {
+    let mut node = Node::new();
+    let mut file = File::create(node.folder.path().join("app.log")).unwrap();
+    let mut write = |text: &str| {
+        file.write_all(&text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).unwrap();
+    };
+    write("\u{feff}started\r\n");
+    node.follow_files("*.log");
+    node.look();
+    assert!(node.store_and_list().is_empty());
+    node.reader = None;
+    write("needle 1\r\nneedle 2\r\n");
+    node.follow_files("*.log");
+    node.look();
+    assert_eq!(node.store_and_list(), [1, 2]);
+}
+
+#[test]
 fn findings_end_when_their_pod_is_gone() {
     let mut node = Node::new();
     node.write(1);
