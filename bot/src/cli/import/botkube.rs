@@ -35,7 +35,13 @@ pub fn translate(text: &str) -> Result<ImportedConfig, String> {
         "Botkube's RBAC limits on reading are not imported. To limit reading, add policy rules with action = \"query\"."
             .to_string(),
     ];
-    let cluster = name(&word(&from["settings"]["clusterName"]).unwrap_or_default());
+    let called = word(&from["settings"]["clusterName"]).unwrap_or_default();
+    let cluster = name(&called);
+    if cluster != called {
+        to_do.push(format!(
+            "Check the cluster's name {cluster}: clusterName is missing or not valid in Petrel."
+        ));
+    }
     let mut settings = json!({"name": cluster, "watch": true});
     let sources: Vec<Plugin> = plugins(&from["sources"]).collect();
     translate_sources(&sources, &mut settings, &mut to_do);
@@ -471,6 +477,7 @@ communications:
             "platform teams",
             "the actions logs:",
             "Aliases",
+            "the cluster's name prod-eu",
             "(channel ops-eu)",
             "limits on reading are not imported",
         ] {
