@@ -151,6 +151,20 @@ tests:
               summary: Messages do not reach a chat
               description: "2 cards wait. A chat platform is down or refuses them. petrel_delivery_failures_total names the platform."
 
+  - name: late incidents raise an alert unless the workers catch up
+    interval: 1m
+    input_series:
+      - {series: petrel_late_incidents, values: 0x5 900 0x13 4000x20}
+    alert_rule_test:
+      - {alertname: PetrelHealingStalled, eval_time: 9m}
+      - alertname: PetrelHealingStalled
+        eval_time: 27m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Incidents are not handled
+              description: "4000 incidents have been waiting for minutes, so fixes and escalations are late. `incidents` lists the worst first. Look at Petrel's log for errors of the database."
+
   - name: the disk of the database is full for a moment
     interval: 1m
     input_series:

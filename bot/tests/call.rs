@@ -1,5 +1,8 @@
 //! Tests paging for incidents, and messages to approvers who are on call.
 
+mod escalation;
+mod storm;
+
 use crate::environment::{self, Environment, ROOM, app, ledger, served};
 use axum::{Json, Router, extract::State, http::StatusCode, routing::any};
 use bot::{
@@ -13,7 +16,7 @@ use heal::react::{
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Ask, CardDestination, CardSubject, Decision, Delivery, DeliveryLimits, Person, Quorum, Request,
-    RequestId, RequestOrigin, RoomId, StormChange, StormState,
+    RequestId, RequestOrigin, RoomId,
     testing::{self, eventually},
 };
 use serde_json::{Value, json};
@@ -224,51 +227,6 @@ async fn people_are_paged_again_if_a_critical_alert_arrives_after_the_last_page(
     eventually("all calls", async || app.ledger.due_calls().await.unwrap().is_empty()).await;
     let paged: Vec<Value> = heard.lock().unwrap().iter().map(|page| page["key"].clone()).collect();
     assert_eq!(paged, keys[..2]);
-    app.stop.cancel();
-}
-
-/// Creates an alert storm, and waits until Petrel has paged `webhook` about all of its incidents.
-async fn page_about_storm(name: &str, webhook: String) -> App {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("pager"), webhook).unwrap();
-    let config = format!(
-        "[[cluster]]\nname = \"dead\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n\
-         [[room]]\nid = \"console:alerts\"\nnotices = [\"incidents\"]\n\
-         [call]\nincidents_after = \"0s\"\nwebhook_file = \"{}/pager\"\n",
-        folder.path().display()
-    );
-    let app = app(ledger(name).await, &config, POLICY);
-    let began = Timestamp::now() - SignedDuration::from_mins(1);
-    for number in 0..25 {
-        report_about(&app, &format!("app-{number}"), "firing", began).await;
-    }
-    let now = Timestamp::now();
-    let begin = |state: StormState| {
-        Some(StormChange { storm: state.storm.update(state.load, now).0, entry: None, messages: Vec::new() })
-    };
-    app.ledger.change_storm("dead", now, begin).await.unwrap();
-    tokio::spawn(call::work(app.clone()));
-    eventually("all calls", async || app.ledger.due_calls().await.unwrap().is_empty()).await;
-    app
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_page_about_an_alert_storm_is_not_repeated_for_each_incident() {
-    let (address, heard) = server("").await;
-    page_about_storm("call_storm_once", format!("{address}/page")).await.stop.cancel();
-    assert_eq!(heard.lock().unwrap().len(), 1);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_page_about_an_alert_storm_is_reported_once() {
-    let (address, _) = server("").await;
-    let app = page_about_storm("call_storm", format!("{address}/lost")).await;
-    let sent =
-        app.ledger.claim_deliveries("console", "w", Duration::ZERO, &DeliveryLimits::of(99)).await.unwrap();
-    let says = "Alert storm in dead: paging failed";
-    let is_warning =
-        |one: &&Delivery| matches!(&one.subject, CardSubject::Fixed(card) if card.to_string().contains(says));
-    assert_eq!(sent.iter().filter(is_warning).count(), 1);
     app.stop.cancel();
 }
 

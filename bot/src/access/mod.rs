@@ -4,6 +4,7 @@
 mod card;
 pub mod findings;
 pub mod guard;
+pub mod incidents;
 pub mod inventory;
 pub mod needs;
 mod objectives;

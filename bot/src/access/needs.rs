@@ -2,13 +2,17 @@
 //! counter.
 
 use super::guard::{self, Guard};
+use super::incidents::IncidentList;
 use crate::app::App;
 use actions::policy::{IncidentAction, Principal};
 use jiff::{SignedDuration, Timestamp};
+use ledger::event::Severity;
 use ledger::incident::{Handling, Incident, Silence};
 use ledger::{
-    Decision, IncidentFilter, LedgerError, QuestionKind, Quorum, Request, RequestState, RequestView,
+    Decision, IncidentFilter, LedgerError, QuestionKind, Quorum, Request, RequestId, RequestState,
+    RequestView,
 };
+use std::{cmp::Reverse, collections::HashMap};
 
 /// Requesters see their unapproved request in the list this long before it expires.
 const SOON: SignedDuration = SignedDuration::from_mins(10);
@@ -23,6 +27,9 @@ pub struct AttentionItems {
     pub questions: Vec<Request>,
     /// Incidents that neither a rule nor a person is handling.
     pub incidents: Vec<Incident>,
+    /// Number of further open incidents that Petrel has not checked. None is more severe than one
+    /// in `incidents`.
+    pub unchecked: usize,
     /// The person's own requests that expire soon without an approval.
     pub expiring: Vec<Request>,
     /// Open incidents that the person has taken over.
@@ -30,6 +37,11 @@ pub struct AttentionItems {
 }
 
 impl AttentionItems {
+    /// Splits `incidents` into the critical ones, which come before all requests, and the others.
+    pub fn critical_and_other_incidents(&self) -> (&[Incident], &[Incident]) {
+        self.incidents.split_at(self.incidents.partition_point(|one| one.severity == Severity::CRITICAL))
+    }
+
     /// Counts what waits for the person. Leaves out the incidents that they already handle.
     pub fn count(&self) -> usize {
         self.approvals.len() + self.questions.len() + self.incidents.len() + self.expiring.len()
@@ -37,10 +49,18 @@ impl AttentionItems {
 }
 
 impl App {
-    /// Returns what needs the attention of `who` now, newest first.
+    /// Returns what needs the attention of `who` now. Each list begins with the most severe incidents
+    /// or their fixes, and has the newest first otherwise.
     pub async fn needs(&self, who: &Principal, now: Timestamp) -> Result<AttentionItems, LedgerError> {
         let policy = self.policy.current();
-        let mut needs = self.incident_needs(who, now).await?;
+        let filter = IncidentFilter { open: true, limit: MAX_ITEMS, ..IncidentFilter::default() };
+        let open = self.worst_incidents_for(who, filter, 1, now).await?;
+        let fixes: HashMap<RequestId, Severity> = open
+            .rows
+            .iter()
+            .filter_map(|(incident, handling)| Some((handling.request?, incident.severity)))
+            .collect();
+        let mut needs = self.incident_needs(who, open, now).await?;
         for view in self.ledger.undecided().await? {
             let is_own = view.request.ask.person == who.person;
             // Skip the person's own request if the policy no longer lets them read it.
@@ -61,19 +81,24 @@ impl App {
             };
             list.push(view.request);
         }
+        needs.approvals.sort_by_key(|request| Reverse(fixes.get(&request.id)));
         Ok(needs)
     }
 
     /// Returns only the incidents: the unattended ones, and those that `who` has taken over.
-    async fn incident_needs(&self, who: &Principal, now: Timestamp) -> Result<AttentionItems, LedgerError> {
+    async fn incident_needs(
+        &self,
+        who: &Principal,
+        open: IncidentList,
+        now: Timestamp,
+    ) -> Result<AttentionItems, LedgerError> {
         let silences = self.ledger.silences(now).await?;
         let may_take = |incident: &Incident| {
             let access = guard::incident(&incident.group);
             self.may_act_on_incident(IncidentAction::Take, who, &access, now).is_ok()
         };
-        let filter = IncidentFilter { open: true, limit: MAX_ITEMS, ..IncidentFilter::default() };
-        let mut needs = AttentionItems::default();
-        for (incident, handling) in self.incidents_for(who, filter, now).await? {
+        let mut needs = AttentionItems { unchecked: open.more, ..AttentionItems::default() };
+        for (incident, handling) in open.rows {
             // After Petrel has checked the rules, the incident has a running rule, a note or a stop
             // reason.
             let rules_were_checked =

@@ -7,8 +7,8 @@ use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::guard::{self, Guard};
 use crate::app::App;
 use crate::cards::{self, Card, CardField, Table, Tone, draw};
-use heal::react::people::{Intervention, silence_of};
-use jiff::SignedDuration;
+use heal::react::people::Intervention;
+use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{CircuitBreaker, Handling, Incident, Silence};
 use ledger::{IncidentFilter, IncidentId, RequestId};
 
@@ -17,7 +17,9 @@ const MAX_INCIDENTS: u32 = 50;
 pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let open_only = !command.matches.get_flag("all");
     let filter = IncidentFilter { open: open_only, limit: MAX_INCIDENTS, ..IncidentFilter::default() };
-    let found = app.incidents_for(&caller.who, filter, caller.now).await?;
+    let page = command.matches.get_one::<u32>("page").copied().unwrap_or(1);
+    let list = app.worst_incidents_for(&caller.who, filter, page, caller.now).await?;
+    let (found, all) = (&list.rows, if open_only { "" } else { " --all" });
     let mut guards: Vec<Guard> =
         found.iter().map(|(incident, _)| guard::incident(&incident.group).into()).collect();
     let mut blocked = Vec::new();
@@ -42,15 +44,14 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let silences = app.ledger.silences(caller.now).await?;
     let links = found.iter().map(|(incident, _)| format!("/incidents/{}", incident.id));
     Ok(Reply::public(Card {
-        text: match found.len() {
-            0 => Some("None.".into()),
-            count if count >= MAX_INCIDENTS as usize => Some(format!("Only {count} incidents are shown.")),
-            _ => None,
+        text: match list.more_text() {
+            Some(more) => Some(format!("{more}: `incidents{all} --page {}`", page + 1)),
+            None => found.is_empty().then(|| "None.".into()),
         },
         fields: blocked.into_iter().map(CardField::from).collect(),
         footer: Some("`incident <ID>` shows details.".into()),
         guard: Guard::all(guards),
-        table: Table::new(&header, found.iter().map(|one| row(one, &awaiting, &silences)), links),
+        table: Table::new(&header, found.iter().map(|one| row(one, &awaiting, &silences, caller.now)), links),
         ..Card::titled(Tone::Neutral, format!("Incidents ({})", found.len()))
     }))
 }
@@ -59,6 +60,7 @@ fn row(
     (incident, handling): &(Incident, Handling),
     awaiting: &[RequestId],
     silences: &[Silence],
+    now: Timestamp,
 ) -> Vec<String> {
     let state = match (&incident.end, incident.attended_by(), &handling.execution) {
         (Some(end), ..) => draw::incident_end(end),
@@ -67,13 +69,12 @@ fn row(
             "needs approval".into()
         }
         (.., Some(execution)) => format!("rule \"{}\"", execution.rule),
-        _ => silence_of(&incident.group, silences)
-            .map_or("open".into(), |one| format!("silenced by {}", one.by)),
+        _ => Silence::covering(silences, &incident.group, now).map_or("open".into(), Silence::words),
     };
     vec![
         incident.id.short(),
         draw::time(incident.times.began),
-        incident.severity.to_string(),
+        incident.severity.word().into(),
         incident.group.cluster().unwrap_or("?").to_string(),
         incident.group.place(),
         incident.alert_names(),

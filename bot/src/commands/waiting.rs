@@ -10,6 +10,8 @@ use ledger::{IncidentFilter, LedgerError, Request, RequestFilter, RequestState};
 
 const MAX_REQUESTS: u32 = 50;
 const MAX_INCIDENTS: u32 = 50;
+/// Maximum number of incidents in the table, so that they do not bury the requests.
+const LISTED_INCIDENTS: usize = 10;
 /// Maximum number of commands to suggest for a command without its id.
 const MAX_SUGGESTIONS: usize = 3;
 
@@ -75,19 +77,24 @@ fn card(needs: &AttentionItems, mine: &[ListedRequest]) -> Card {
         Some(at) => format!("{what} until {}", draw::time(at)),
         None => what.into(),
     };
-    let (mut rows, mut links) = (Vec::new(), Vec::new());
-    let mut request = |request: &Request, what: String| {
-        rows.push(vec![request.id.short(), what, request.plan.target.cluster.clone(), draw::title(request)]);
-        links.push(format!("/requests/{}", request.id));
+    let request = |request: &Request, what: String| {
+        let row = vec![request.id.short(), what, request.plan.target.cluster.clone(), draw::title(request)];
+        (row, format!("/requests/{}", request.id))
     };
-    needs.approvals.iter().for_each(|one| request(one, until(one, "your approval")));
-    needs.questions.iter().for_each(|one| request(one, "your decision".into()));
-    needs.expiring.iter().for_each(|one| request(one, until(one, "an approval of your request")));
-    mine.iter().for_each(|one| request(&one.request, format!("your request: {}", draw::lower(&one.status))));
-    for incident in &needs.incidents {
-        rows.push(row(incident));
-        links.push(format!("/incidents/{}", incident.id));
-    }
+    let (critical, other) = needs.critical_and_other_incidents();
+    let critical = &critical[..critical.len().min(LISTED_INCIDENTS)];
+    let other = &other[..other.len().min(LISTED_INCIDENTS - critical.len())];
+    let (rows, links): (Vec<_>, Vec<_>) = (critical.iter().map(row))
+        .chain(needs.approvals.iter().map(|one| request(one, until(one, "your approval"))))
+        .chain(needs.questions.iter().map(|one| request(one, "your decision".into())))
+        .chain(needs.expiring.iter().map(|one| request(one, until(one, "an approval of your request"))))
+        .chain(
+            mine.iter()
+                .map(|one| request(&one.request, format!("your request: {}", draw::lower(&one.status)))),
+        )
+        .chain(other.iter().map(row))
+        .unzip();
+    let more = needs.incidents.len() - critical.len() - other.len() + needs.unchecked;
     let (tone, mut title) = match (needs.count(), needs.approvals.len()) {
         (0, _) => (Tone::Neutral, "Your open requests".to_string()),
         (1, 1) => (Tone::Waiting, "1 request needs your approval".into()),
@@ -104,6 +111,7 @@ fn card(needs: &AttentionItems, mine: &[ListedRequest]) -> Card {
         help += " `take <ID>` takes over an incident.";
     }
     Card {
+        text: (more > 0).then(|| format!("{more} more: `incidents` lists all open incidents.")),
         table: Table::new(&["id", "waiting for", "cluster", "what"], rows, links),
         footer: Some(help),
         link: Some("/requests".into()),
@@ -111,10 +119,12 @@ fn card(needs: &AttentionItems, mine: &[ListedRequest]) -> Card {
     }
 }
 
-fn row(incident: &Incident) -> Vec<String> {
+/// Returns the row of an incident, and its link.
+fn row(incident: &Incident) -> (Vec<String>, String) {
     let cluster = incident.group.cluster().unwrap_or_default();
     let what = format!("{} at {}", incident.alert_names(), incident.group.place());
-    vec![incident.id.short(), "somebody to look".into(), cluster.into(), what]
+    let waits_for = format!("somebody to look ({})", incident.severity.word());
+    (vec![incident.id.short(), waits_for, cluster.into(), what], format!("/incidents/{}", incident.id))
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ pub struct DatabaseGauges {
     late_cards: Gauge,
     late_commands: Gauge,
     late_events: Gauge,
+    late_incidents: Gauge,
     late_runs: Gauge,
     open_incidents: Gauge,
     blocked_rules: Gauge,
@@ -96,6 +97,11 @@ impl DatabaseGauges {
                 "late_events",
                 "Events from intakes that have waited for over a minute",
             ),
+            late_incidents: add(
+                registry,
+                "late_incidents",
+                "Open incidents that have waited for a healing worker for over a minute",
+            ),
             late_runs: add(
                 registry,
                 "late_runs",
@@ -140,6 +146,7 @@ impl DatabaseGauges {
         self.late_cards.set(gauge_value(gauges.late_cards));
         self.late_commands.set(gauge_value(gauges.late_commands));
         self.late_events.set(gauge_value(gauges.late_events));
+        self.late_incidents.set(gauge_value(gauges.late_incidents));
         self.late_runs.set(gauge_value(gauges.late_runs));
         self.open_incidents.set(gauge_value(gauges.open_incidents));
         self.blocked_rules.set(gauge_value(gauges.blocked_rules));

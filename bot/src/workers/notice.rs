@@ -1,6 +1,7 @@
 //! Posts notices about requests in rooms. The database writes a notice in the transaction that
 //! changes the request (`migrations/0005_rooms.sql`), so none is lost. Posting is idempotent.
 
+use super::call::tell_on_call;
 use super::outbox::NEWS;
 use crate::access::needs::wanted_votes;
 use crate::app::App;
@@ -8,12 +9,12 @@ use crate::cards::{Card, Tone, draw};
 use crate::commands::people;
 use crate::config::Notice;
 use actions::runner::is_known_only_elsewhere;
-use heal::react::incident_of;
+use heal::react::{escalation, incident_of};
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::Incident;
 use ledger::{
-    Actor, CardDestination, DueNotice, LedgerError, Request, RequestState, RequestView, RoomId, Run, Ticker,
-    Wake, action_name,
+    Actor, CardDestination, DueNotice, LedgerError, Phase, Request, RequestState, RequestView, RoomId, Run,
+    Ticker, Wake, action_name,
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, time::Duration};
@@ -103,10 +104,21 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
             for room in rooms.into_iter().chain(&request.ask.room).chain(&shown).collect::<BTreeSet<_>>() {
                 app.ledger.post(&format!("{key}:{room}"), room, None, &card).await?;
             }
+            escalate(app, request, &key, &alarm).await?;
             tell_requester(app, request, &key, alarm).await?;
         }
     }
     app.ledger.mark_notice_posted(due).await
+}
+
+/// Tells the people on call that a request has left its target in an unknown state. If the request
+/// is the fix of a rule, also escalates its incident (G14).
+async fn escalate(app: &App, request: &Request, key: &str, card: &Card) -> Result<(), LedgerError> {
+    let now = Timestamp::now();
+    if let Some(incident) = incident_of(request) {
+        escalation::after_unknown_result(&app.healer, incident, now).await?;
+    }
+    tell_on_call(app, key, card, now).await
 }
 
 /// Tells the rooms and the approvers who have a request's card that it needs their approval now.
@@ -142,6 +154,10 @@ async fn post_question(app: &App, due: &DueNotice, view: &RequestView) -> Result
         } else {
             app.ledger.show_request_in_room(request.id, room).await?;
         }
+    }
+    // An undo asks people only if it has failed.
+    if view.run.as_ref().is_some_and(|run| run.phase == Phase::Undo) {
+        escalate(app, request, &key, &question).await?;
     }
     tell_approvers(app, view, &key, &question).await?;
     tell_requester(app, request, &key, question).await

@@ -81,6 +81,7 @@ const API: &[Visit] = &[
     ("/api/v1/forecast", "/api/v1/forecast?cluster=prod-eu&namespace=shop&workload=deploy/cart", Anything),
     ("/healthz", "/healthz", Anything),
     ("/readyz", "/readyz", Anything),
+    ("/readyz/workers", "/readyz/workers", Anything),
     ("/metrics", "/metrics", Anything),
 ];
 

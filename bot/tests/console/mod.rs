@@ -1,6 +1,7 @@
 //! Tests the console over HTTP with a real database.
 
 mod environment;
+mod incidents;
 mod live;
 mod rooms;
 mod sign_in;

@@ -70,7 +70,7 @@ async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblo
     sim.restart();
     sim.advance_minutes(6);
     assert_eq!(sim.reconcile_and_count_healings().await, 3);
-    assert_eq!(escalations(&sim).await, 1);
+    assert_eq!(escalations(&sim).await, 3, "one for each attempt");
     assert_eq!(sim.app.ledger.blocked_breakers(None).await.unwrap().len(), 1);
 
     for _ in 0..5 {
@@ -79,7 +79,7 @@ async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblo
         sim.fire_alert().await;
         assert_eq!(sim.reconcile_and_count_healings().await, 3, "the rule stays blocked");
     }
-    assert_eq!(escalations(&sim).await, 1, "Petrel asks people only once");
+    assert_eq!(escalations(&sim).await, 3, "Petrel reports the block only once");
 
     let advice = format!("`unblock {} --rule ", sim.open_incident().await.id.short());
     assert!(sim.say("bob", "incidents").await.contains(&advice));

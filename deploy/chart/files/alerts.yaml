@@ -181,6 +181,14 @@ groups:
           summary: Alerts are received but not processed
           description: "{{ $value }} events have not become incidents for minutes. Look at Petrel's log."
 
+      - alert: PetrelHealingStalled
+        expr: min_over_time(max(petrel_late_incidents)[3m:30s]) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Incidents are not handled
+          description: "{{ $value }} incidents have been waiting for minutes, so fixes and escalations are late. `incidents` lists the worst first. Look at Petrel's log for errors of the database."
+
       # Petrel retries every 30 s, so a single failure raises no alert.
       - alert: PetrelCannotPage
         expr: sum(increase(petrel_pager_failures_total[5m])) > 2
@@ -218,7 +226,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Alert storm
-          description: A cluster has so many alerts that Petrel proposes changes but makes none without an approval. `incidents` lists them.
+          description: A cluster gets so many new alerts that Petrel proposes changes but makes none without an approval. `incidents` lists them.
 
       # A replica has no value for this gauge and the next one until it has asked the clusters.
       # `last_over_time` covers that gap, so that a restart of Petrel does not reset the alerts.

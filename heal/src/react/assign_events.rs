@@ -6,8 +6,8 @@ use super::owners::Owners;
 use crate::healer::{Healer, Rooms};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use ledger::event::{Event, EventState, Fingerprint};
-use ledger::incident::{Alert, AlertChange, Group, Handling, Incident, STORM_INCIDENTS, assign_to_incident};
+use ledger::event::{Event, EventState, Fingerprint, Severity};
+use ledger::incident::{Alert, AlertChange, Group, Handling, Incident, StormCounts, assign_to_incident};
 use ledger::{
     Actor, AlertUpdate, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentId, IncidentUpdate,
     Result, Ticker, WaitingEvent, Wake, entry_kind,
@@ -268,22 +268,24 @@ impl BatchDraft {
     }
 
     fn incident_updates(&self, storms: &BTreeSet<String>, rooms: &Rooms) -> Vec<IncidentUpdate> {
-        let mut opened_in: HashMap<Option<&str>, usize> = HashMap::new();
+        let mut opened_in: HashMap<Option<&str>, StormCounts> = HashMap::new();
         for incident in self.opened.keys().filter_map(|id| self.incidents.get(id)) {
-            *opened_in.entry(incident.group.cluster()).or_default() += 1;
+            opened_in.entry(incident.group.cluster()).or_default().add(incident);
         }
         let row = |id: &IncidentId| {
             let incident = self.incidents.get(id)?;
             let (opened, cluster) = (self.opened.get(id), incident.group.cluster());
-            // In an alert storm, new incidents get no card,
-            // because nobody can read hundreds of them.
             let is_storm = cluster.is_some_and(|cluster| storms.contains(cluster))
-                || opened_in.get(&cluster).copied() >= Some(STORM_INCIDENTS);
+                || opened_in.get(&cluster).is_some_and(|counts| counts.is_storm());
+            // Nobody can read hundreds of cards. So in a storm, an incident gets its card only when
+            // it is or becomes critical. The ledger creates each card once.
+            let is_critical = incident.severity == Severity::CRITICAL && incident.end.is_none();
+            let has_card = is_critical || opened.is_some() && !is_storm;
             let evidence = opened.map(|event| event.evidence.clone()).unwrap_or_default();
             Some(IncidentUpdate {
                 incident: incident.clone(),
                 handling: Handling { evidence, event: opened.cloned(), ..Handling::default() },
-                rooms: if opened.is_some() && !is_storm { rooms.of(cluster) } else { Vec::new() },
+                rooms: if has_card { rooms.of(cluster) } else { Vec::new() },
             })
         };
         self.changed_incidents.iter().filter_map(row).collect()

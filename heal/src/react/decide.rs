@@ -4,6 +4,7 @@
 //! and the stored state is read in the same transaction that writes the decision.
 
 use super::audit::{actor, matched_name};
+use super::escalation;
 use super::update::{await_next_request, escalate, escalate_block};
 use crate::healer::Rooms;
 use crate::incident::{Caps, Reaction, Reason, Situation, hides, react, rule_history};
@@ -11,10 +12,10 @@ use crate::rules::{ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, R
 use jiff::{SignedDuration, Timestamp};
 use ledger::event::{Event, Fingerprint};
 use ledger::incident::{
-    Alert, BreakerRefusal, CircuitBreaker, Group, Handling, HealingAttempt, Next, RuleExecution, Task,
-    VerifyClause,
+    Alert, BreakerRefusal, CircuitBreaker, Group, Handling, HealingAttempt, Next, RuleExecution, Silence,
+    Task, VerifyClause,
 };
-use ledger::{HealingChange, HealingEntry, HealingState, RequestId, entry_kind};
+use ledger::{HealingChange, HealingEntry, HealingState, RequestId, RequestState, entry_kind};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
 
@@ -36,6 +37,8 @@ pub struct HealingFacts {
     pub replicas: HashMap<Fingerprint, u32>,
     /// Alerts and rule titles whose `exec` conditions were skipped, because healing was stopped.
     pub skipped: HashSet<(Fingerprint, String)>,
+    /// The state of the incident's last request. Only an escalation needs it.
+    pub last_request: Option<RequestState>,
 }
 
 pub enum HealingDecision {
@@ -58,9 +61,37 @@ pub struct Decider<'a> {
 }
 
 impl Decider<'_> {
+    /// Starts a rule if one may act. Otherwise escalates if the last healing has failed (G14).
+    pub fn decide(&self) -> HealingDecision {
+        match self.try_rules() {
+            // A change that is due at once decides nothing yet.
+            HealingDecision::Wait(change)
+                if change.due_at > self.now
+                    && escalation::is_left_to_people(&change.incident, &change.handling)
+                    && !self.is_silenced() =>
+            {
+                HealingDecision::Wait(escalation::after_healing(change, self.rooms, self.facts.last_request))
+            }
+            decision => decision,
+        }
+    }
+
+    /// Whether silences or maintenance cover all active alerts.
+    fn is_silenced(&self) -> bool {
+        !self.state.alerts.is_empty()
+            && self.state.alerts.iter().all(|(_, event)| self.silence(event).is_some())
+    }
+
+    fn silence(&self, event: &Event) -> Option<&Silence> {
+        let (HealingState { incident, silences, .. }, now) = (self.state, self.now);
+        silences
+            .iter()
+            .find(|silence| silence.covers(event, now) || silence.covers_group(&incident.group, now))
+    }
+
     /// Tries the rules for each active alert. Only the first rule that applies can act. If that
     /// rule may not act now, no other rule is tried.
-    pub fn decide(&self) -> HealingDecision {
+    fn try_rules(&self) -> HealingDecision {
         let HealingState { incident, handling, alerts, .. } = self.state;
         if incident.end.is_some() || handling.execution.is_some() {
             return HealingDecision::Nothing;
@@ -134,10 +165,7 @@ impl Decider<'_> {
         let refusal = breaker.allows(now).err();
         let capped = Caps::default().reached(rule, &incident.group, &state.attempts, now);
         let node_down = state.nodes_down.iter().find(|node| hides(node, event));
-        let silence = state
-            .silences
-            .iter()
-            .find(|silence| silence.covers(event, now) || silence.covers_group(&incident.group, now));
+        let silence = self.silence(event);
         let (storm, _) = state.storm.storm.update(state.storm.load, now);
         let situation = Situation {
             verdict: &judgement.verdict,

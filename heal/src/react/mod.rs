@@ -15,6 +15,7 @@ mod audit;
 pub mod condition;
 mod decide;
 mod drill;
+pub mod escalation;
 mod evidence;
 mod notice;
 mod outcome;

@@ -1,7 +1,7 @@
 //! Messages about incidents for chat rooms.
 //! The card of an incident is not one of them, because it is drawn from the incident.
 
-use ledger::incident::Incident;
+use ledger::incident::{Healing, HealingResult, Incident};
 use serde::{Deserialize, Serialize};
 
 /// A message for a chat room. The crate `bot` draws it as a card.
@@ -27,4 +27,26 @@ pub enum HealingNotice {
     StormEnded {
         cluster: String,
     },
+}
+
+impl HealingNotice {
+    pub fn escalation(incident: &Incident, why: &str) -> HealingNotice {
+        HealingNotice::Escalation { incident: incident.clone(), why: why.into(), history: history(incident) }
+    }
+}
+
+/// Describes the earlier healing attempts, one line for each.
+pub(super) fn history(incident: &Incident) -> Vec<String> {
+    let line = |healing: &Healing| {
+        let result = match healing.result {
+            None => "in progress",
+            Some(HealingResult::Effective) => "helped",
+            Some(HealingResult::Ineffective) => "did not help",
+            Some(HealingResult::NotDone) if healing.is_partial => "stopped before its last step",
+            Some(HealingResult::NotDone) => "was not done",
+        };
+        let at = healing.asked.strftime("%H:%M:%S UTC");
+        format!("{at} {}: {result}", healing.words())
+    };
+    incident.healings.iter().map(line).collect()
 }

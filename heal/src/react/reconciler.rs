@@ -5,7 +5,7 @@ use super::decide::{Decider, HealingDecision, HealingFacts};
 use super::outcome::NextMove;
 use super::since::history_window;
 use super::update::LEASE;
-use super::{condition, evidence, step};
+use super::{condition, escalation, evidence, step};
 use crate::healer::Healer;
 use crate::language::ast::RuleCondition;
 use crate::rules::{ConditionResult, Rules, Truth};
@@ -187,8 +187,11 @@ async fn try_rules(
     alerts.retain(|(_, event)| !handling.notified.contains_key(&event.name));
     let rules = healer.rules.current();
     let began = Instant::now();
-    let (facts, titles) =
+    let (mut facts, titles) =
         evaluate_conditions(healer, &rules, &incident.group, &alerts, is_stopped, now).await?;
+    if let Some(request) = handling.request.filter(|_| escalation::is_left_to_people(incident, handling)) {
+        facts.last_request = healer.ledger.view(request).await?.map(|view| view.request.state);
+    }
     // Conditions can be slow, and a silence that began meanwhile must count.
     let now = now + Duration::from_secs(began.elapsed().as_secs());
     let started = healer

@@ -46,7 +46,7 @@ async fn check(healer: &Healer, cluster: &str, now: Timestamp) -> Result<()> {
                 (entry_kind::STORM_ENDED, HealingNotice::StormEnded { cluster: cluster.into() })
             }
         };
-        let body = json!({ "cluster": cluster, "open": load.unhealthy, "arrivals": load.arrivals });
+        let body = json!({ "cluster": cluster, "opened": load.opened, "arrivals": load.arrivals });
         let entry = Some(HealingEntry { kind, actor: "petrel".into(), request: None, body });
         let message = |room| {
             (format!("storm:{cluster}:{transition:?}:{}:{room}", now.as_microsecond()), room, json!(notice))

@@ -15,7 +15,7 @@ fn verdict(event: &Event) -> RuleVerdict {
 }
 
 fn stormy() -> Storm {
-    Storm::Calm.update(StormCounts { unhealthy: 99, ..StormCounts::default() }, at(0)).0
+    Storm::Calm.update(StormCounts { opened: 99, ..StormCounts::default() }, at(0)).0
 }
 
 /// Returns an incident, and the verdict of a rule that applies to it.

@@ -4,30 +4,30 @@ use super::*;
 use ledger::incident::{Storm, StormCounts, StormTransition};
 use proptest::{collection::vec, prelude::*};
 
-fn unhealthy(unhealthy: usize) -> StormCounts {
-    StormCounts { unhealthy, ..StormCounts::default() }
+fn opened(opened: usize) -> StormCounts {
+    StormCounts { opened, ..StormCounts::default() }
 }
 
 #[test]
 fn a_storm_begins_at_once_and_ends_after_ten_quiet_minutes() {
     let look = |storm: Storm, load, second| storm.update(load, at(second));
-    let (storm, turn) = look(Storm::default(), unhealthy(19), 0);
+    let (storm, turn) = look(Storm::default(), opened(19), 0);
     assert_eq!((storm.allows_acting_alone(), turn), (true, StormTransition::None));
-    let (storm, turn) = look(storm, unhealthy(20), 10);
+    let (storm, turn) = look(storm, opened(20), 10);
     assert_eq!((storm.allows_acting_alone(), turn), (false, StormTransition::Begins));
-    // With half as many unhealthy workloads as at the beginning, the storm continues.
-    let (storm, _) = look(storm, unhealthy(10), 20);
-    let (storm, _) = look(storm, unhealthy(9), 30);
-    let (storm, turn) = look(storm, unhealthy(0), 629);
+    // With half as many new incidents as at the beginning, the storm continues.
+    let (storm, _) = look(storm, opened(10), 20);
+    let (storm, _) = look(storm, opened(9), 30);
+    let (storm, turn) = look(storm, opened(0), 629);
     assert_eq!((storm.allows_acting_alone(), turn), (false, StormTransition::None));
-    // The number of unhealthy workloads rises again,
+    // The number of new incidents rises again,
     // so the ten quiet minutes start from the beginning.
-    let (storm, _) = look(storm, unhealthy(12), 629);
-    let (storm, _) = look(storm, unhealthy(0), 640);
-    let (storm, turn) = look(storm, unhealthy(0), 1239);
+    let (storm, _) = look(storm, opened(12), 629);
+    let (storm, _) = look(storm, opened(0), 640);
+    let (storm, turn) = look(storm, opened(0), 1239);
     assert_eq!((storm.allows_acting_alone(), turn), (false, StormTransition::None));
     stored(&storm);
-    let (storm, turn) = look(storm, unhealthy(0), 1240);
+    let (storm, turn) = look(storm, opened(0), 1240);
     assert_eq!((storm, turn), (Storm::Calm, StormTransition::Ends));
 }
 
@@ -37,15 +37,15 @@ proptest! {
         looks in vec((0_i64..400, 0_usize..30, 0_usize..150), 1..80)
     ) {
         let (mut storm, mut now, mut last_gust) = (Storm::Calm, 0, None::<i64>);
-        for (later, unhealthy, arrivals) in looks {
+        for (later, opened, arrivals) in looks {
             now += later;
-            let load = StormCounts { unhealthy, arrivals };
+            let load = StormCounts { opened, arrivals };
             let (next, turn) = storm.update(load, at(now));
             let raged = !storm.allows_acting_alone();
-            if unhealthy >= 20 || arrivals >= 100 {
+            if opened >= 20 || arrivals >= 100 {
                 prop_assert!(!next.allows_acting_alone());
             }
-            if raged && (unhealthy >= 10 || arrivals >= 50) || turn == StormTransition::Begins {
+            if raged && (opened >= 10 || arrivals >= 50) || turn == StormTransition::Begins {
                 last_gust = Some(now);
             }
             if turn == StormTransition::Ends {

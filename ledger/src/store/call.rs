@@ -23,11 +23,12 @@ pub struct DueCall {
 }
 
 impl Ledger {
-    /// Lists up to 100 incidents that are due, oldest first.
+    /// Lists up to 100 incidents that are due: critical ones first, then the oldest.
     pub async fn due_calls(&self) -> Result<Vec<DueCall>> {
         let query = sqlx::query!(
-            "/* call.due */ select incident, page, paged_at, sent, due_at from incident_call
-             where due_at <= now() order by due_at limit 100"
+            r#"/* call.due */ select incident, page, paged_at, sent, due_at from incident_call c where due_at <= now()
+               order by (select doc::text like '%"severity":5%' from incident where id = c.incident) desc, due_at
+               limit 100"#
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("find incidents to call people about"))?;
         let due = rows.into_iter().map(|row| DueCall {

@@ -34,6 +34,8 @@ pub struct Gauges {
     pub late_commands: u64,
     /// Number of events from intakes that have waited for over a minute.
     pub late_events: u64,
+    /// Number of open incidents that have waited for a healing worker for over a minute.
+    pub late_incidents: u64,
     /// Number of runs without a worker that were queued, or whose lease expired, over a minute ago.
     pub late_runs: u64,
     pub open_incidents: u64,
@@ -86,6 +88,8 @@ impl Ledger {
                 (select count(*) from inbox where handled_at is null
                     and at < now() - interval '1 minute') as "late_commands!",
                 (select count(*) from event_waiting where at < now() - interval '1 minute') as "late_events!",
+                (select count(*) from incident where ended_at is null
+                    and due_at < now() - interval '1 minute') as "late_incidents!",
                 (select count(*) from run where ended_at is null and waits_for is null
                     and coalesce(lease_until, queued_at) < now() - interval '1 minute') as "late_runs!",
                 (select count(*) from incident where ended_at is null) as "open_incidents!",
@@ -117,6 +121,7 @@ impl Ledger {
             late_cards: counts.late_cards as u64,
             late_commands: counts.late_commands as u64,
             late_events: counts.late_events as u64,
+            late_incidents: counts.late_incidents as u64,
             late_runs: counts.late_runs as u64,
             open_incidents: counts.open_incidents as u64,
             blocked_rules: counts.blocked_rules as u64,
@@ -124,6 +129,18 @@ impl Ledger {
             unsealed_age_s: counts.unsealed_age_s.max(0.0),
             forged_rows: self.forged_rows(),
         })
+    }
+
+    /// Names the queues whose workers do not keep up: an item has waited for over a minute.
+    pub async fn stalled_queues(&self) -> Result<Vec<String>> {
+        let query = sqlx::query_scalar!(
+            r#"select name as "name!" from (values
+                ('commands', exists (select from inbox where handled_at is null and at < now() - interval '1 minute')),
+                ('alerts', exists (select from event_waiting where at < now() - interval '1 minute')),
+                ('incidents', exists (select from incident where ended_at is null and due_at < now() - interval '1 minute'))
+               ) as queue (name, is_stalled) where is_stalled"#
+        );
+        query.fetch_all(&self.pool).await.map_err(sql("find stalled queues"))
     }
 
     /// Returns permissions of the connected role that would allow it to falsify the audit log, such

@@ -325,8 +325,14 @@ pub(super) const WAITING: OwnDefinition = OwnDefinition {
 
 pub(super) const INCIDENTS: OwnDefinition = OwnDefinition {
     name: "incidents",
-    about: "List open incidents, newest first, and blocked rules",
-    arguments: || vec![flag("all", "Include incidents that have ended")],
+    about: "List open incidents, worst first, and blocked rules",
+    arguments: || {
+        let page = option("page", "NUMBER", "Show a later page of the list");
+        vec![
+            flag("all", "Include incidents that have ended"),
+            page.value_parser(value_parser!(u32).range(1..)),
+        ]
+    },
     example: "incidents --all",
     reads: true,
     ..HEAL

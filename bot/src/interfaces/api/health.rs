@@ -33,3 +33,15 @@ pub(super) async fn ready(State(app): State<App>) -> (StatusCode, &'static str) 
         _ => (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer, or has no tables yet\n"),
     }
 }
+
+/// Returns 503 if work has waited for over a minute. All replicas share the queues, so this is no
+/// part of [`ready`]: people could otherwise reach no replica just when they must act by hand.
+pub(super) async fn workers(State(app): State<App>) -> (StatusCode, String) {
+    match tokio::time::timeout(Duration::from_secs(2), app.ledger.stalled_queues()).await {
+        Ok(Ok(stalled)) if stalled.is_empty() => (StatusCode::OK, "working\n".into()),
+        Ok(Ok(stalled)) => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("waiting for over a minute: {}\n", stalled.join(", ")))
+        }
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer\n".into()),
+    }
+}

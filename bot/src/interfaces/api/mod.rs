@@ -82,4 +82,5 @@ pub fn router() -> Router<App> {
         .layer(DefaultBodyLimit::max(BODY_BYTES))
         .route("/healthz", routing::get(health::alive))
         .route("/readyz", routing::get(health::ready))
+        .route("/readyz/workers", routing::get(health::workers))
 }

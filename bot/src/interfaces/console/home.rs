@@ -18,6 +18,8 @@ use std::time::Duration;
 
 /// Maximum number of rows in each list.
 const ROWS: u32 = 8;
+/// Maximum number of waiting requests that the page counts.
+const COUNTED: u32 = 200;
 /// How long the page waits for clusters. It reloads itself later.
 const PATIENCE: Duration = Duration::from_millis(60);
 /// States of requests that have started.
@@ -35,14 +37,20 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
     let in_states =
         |states: Vec<RequestState>| RequestFilter { states, limit: ROWS, ..RequestFilter::default() };
     let filter = IncidentFilter { open: true, limit: ROWS, ..IncidentFilter::default() };
-    let (incidents, silences, waiting, mut asking, approved, changes) = futures::try_join!(
-        app.incidents_for(&who, filter, now),
+    let (incidents, silences, mut waiting, mut asking, approved, changes) = futures::try_join!(
+        app.worst_incidents_for(&who, filter, 1, now),
         app.ledger.silences(now),
-        app.requests_for(&who, in_states(vec![RequestState::Awaiting]), now),
+        app.requests_for(
+            &who,
+            RequestFilter { limit: COUNTED, ..in_states(vec![RequestState::Awaiting]) },
+            now
+        ),
         app.requests_with_question(&who, now),
         app.requests_for(&who, in_states(vec![RequestState::Approved]), now),
         app.requests_for(&who, in_states(CHANGES.to_vec()), now),
     )?;
+    let more_waiting = waiting.rows.len().saturating_sub(ROWS as usize);
+    waiting.rows.truncate(ROWS as usize);
     asking.truncate(ROWS as usize);
     let (waiting, asking, approved, changes) = futures::try_join!(
         ListedRequest::read_all(&app.ledger, waiting.rows, now),
@@ -69,6 +77,7 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
         incidents: &incidents,
         silences: &silences,
         waiting: &waiting,
+        more_waiting,
         awaiting: &app.requests_needing_approval().await?,
         asking: &asking,
         approved: &approved,

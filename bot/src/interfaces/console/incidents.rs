@@ -1,5 +1,6 @@
 //! The list of incidents with statistics, and the page of an incident.
 
+use super::address;
 use super::draw::card::{ButtonFields, CardPage, card};
 use super::draw::layout::{CurrentPage, page};
 use super::draw::{self, incident as drawn};
@@ -24,8 +25,6 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 const MAX_INCIDENTS: u32 = 100;
-/// The number of recent incidents to which filters apply.
-const MAX_SEARCHED_INCIDENTS: u32 = 2_000;
 /// The period of the statistics in days.
 const DAYS: i64 = 30;
 
@@ -42,13 +41,17 @@ pub(super) struct IncidentsPageQuery {
     /// The last day of the selected period, such as `2026-12-24`.
     #[serde(default)]
     until: String,
+    /// The number of the page, from 1.
+    page: Option<u32>,
 }
 
 impl IncidentsPageQuery {
-    fn fits(&self, incident: &Incident, until: Option<Timestamp>) -> bool {
-        let taken_by = incident.attended_by();
-        (self.person.is_empty() || taken_by == Some(self.person.as_str()))
-            && until.is_none_or(|until| incident.times.detected < until)
+    /// Returns the URL of a page with the same filters.
+    fn address(&self, page: u32) -> String {
+        let (IncidentsPageQuery { show, cluster, person, until, .. }, page) = (self, page.to_string());
+        let pairs =
+            [("show", show), ("cluster", cluster), ("person", person), ("until", until), ("page", &page)];
+        format!("/incidents?{}", address::query(pairs.map(|(name, value)| (name, value.as_str()))))
     }
 }
 
@@ -61,14 +64,17 @@ pub(super) async fn list(
 ) -> Result<Markup, ErrorPage> {
     let all = asked.show == "all";
     let (who, now) = (viewer.who(), Timestamp::now());
-    let is_filtered = !asked.person.is_empty() || !asked.until.is_empty();
-    let searched = if is_filtered { MAX_SEARCHED_INCIDENTS } else { MAX_INCIDENTS };
-    let cluster = Some(asked.cluster.clone()).filter(|name| !name.is_empty());
-    let wanted = IncidentFilter { open: !all, cluster, limit: searched, ..IncidentFilter::default() };
-    let mut found = app.incidents_for(&who, wanted, now).await?;
-    let until = end_of_day(&asked.until, zone::of(&headers));
-    found.retain(|(incident, _)| asked.fits(incident, until));
-    found.truncate(MAX_INCIDENTS as usize);
+    let given = |value: &String| Some(value.clone()).filter(|value| !value.is_empty());
+    let wanted = IncidentFilter {
+        open: !all,
+        cluster: given(&asked.cluster),
+        taken_by: given(&asked.person),
+        before: end_of_day(&asked.until, zone::of(&headers)),
+        limit: MAX_INCIDENTS,
+        ..IncidentFilter::default()
+    };
+    let number = asked.page.unwrap_or(1).max(1);
+    let found = app.worst_incidents_for(&who, wanted, number, now).await?;
     let awaiting = app.requests_needing_approval().await?;
     let silences = app.ledger.silences(now).await?;
     // Show the statistics only to people who may read all clusters.
@@ -91,11 +97,15 @@ pub(super) async fn list(
             }
             (filter(&app, &viewer, &asked))
             div id="live" data-refresh="5" {
-                @if found.is_empty() { p.empty { @if all { "No incidents." } @else { "No open incidents." } } }
+                @if found.rows.is_empty() { p.empty { @if all { "No incidents." } @else { "No open incidents." } } }
                 ol.requests {
-                    @for (incident, handling) in &found {
+                    @for (incident, handling) in &found.rows {
                         (drawn::row(incident, handling, production(incident), &awaiting, &silences))
                     }
+                }
+                nav.pages aria-label="pages" {
+                    @if number > 1 { a href=(asked.address(number - 1)) rel="prev" { "Previous" } }
+                    @if let Some(more) = found.more_text() { a href=(asked.address(number + 1)) rel="next" { (more) } }
                 }
                 @if let Some((ends, rules)) = figures {
                     section aria-labelledby="ends" {

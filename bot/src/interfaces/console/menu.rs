@@ -8,6 +8,7 @@ use crate::{
 };
 use actions::policy::Principal;
 use jiff::Timestamp;
+use ledger::event::Severity;
 use ledger::incident::{Group, Incident};
 use ledger::{Actor, LedgerError, Person, Request, RoomMessage};
 use std::collections::BTreeSet;
@@ -19,6 +20,8 @@ const MAX_SEARCHED_MESSAGES: u32 = 20;
 pub struct Menu {
     /// Entries that need the person's attention, most urgent first.
     pub needs: Vec<AttentionLink>,
+    /// Number of open incidents that Petrel has not checked for `needs`.
+    pub unchecked: usize,
     /// Unread messages about the person's own requests, and break-glass requests by others.
     pub news: Vec<AttentionLink>,
     /// The rooms, each with whether it has new messages.
@@ -36,6 +39,8 @@ pub struct AttentionLink {
     pub cluster: String,
     /// The reason that somebody gave for a denial.
     pub why: Option<String>,
+    /// The severity, if the entry is an incident.
+    pub severity: Option<Severity>,
 }
 
 impl Menu {
@@ -57,11 +62,20 @@ impl Menu {
         let new: BTreeSet<&str> = new.iter().map(|message| message.room.0.as_str()).collect();
         let approvals = needs.approvals.iter().map(|request| AttentionLink::request("Approve", request));
         let questions = needs.questions.iter().map(|request| AttentionLink::request("Decide", request));
-        let incidents = needs.incidents.iter().map(|incident| AttentionLink::incident("Look at", incident));
+        let (critical, other) = needs.critical_and_other_incidents();
+        let [critical, other] =
+            [critical, other].map(|all| all.iter().map(|one| AttentionLink::incident("Look at", one)));
         let expiring = needs.expiring.iter().map(|request| AttentionLink::request("Expires soon", request));
         let taken = needs.taken.iter().map(|incident| AttentionLink::incident("Yours", incident));
         Ok(Menu {
-            needs: approvals.chain(questions).chain(incidents).chain(expiring).chain(taken).collect(),
+            needs: critical
+                .chain(approvals)
+                .chain(questions)
+                .chain(expiring)
+                .chain(other)
+                .chain(taken)
+                .collect(),
+            unchecked: needs.unchecked,
             news,
             rooms: rooms
                 .iter()
@@ -80,6 +94,7 @@ impl AttentionLink {
             what,
             cluster,
             why: None,
+            severity: None,
         }
     }
 
@@ -104,7 +119,7 @@ impl AttentionLink {
             }
             UnreadSummary::Update { .. } | UnreadSummary::BreakGlass { .. } => return None,
         };
-        Some(AttentionLink { link, verb, what, cluster, why })
+        Some(AttentionLink { link, verb, what, cluster, why, severity: None })
     }
 
     fn incident(verb: &str, incident: &Incident) -> AttentionLink {
@@ -118,6 +133,7 @@ impl AttentionLink {
             what: format!("{subject} ({})", incident.alert_names()),
             cluster: incident.group.cluster().unwrap_or_default().to_string(),
             why: None,
+            severity: Some(incident.severity),
         }
     }
 }

@@ -1,7 +1,9 @@
-//! Pages people about an incident if no rule can fix it, or if nobody reacts to a critical one.
+//! Tells the people on call about escalations, and pages them. Also pages them if nobody reacts to a
+//! critical incident.
 //! Repeats the page for a new critical alert, because people may have closed the first page.
 //! When an incident ends, resolves its page and posts the result in its rooms.
 
+use super::on_call::tell_on_call;
 use super::pager::{Pager, PagerMessage};
 use crate::{
     access::{Guard, guard, needs::is_silenced},
@@ -10,6 +12,7 @@ use crate::{
     config::Notice,
     workers::{notice::tell_rooms, outbox::NEWS},
 };
+use heal::react::HealingNotice;
 use jiff::{SignedDuration, Timestamp};
 use ledger::event::Severity;
 use ledger::incident::{End, Handling, Incident, Silence, Storm, Task};
@@ -32,7 +35,7 @@ const RECHECK_AFTER_PAGE: SignedDuration = SignedDuration::from_mins(5);
 const RECHECK_WITHOUT_PAGER: SignedDuration = SignedDuration::from_mins(5);
 /// How long Petrel tries to resolve a page that the paging service may never have accepted.
 const UNCERTAIN: SignedDuration = SignedDuration::from_hours(1);
-/// The start of the key that all pages of an alert storm share.
+/// The start of the key that the pages of an alert storm share, except those of critical incidents.
 const STORM_KEY: &str = "petrel-storm-";
 
 pub async fn call(app: &App, pager: Option<&Pager>, now: Timestamp) -> Result<(), LedgerError> {
@@ -70,7 +73,7 @@ async fn page_if_needed(
     if incident.end.is_some() {
         let is_old = incident.ended_at().is_some_and(|ended| now.duration_since(ended) > UNCERTAIN);
         let gives_up = due.page.is_none() && is_old;
-        let is_resolved = match (pager, due.page.as_ref().or(due.sent.as_ref())) {
+        let is_resolved = match (pager, due.sent.as_ref().or(due.page.as_ref())) {
             (Some(pager), Some(key)) if !app.ledger.is_paged_for_others(due, key).await? => {
                 open_pages.remove(key);
                 succeeded(app, due, pager.resolve(key).await) || gives_up
@@ -81,6 +84,15 @@ async fn page_if_needed(
         };
         tell_result(app, &incident).await?;
         return Ok((!is_resolved).then_some(RETRY));
+    }
+    let needs_person = incident.attended_by().is_none() && incident.active > 0;
+    if let Some(escalation) = &handling.escalation
+        && needs_person
+        && !is_silenced(&handling, silences, now)
+    {
+        let card =
+            draw::notice(&HealingNotice::escalation(&incident, &escalation.why), |name| app.labels(name));
+        tell_on_call(app, &format!("{}:{}", incident.id, escalation.key), &card, now).await?;
     }
     let Some(pager) = pager else { return Ok(Some(RECHECK_WITHOUT_PAGER)) };
     let idle = Some(if due.page.is_some() { RECHECK_AFTER_PAGE } else { IDLE });
@@ -109,7 +121,12 @@ async fn unpaged_since(
     incident: &Incident,
     now: Timestamp,
 ) -> Result<Option<Timestamp>, LedgerError> {
-    if due.page.is_none() {
+    // The page of a storm does not cover a critical incident.
+    if due
+        .page
+        .as_ref()
+        .is_none_or(|key| key.starts_with(STORM_KEY) && incident.severity == Severity::CRITICAL)
+    {
         return Ok(Some(incident.times.detected));
     }
     let paged_at = due.paged_at.unwrap_or(incident.times.detected);
@@ -151,7 +168,8 @@ async fn needs_page(
     if incident.attended_by().is_some() || incident.active == 0 {
         return Ok(None);
     }
-    if incident.escalated.is_some() {
+    let always_pages = handling.escalation.as_ref().is_none_or(|escalation| escalation.always_pages);
+    if incident.escalated.is_some() && (always_pages || incident.severity == Severity::CRITICAL) {
         // Petrel cannot check who reads a page. So a page gives the reason only if everybody may
         // read the incident and its fixes (G13).
         let fixes = guard::requests(incident.group.cluster().unwrap_or_default());
@@ -196,13 +214,23 @@ async fn page(
     now: Timestamp,
 ) -> Result<bool, LedgerError> {
     let cluster = incident.group.cluster().unwrap_or_default();
+    let own_key = format!("petrel-incident-{}", due.incident);
     let key = match (&due.sent, app.ledger.storm(cluster).await?) {
+        _ if incident.severity == Severity::CRITICAL => own_key,
         // Reuse the key of an earlier attempt, so that the service does not page people twice.
         (Some(key), _) => key.clone(),
-        // Send a single page for all incidents of an alert storm.
+        // Send a single page for the other incidents of an alert storm.
         (None, Storm::Rages { since, .. }) => format!("{STORM_KEY}{cluster}-{}", since.as_second()),
-        (None, Storm::Calm) => format!("petrel-incident-{}", due.incident),
+        (None, Storm::Calm) => own_key,
     };
+    // The incident has become critical, and leaves the page of a storm. Nobody else may be left to
+    // resolve that page.
+    if let Some(shared) = due.sent.as_ref().filter(|sent| **sent != key)
+        && !app.ledger.is_paged_for_others(due, shared).await?
+    {
+        open_pages.remove(shared);
+        succeeded(app, due, pager.resolve(shared).await);
+    }
     let page = PagerMessage {
         key: &key,
         summary: format!("{} at {}: {why}", incident.alert_names(), incident.group),

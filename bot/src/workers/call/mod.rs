@@ -1,9 +1,13 @@
-//! Notifies people who may not be reading a room: sends direct messages to possible approvers, and
-//! pages about incidents that nobody handles. One replica at a time does this.
+//! Notifies people who may not be reading a room: sends direct messages to possible approvers and to
+//! the people on call, and pages about incidents that nobody handles. One replica at a time does
+//! this.
 
 mod approvers;
 mod incidents;
+mod on_call;
 mod pager;
+
+pub(super) use on_call::tell_on_call;
 
 use crate::app::App;
 use jiff::Timestamp;

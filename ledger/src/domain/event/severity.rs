@@ -43,6 +43,11 @@ impl Severity {
         }))
     }
 
+    /// Returns the name that people see, such as `critical`.
+    pub fn word(self) -> &'static str {
+        ["info", "notice", "warning", "error", "critical"][usize::from(self.0 - 1)]
+    }
+
     pub fn number(self) -> u8 {
         self.0
     }

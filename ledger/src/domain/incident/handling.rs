@@ -1,6 +1,7 @@
 //! What Petrel does about an incident, and the evidence that it has collected.
 
 use super::execution::RuleExecution;
+use super::incident::Incident;
 use crate::event::{Event, Evidence};
 use crate::{RequestId, Target};
 use jiff::Timestamp;
@@ -28,6 +29,9 @@ pub struct Handling {
     pub plan_error: Option<String>,
     /// Reasons for which people were notified. Petrel notifies once per reason.
     pub called: BTreeSet<String>,
+    /// The last escalation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub escalation: Option<Escalation>,
     /// Maps the name of an alert to the rule that has only notified people about it. Rules skip
     /// these alerts. Petrel stores no entry if the alert is gone when the rule's `verify` ends.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -46,6 +50,28 @@ pub struct Handling {
     /// Digests of the commands behind the last interventions, so that no command runs twice.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<crate::Digest>,
+}
+
+/// A call for a person. Rooms and the people on call each get one message about it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Escalation {
+    /// Tells the escalations of an incident apart.
+    pub key: String,
+    /// The reason. All readers of the incident may see it.
+    pub why: String,
+    /// The number of healings that the incident had. The escalation covers all of them.
+    pub healings: usize,
+    /// Whether Petrel pages people even if the incident is not critical.
+    pub always_pages: bool,
+}
+
+impl Handling {
+    /// Records an escalation. A page that an earlier one has asked for stays due.
+    pub fn record_escalation(&mut self, incident: &Incident, key: &str, why: &str, always_pages: bool) {
+        let always_pages = always_pages || self.escalation.as_ref().is_some_and(|last| last.always_pages);
+        let healings = incident.healings.len();
+        self.escalation = Some(Escalation { key: key.into(), why: why.into(), healings, always_pages });
+    }
 }
 
 /// Evidence from the cluster and its metrics, collected soon after the incident opened.

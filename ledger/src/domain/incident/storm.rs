@@ -1,24 +1,51 @@
-//! Alert storms (G9): while many workloads of a cluster are unhealthy, every change by Petrel needs
-//! an approval.
+//! Alert storms (G9): while new problems arrive quickly in a cluster, every change by Petrel needs
+//! an approval. The number of open incidents does not matter, because most clusters have alerts
+//! that always fire.
 
+use super::incident::Incident;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// Number of open incidents at which an alert storm begins.
+/// Number of new incidents within [`StormCounts::WINDOW`] at which an alert storm begins.
 pub const STORM_INCIDENTS: usize = 20;
 /// Number of new alerts within a minute at which an alert storm begins.
 const STORM_ALERTS: usize = 100;
-/// A storm ends when open incidents and new alerts have stayed below half of their thresholds for
+/// A storm ends when new incidents and new alerts have stayed below half of their thresholds for
 /// this long.
 const CALM: SignedDuration = SignedDuration::from_mins(10);
 
-/// The counts that determine whether a cluster is in an alert storm.
+/// The rates that determine whether a cluster is in an alert storm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StormCounts {
-    /// Number of open incidents.
-    pub unhealthy: usize,
+    /// Number of incidents that opened within [`StormCounts::WINDOW`], without standing problems.
+    pub opened: usize,
     /// Number of alerts that began within the last minute.
     pub arrivals: usize,
+}
+
+impl StormCounts {
+    pub const WINDOW: SignedDuration = SignedDuration::from_mins(5);
+    /// A problem that began longer ago is not new, even if Petrel has only just heard of it, for
+    /// example after its installation.
+    pub const STANDING_AFTER: SignedDuration = SignedDuration::from_hours(1);
+    /// Higher counts change no decision.
+    pub const ENOUGH: usize = STORM_ALERTS;
+
+    /// Counts an incident that has just opened, and its first alert.
+    pub fn add(&mut self, incident: &Incident) {
+        let age = incident.times.detected.duration_since(incident.times.began);
+        self.opened += usize::from(age <= Self::STANDING_AFTER);
+        self.arrivals += 1;
+    }
+
+    pub fn is_storm(self) -> bool {
+        self.reaches_part(1)
+    }
+
+    /// Whether a count has reached its threshold divided by `part`.
+    fn reaches_part(self, part: usize) -> bool {
+        self.opened * part >= STORM_INCIDENTS || self.arrivals * part >= STORM_ALERTS
+    }
 }
 
 /// Whether a cluster is in an alert storm.
@@ -29,7 +56,7 @@ pub enum Storm {
     Calm,
     Rages {
         since: Timestamp,
-        /// When the counts of open incidents and new alerts both dropped below half of their
+        /// When the counts of new incidents and new alerts both dropped below half of their
         /// thresholds.
         quiet: Option<Timestamp>,
     },
@@ -51,12 +78,12 @@ impl Storm {
 
     /// Updates the state of the storm. Call it before each decision, and about every ten seconds.
     pub fn update(self, load: StormCounts, now: Timestamp) -> (Storm, StormTransition) {
-        let reaches =
-            |part: usize| load.unhealthy * part >= STORM_INCIDENTS || load.arrivals * part >= STORM_ALERTS;
         match self {
-            Storm::Calm if reaches(1) => (Storm::Rages { since: now, quiet: None }, StormTransition::Begins),
+            Storm::Calm if load.is_storm() => {
+                (Storm::Rages { since: now, quiet: None }, StormTransition::Begins)
+            }
             Storm::Calm => (Storm::Calm, StormTransition::None),
-            Storm::Rages { since, .. } if reaches(2) => {
+            Storm::Rages { since, .. } if load.reaches_part(2) => {
                 (Storm::Rages { since, quiet: None }, StormTransition::None)
             }
             Storm::Rages { since, quiet } => {

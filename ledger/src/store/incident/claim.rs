@@ -27,6 +27,9 @@ impl Ledger {
     /// `lease`. Skips the incidents in `except`, and counts them towards [`CLAIMS_PER_CLUSTER`]. If
     /// `heard` is set, considers only incidents that had a wake-up.
     ///
+    /// A critical incident counts as due for five minutes longer than it is. So it comes first in a
+    /// burst, but cannot keep others waiting for ever.
+    ///
     /// Ends incidents without a valid signature, so that they do not block others.
     pub async fn claim_incidents(
         &self,
@@ -43,34 +46,38 @@ impl Ledger {
         };
         let nothing = Wakeups::default();
         let heard = heard.unwrap_or(&nothing);
+        // The statement has no joins. After quiet times, the planner expects a single open incident
+        // and chooses nested loops, which take minutes for thousands of them.
         let query = sqlx::query_scalar!(
-            r#"/* incident.claim */ with looked_at as (
-                 select id from incident where ended_at is null and due_at <= $1
-                 union select id from incident where ended_at is null and request = any ($2)
-                 union select unnest($3::uuid[])
-             ), ready as (
-                 select i.id, i.cluster, i.due_at, i.request_state,
-                     row_number() over (partition by i.cluster order by i.due_at) as nth
-                 from looked_at join incident i using (id) left join request r on r.id = i.request
-                 where i.ended_at is null
-                   and (i.due_at <= $4 or r.state is distinct from i.request_state and r.id is not null
-                       -- Petrel never waits that long, so this time is forged.
-                       or i.due_at > $4::timestamptz + interval '30 days')
-                   and i.id <> all ($5)
+            r#"/* incident.claim */ with looked_at as materialized (
+                 select id, cluster, due_at, request, request_state, doc::text from incident
+                 where ended_at is null and (due_at <= $1 or request = any ($2) or id = any ($3))
+             ), ready as materialized (
+                 select id, cluster, due_at, request_state,
+                     due_at - case when doc like '%"severity":5%' then interval '5 minutes' else '0' end as turn
+                 from looked_at i
+                 where id <> all ($5) and (due_at <= $4
+                     or (select r.state is distinct from i.request_state from request r where r.id = i.request)
+                     -- Petrel never waits that long, so this time is forged.
+                     or due_at > $4::timestamptz + interval '30 days')
              ), busy as materialized (
                  select cluster from incident where id = any ($5)
-             ), due as (
+             ), chosen as materialized (
+                 select * from (select *, row_number() over (partition by cluster order by turn) as nth from ready) i
+                 where case when nth <= $8
+                     then nth <= $8 - (select count(*) from busy where cluster is not distinct from i.cluster) end
+             ), due as materialized (
                  -- Compare the row again, because another worker can claim it before the lock.
-                 select i.id from ready join incident i
-                     on i.id = ready.id and i.due_at = ready.due_at and i.ended_at is null
-                     and i.request_state is not distinct from ready.request_state
-                 where nth <= $8
-                   and nth <= $8 - (select count(*) from busy where cluster is not distinct from ready.cluster)
-                 order by ready.due_at limit $6 for update of i skip locked
+                 select id from incident i
+                 where id = any (array(select id from chosen))
+                   and (select i.ended_at is null and i.due_at = c.due_at
+                            and i.request_state is not distinct from c.request_state
+                        from chosen c where c.id = i.id)
+                 order by (select turn from chosen c where c.id = i.id) limit $6 for update skip locked
              ), claimed as (
-                 update incident i set due_at = $7, request_state = coalesce(r.state, i.request_state)
-                 from due left join incident old on old.id = due.id left join request r on r.id = old.request
-                 where i.id = due.id returning i.*)
+                 update incident i set due_at = $7,
+                     request_state = coalesce((select state from request r where r.id = i.request), request_state)
+                 where id = any (array(select id from due)) returning i.*)
              select row_to_json(claimed)::text as "incident!" from claimed"#,
             due_by.map(utc),
             &heard.requests.iter().map(|id| id.0).collect::<Vec<_>>(),

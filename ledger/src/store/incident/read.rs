@@ -10,6 +10,7 @@ use chrono::{DateTime, Utc};
 use jiff::Timestamp;
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Postgres, QueryBuilder};
+use uuid::Uuid;
 
 /// Selects incidents. Each field narrows the selection.
 #[derive(Clone, Debug, Default)]
@@ -21,11 +22,83 @@ pub struct IncidentFilter {
     pub group: Option<Group>,
     /// Selects incidents that opened at this time or later.
     pub since: Option<Timestamp>,
+    /// Selects incidents that opened before this time.
+    pub before: Option<Timestamp>,
+    /// Selects incidents that this person has taken over, also in an earlier incident.
+    pub taken_by: Option<String>,
     /// Maximum number of incidents, newest first.
     pub limit: u32,
 }
 
+impl IncidentFilter {
+    /// Begins a statement that selects `columns` of the matching incidents. Searches JSON as text,
+    /// because the JSON functions of PostgreSQL could fail on a forged row.
+    fn select(&self, columns: &'static str) -> QueryBuilder<Postgres> {
+        let mut query = QueryBuilder::new(format!("select {columns} from incident i where true"));
+        if self.open {
+            query.push(" and ended_at is null");
+        }
+        if let Some(cluster) = &self.cluster {
+            query.push(" and cluster = ").push_bind(cluster);
+        }
+        if let Some(namespace) = &self.namespace {
+            // The column `place` contains the JSON from `Group::key`.
+            let field = format!("\"namespace\":{}", json!(namespace));
+            query.push(" and position(").push_bind(field).push(" in place) > 0");
+        }
+        if let Some(group) = &self.group {
+            query.push(" and place = ").push_bind(group.key());
+        }
+        if let Some(since) = self.since {
+            query.push(" and opened_at >= ").push_bind(utc(since));
+        }
+        if let Some(before) = self.before {
+            query.push(" and opened_at < ").push_bind(utc(before));
+        }
+        if let Some(person) = &self.taken_by {
+            let field = format!("\"taken\":[{},", json!(person));
+            query.push(" and position(").push_bind(field).push(" in doc::text) > 0");
+        }
+        query
+    }
+}
+
 impl Ledger {
+    /// Lists the ids and groups of incidents in the order in which people should see them: all open
+    /// ones, the most severe and then the newest first. Up to `filter.limit` ended ones follow,
+    /// newest first. Checks no signatures, so show only what [`Ledger::incidents_with`] returns.
+    pub async fn rank_incidents(&self, filter: &IncidentFilter) -> Result<Vec<(IncidentId, Group)>> {
+        let mut queries = vec![filter.select("id, place")];
+        queries[0].push(
+            r#" and ended_at is null
+                order by left(split_part(doc::text, '"severity":', 2), 1) desc, opened_at desc, id"#,
+        );
+        if !filter.open {
+            let mut ended = filter.select("id, place");
+            ended.push(" and ended_at is not null order by opened_at desc, id limit ").push(filter.limit);
+            queries.push(ended);
+        }
+        let mut ranked = Vec::new();
+        for mut query in queries {
+            let query = query.build_query_as::<(Uuid, String)>().persistent(false);
+            let rows = query.fetch_all(&self.pool).await.map_err(sql("list incidents"))?;
+            let parse = |(id, key): (Uuid, String)| Some((IncidentId(id), serde_json::from_str(&key).ok()?));
+            ranked.extend(rows.into_iter().filter_map(parse));
+        }
+        Ok(ranked)
+    }
+
+    /// Returns the incidents with these ids, in the same order.
+    pub async fn incidents_with(&self, ids: &[IncidentId]) -> Result<Vec<(Incident, Handling)>> {
+        let query = sqlx::query_scalar!(
+            r#"select row_to_json(i)::text as "incident!" from incident i
+               where id = any ($1) order by array_position($1, id)"#,
+            &ids.iter().map(|id| id.0).collect::<Vec<_>>()
+        );
+        let rows = query.fetch_all(&self.pool).await.map_err(sql("list incidents"))?;
+        Ok(self.signed_incidents(&rows))
+    }
+
     /// Returns a page of incidents that opened since a time, oldest first. `after` is the last
     /// incident of the previous page.
     pub async fn incidents_since(
@@ -80,27 +153,7 @@ impl Ledger {
         filter: &IncidentFilter,
         before: Option<DateTime<Utc>>,
     ) -> Result<Vec<(String, DateTime<Utc>)>> {
-        let mut query = QueryBuilder::<Postgres>::new(
-            "select row_to_json(i)::text, opened_at from incident i where true",
-        );
-        if filter.open {
-            query.push(" and ended_at is null");
-        }
-        if let Some(cluster) = &filter.cluster {
-            query.push(" and cluster = ").push_bind(cluster);
-        }
-        if let Some(namespace) = &filter.namespace {
-            // The column `place` contains the JSON from `Group::key`. Search it as text, because
-            // the JSON functions of PostgreSQL could fail on a forged row.
-            let field = format!("\"namespace\":{}", json!(namespace));
-            query.push(" and position(").push_bind(field).push(" in place) > 0");
-        }
-        if let Some(group) = &filter.group {
-            query.push(" and place = ").push_bind(group.key());
-        }
-        if let Some(since) = filter.since {
-            query.push(" and opened_at >= ").push_bind(utc(since));
-        }
+        let mut query = filter.select("row_to_json(i)::text, opened_at");
         if let Some(before) = before {
             query.push(" and opened_at < ").push_bind(before);
         }

@@ -74,17 +74,23 @@ impl Ledger {
         let query = sqlx::query!(
             r#"select
                 (select row_to_json(s)::text from storm s where cluster = $1) as storm,
-                (select count(*) from incident where cluster = $1 and ended_at is null) as "open!",
-                (select count(*) from trouble as alert where cluster = $1 and began_at between $2 and $3) as "arrivals!""#,
+                (select count(*) from (select from incident where cluster = $1 and opened_at between $4 and $3
+                    -- Compare the time as text, because a cast could fail on a forged row.
+                    and split_part(doc::text, '"began":"', 2) collate "C" >= $5 limit $6) i) as "opened!",
+                (select count(*) from (select from trouble as alert
+                    where cluster = $1 and began_at between $2 and $3 limit $6) a) as "arrivals!""#,
             cluster,
             utc(now - SignedDuration::from_mins(1)),
             // Also count alerts that begin in the near future, because the clocks of replicas
             // differ.
-            utc(now + SignedDuration::from_mins(1))
+            utc(now + SignedDuration::from_mins(1)),
+            utc(now - StormCounts::WINDOW),
+            (now - StormCounts::STANDING_AFTER).to_string(),
+            StormCounts::ENOUGH as i64
         );
         let row = query.fetch_one(tx).await.map_err(sql("check for an alert storm"))?;
         let storm = self.signed_storm(row.storm.as_deref());
-        let load = StormCounts { unhealthy: row.open as usize, arrivals: row.arrivals as usize };
+        let load = StormCounts { opened: row.opened as usize, arrivals: row.arrivals as usize };
         Ok(StormState { storm, load })
     }
 

@@ -3,21 +3,24 @@
 use super::layout::{CurrentPage, page};
 use super::parts::{cluster_badge, health_pill};
 use super::{incident, request};
+use crate::access::incidents::IncidentList;
 use crate::cards::{ListedRequest, visible};
 use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
 use crate::snapshots::ExpectedShortage;
 use actions::cluster::Health;
 use ledger::RequestId;
-use ledger::incident::{Handling, Incident, Silence};
+use ledger::incident::{Incident, Silence};
 use maud::{Markup, html};
 
 pub struct HomePage<'a> {
     pub viewer: &'a Viewer,
-    pub incidents: &'a [(Incident, Handling)],
+    pub incidents: &'a IncidentList,
     pub silences: &'a [Silence],
     /// Requests that wait for an approval by anybody.
     pub waiting: &'a [ListedRequest],
+    /// The number of such requests that the page does not list.
+    pub more_waiting: usize,
     /// The ids of all such requests, also those that the page does not list.
     pub awaiting: &'a [RequestId],
     /// Started requests that wait for an answer by anybody.
@@ -64,12 +67,13 @@ impl HomePage<'_> {
         html! {
             section aria-labelledby="incidents" {
                 h2 id="incidents" { a href="/incidents" { "Open incidents" } }
-                @if self.incidents.is_empty() { p.empty { "No open incidents." } }
+                @if self.incidents.rows.is_empty() { p.empty { "No open incidents." } }
                 ol.requests {
-                    @for (one, handling) in self.incidents {
+                    @for (one, handling) in &self.incidents.rows {
                         (incident::row(one, handling, is_production(one), self.awaiting, self.silences))
                     }
                 }
+                @if let Some(more) = self.incidents.more_text() { p.small { a href="/incidents" { (more) } } }
             }
         }
     }
@@ -91,6 +95,7 @@ impl HomePage<'_> {
                 h2 id="waiting" { a href="/requests?state=awaiting" { "Waiting for approval" } }
                 @if self.waiting.is_empty() { p.empty { "No request waits for an approval." } }
                 (self.requests(self.waiting))
+                @if self.more_waiting > 0 { p.small { a href="/requests?state=awaiting" { (self.more_waiting) " more" } } }
             }
         }
     }

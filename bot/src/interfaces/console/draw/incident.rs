@@ -1,12 +1,11 @@
 //! Draws an incident as a row of a list, and the part of its page below the card.
 
 use super::{
-    parts::{cluster_badge, state_pill, time, tone},
+    parts::{cluster_badge, severity_pill, state_pill, time, tone},
     prose::prose,
 };
 use crate::cards::{ListedRequest, draw, visible};
 use crate::timeline::TimelineLine;
-use heal::react::people::silence_of;
 use jiff::Timestamp;
 use ledger::event::Event;
 use ledger::incident::{Alert, Handling, Incident, Silence};
@@ -24,7 +23,8 @@ pub fn row(
     let id = incident.id;
     let needs_approval = handling.request.is_some_and(|request| awaiting.contains(&request));
     let (state, words) = draw::tone_and_status(incident, handling, needs_approval);
-    let is_silenced = incident.end.is_none() && silence_of(&incident.group, silences).is_some();
+    let silence =
+        Silence::covering(silences, &incident.group, Timestamp::now()).filter(|_| incident.end.is_none());
     html! {
         li.request data-incident=(id) {
             a.main href={ "/incidents/" (id) } {
@@ -32,8 +32,9 @@ pub fn row(
                 code { (visible::line(&incident.group.to_string())) }
             }
             div.where {
+                @if incident.end.is_none() { (severity_pill(incident.severity)) }
                 span class={ "pill tone-" (tone(state)) } { (visible::line(&words)) }
-                @if is_silenced { span.pill { "Silenced" } }
+                @if let Some(silence) = silence { span.pill { (visible::line(&draw::upper(&silence.words()))) } }
                 @if let Some(cluster) = incident.group.cluster() { (cluster_badge(cluster, production)) }
             }
             p.small {

@@ -1,6 +1,6 @@
 //! The layout of all pages, with the menu.
 
-use super::{icon, prose::prose};
+use super::{icon, parts::severity_pill, prose::prose};
 use crate::{
     cards::visible,
     interfaces::console::{address, assets, menu::Menu, viewer::Viewer},
@@ -47,7 +47,7 @@ pub fn pages() -> impl Iterator<Item = (&'static str, &'static str)> {
     [("/", "Home")].into_iter().chain(ENTRIES.iter().map(|(_, path, name)| (*path, *name)))
 }
 
-/// Maximum number of urgent entries in the menu. The home page shows all.
+/// Maximum number of urgent entries in the menu. A link leads to the others.
 const MAX_NEEDS: usize = 6;
 
 /// Draws a page for a person who is signed in.
@@ -103,12 +103,19 @@ pub fn menu(menu: &Menu, here: Option<CurrentPage<'_>>) -> Markup {
                 @if is_empty { p { "Nothing right now" } } @else { ul {
                     // Keep the rest as hidden entries, because the script notifies of each one.
                     @for (index, need) in menu.needs.iter().chain(&menu.news).enumerate() {
-                        li hidden[(MAX_NEEDS..menu.needs.len()).contains(&index)] { a href=(need.link) data-need { strong { (prose(&need.verb)) ":" } " " (visible::line(&need.what))
+                        li hidden[(MAX_NEEDS..menu.needs.len()).contains(&index)] { a href=(need.link) data-need {
+                            @if let Some(severity) = need.severity { (severity_pill(severity)) " " }
+                            strong { (prose(&need.verb)) ":" } " " (visible::line(&need.what))
                             @if !need.cluster.is_empty() { " in " (visible::line(&need.cluster)) }
                             @if let Some(why) = &need.why { " (“" (visible::line(why)) "”)" }
                         } }
                     }
                 } }
+                @if let Some(next) = menu.needs.get(MAX_NEEDS) {
+                    a href=(if next.severity.is_some() { "/incidents" } else { "/" }) {
+                        (menu.needs.len() - MAX_NEEDS) @if menu.unchecked > 0 { "+" } " more"
+                    }
+                }
                 button.button.quiet type="button" data-notify hidden { "Notify me" }
             }
             nav aria-label="main" {

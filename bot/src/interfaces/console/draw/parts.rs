@@ -1,8 +1,9 @@
 //! HTML elements that several pages share.
 
-use crate::cards::{CodeLanguage, ListedRequest, Tone, visible};
+use crate::cards::{CodeLanguage, ListedRequest, Tone, draw, visible};
 use actions::cluster::Health;
 use jiff::Timestamp;
+use ledger::event::Severity;
 use maud::{Markup, html};
 
 /// Draws a time in UTC. The script converts it to the reader's time zone.
@@ -21,6 +22,16 @@ pub fn tone(tone: Tone) -> &'static str {
         Tone::Bad => "bad",
         Tone::Urgent => "urgent",
     }
+}
+
+pub fn severity_pill(severity: Severity) -> Markup {
+    let colour = match severity {
+        Severity::CRITICAL => Tone::Urgent,
+        _ if severity > Severity::WARNING => Tone::Bad,
+        Severity::WARNING => Tone::Waiting,
+        _ => Tone::Neutral,
+    };
+    html! { span class={ "pill tone-" (tone(colour)) } { (draw::upper(severity.word())) } }
 }
 
 pub fn state_pill(listed: &ListedRequest) -> Markup {

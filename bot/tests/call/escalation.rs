@@ -1,0 +1,146 @@
+//! Tests that Petrel never gives up in silence (G14).
+
+use super::server;
+use crate::environment::{self, Shop, app, ledger};
+use bot::{
+    app::App,
+    workers::{call, notice},
+};
+use heal::react::reconciler;
+use jiff::{SignedDuration, Timestamp};
+use ledger::{CardSubject, DeliveryLimits, Person, RunFailure, RunOutcome, testing::eventually};
+use serde_json::{Value, json};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+const POLICY: &str = r#"
+person = [
+    { name = "bob", identities = ["slack:T1:UBOB"], groups = ["sre"] },
+    { name = "cat", identities = ["slack:T1:UCAT"], groups = ["sre"] },
+]
+machine = [{ name = "healer", identities = ["alert:*"], groups = ["machines"] }]
+on_call = [{ name = "on-call", from = ["sre"] }]
+rule = [
+    { name = "no restarts", action = "restart", decide = "refuse" },
+    { name = "pausing is safe", action = "pause", decide = "allow" },
+    { name = "the rest needs one", action = "*", decide = "approve", from = ["sre"], within = "30m" },
+]
+"#;
+
+/// An incident whose rule has started. Bob is on call.
+struct Case {
+    app: App,
+    pages: Arc<Mutex<Vec<Value>>>,
+    now: Timestamp,
+    _shop: Shop,
+}
+
+impl Case {
+    async fn new(name: &str, steps: &str, severity: &str) -> Case {
+        let ((address, pages), shop) = (server("").await, Shop::start().await);
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("pager"), format!("{address}/page")).unwrap();
+        let rule = format!("rule \"fix\" {{\n on alert \"Sick\"\n {steps}\n}}\n");
+        std::fs::write(folder.path().join("a.heal"), rule).unwrap();
+        let config = format!(
+            "{1}[slack]\nbot_token_env = \"SLACK_BOT\"\nsigning_secret_env = \"SLACK\"\n\
+             [[room]]\nid = \"console:alerts\"\nnotices = [\"incidents\"]\n[heal]\nrules = \"{0}\"\n\
+             [call]\napprovers_after = \"1h\"\nwebhook_file = \"{0}/pager\"\n",
+            folder.path().display(),
+            shop.config()
+        );
+        let app = app(ledger(name).await, &config, POLICY);
+        app.healer.rules.reload().unwrap();
+        app.policy.set_on_call("on-call", Some([Person("bob".into())].into()));
+        let labels = json!({
+            "alertname": "Sick", "severity": severity,
+            "cluster": "prod-eu", "namespace": "shop", "deployment": "checkout",
+        });
+        let now = Timestamp::now();
+        environment::report(&app, json!([{"status": "firing", "startsAt": now, "labels": labels}]), now)
+            .await;
+        let mut case = Case { app, pages, now, _shop: shop };
+        case.reconcile_after(0).await;
+        case
+    }
+
+    async fn reconcile_after(&mut self, minutes: i64) {
+        self.now += SignedDuration::from_mins(minutes);
+        self.app.ledger.expire(self.now, 9).await.unwrap();
+        let incident = self.app.ledger.incidents(true, 1).await.unwrap().remove(0);
+        reconciler::reconcile(&self.app.healer, incident, self.now).await.unwrap();
+    }
+
+    /// Returns the rooms and contents of the messages that ask people to act.
+    async fn messages(&self, platform: &str) -> Vec<(String, String)> {
+        let limits = DeliveryLimits::of(99);
+        let due = self.app.ledger.claim_deliveries(platform, "w", Duration::ZERO, &limits).await.unwrap();
+        let fixed = due.into_iter().filter_map(|delivery| match delivery.subject {
+            CardSubject::Fixed(card) => Some((delivery.room.0, card.to_string())),
+            CardSubject::Request(_) | CardSubject::Incident(_) => None,
+        });
+        fixed.filter(|(_, card)| card.contains("Someone needs to look")).collect()
+    }
+
+    /// Checks that the room and Bob get one message each, and returns the number of pages.
+    async fn expect_escalation(self, says: &str) -> usize {
+        tokio::spawn(call::work(self.app.clone()));
+        eventually("all calls", async || self.app.ledger.due_calls().await.unwrap().is_empty()).await;
+        for (platform, room) in [("console", "console:alerts"), ("slack", "slack:T1:UBOB")] {
+            let messages = self.messages(platform).await;
+            assert!(
+                matches!(&messages[..], [(to, card)] if to == room && card.contains(says)),
+                "{messages:?}"
+            );
+        }
+        self.app.stop.cancel();
+        self.pages.lock().unwrap().len()
+    }
+}
+
+const NEEDS_APPROVAL: &str = "then [ scale(workload, replicas: 9) ]";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fix_that_nobody_approves_escalates_once_and_pages_only_if_the_incident_is_critical() {
+    for (severity, pages) in [("warning", 0), ("critical", 1)] {
+        let mut case = Case::new(&format!("expired_{severity}"), NEEDS_APPROVAL, severity).await;
+        for minutes in [31, 60] {
+            case.reconcile_after(minutes).await;
+        }
+        assert_eq!(case.expect_escalation("has expired").await, pages, "{severity}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fix_that_is_refused_or_changes_nothing_or_does_not_help_escalates() {
+    for (name, steps, says) in [
+        ("escalate_refused", "then [ restart(workload) ]", "was refused"),
+        ("escalate_nothing", "then [ resume(workload) ]", "nothing to change"),
+        ("escalate_failed", "then [ scale(\"deploy/missing\", replicas: 9) ]", "did not help"),
+    ] {
+        assert_eq!(Case::new(name, steps, "critical").await.expect_escalation(says).await, 1, "{steps}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unknown_result_or_a_failed_undo_escalates_while_the_rule_still_runs() {
+    let steps = "then [ pause(workload) ]\n else [ scale(workload, replicas: 9) ]";
+    for (name, outcome) in [
+        ("escalate_unknown", RunOutcome::Unknown("no answer".into())),
+        ("escalate_undo", RunOutcome::FailedWith(RunFailure::UndoFailed, "refused".into())),
+    ] {
+        let mut case = Case::new(name, steps, "critical").await;
+        let ledger = case.app.ledger.clone();
+        let claim = ledger.claim_runs("w", Duration::from_secs(60), 1, case.now).await.unwrap().remove(0);
+        ledger.end_run(&claim.fence, &outcome, case.now).await.unwrap();
+        case.reconcile_after(0).await;
+        tokio::spawn(notice::work(case.app.clone()));
+        let handling = eventually("the escalation", async || {
+            let (_, handling) = ledger.incidents(true, 1).await.unwrap().remove(0);
+            handling.escalation.is_some().then_some(handling)
+        })
+        .await;
+        assert!(handling.execution.is_some(), "`else` waits for its approval");
+        assert_eq!(case.expect_escalation("unknown result").await, 1, "{name}");
+    }
+}
