@@ -159,15 +159,15 @@ async fn a_rule_acts_when_the_silence_ends() {
     sim.advance_minutes(31);
     assert_eq!(sim.reconcile_and_count_healings().await, 1);
 
-    // The only fix failed, so the incident counts as resolved without Petrel.
+    // The only fix failed, so the incident counts as escalated, not as healed.
     sim.advance_minutes(1);
     sim.resolve_alert().await;
     let (ledger, since) = (&sim.app.ledger, start - SignedDuration::from_hours(1));
     let (incident, _) = ledger.incidents(false, 10).await.unwrap().remove(0);
-    assert_eq!(incident.end, Some(End::Itself));
+    assert_eq!(incident.end, Some(End::Escalated { to: "console:alerts".into() }));
     let rule = ledger.rule_figures(since).await.unwrap().remove(0);
     assert_eq!((rule.begun, rule.healed, rule.ineffective, rule.rolled_back), (1, 0, 1, 0));
-    assert_eq!(ledger.incident_figures(since).await.unwrap(), [("itself".to_string(), 1)]);
+    assert_eq!(ledger.incident_figures(since).await.unwrap(), [("escalated".to_string(), 1)]);
 }
 
 /// Reports the same firing alert through the intake, which drops repetitions.

@@ -72,6 +72,7 @@ async fn an_incident_shows_the_maintenance_that_covers_it() {
     sim.advance_minutes(121);
     let text = sim.incident_card().await.text.unwrap();
     assert!(text.starts_with("Maintenance by bob until 2026-03-01 15:00"), "{text}");
+    sim.expect_reply("bob", "incidents", "in maintenance").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

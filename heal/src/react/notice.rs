@@ -40,6 +40,7 @@ pub(super) fn history(incident: &Incident) -> Vec<String> {
     let line = |healing: &Healing| {
         let result = match healing.result {
             None => "in progress",
+            Some(HealingResult::Effective) if healing.awaits.is_some() => "done, but the alert has not ended",
             Some(HealingResult::Effective) => "helped",
             Some(HealingResult::Ineffective) => "did not help",
             Some(HealingResult::NotDone) if healing.is_partial => "stopped before its last step",

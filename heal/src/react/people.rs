@@ -157,11 +157,6 @@ fn apply(
     })
 }
 
-/// Returns the longest-lasting silence of a target. Ignores maintenance windows.
-pub fn silence_of<'a>(group: &Group, silences: &'a [Silence]) -> Option<&'a Silence> {
-    silences_of(group, silences).max_by_key(|silence| silence.until)
-}
-
 fn silences_of<'a>(group: &Group, silences: &'a [Silence]) -> impl Iterator<Item = &'a Silence> + use<'a> {
     let own = Matcher::of(group);
     silences.iter().filter(move |silence| silence.matcher == own)
