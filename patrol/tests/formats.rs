@@ -236,6 +236,11 @@ fn stack_traces_of_common_languages_belong_to_the_line_before_them() {
 }
 
 #[test]
+fn blank_lines_do_not_move_the_end_of_a_record() {
+    assert_eq!(count(rule("x", "lost$"), "ERROR lost\n\nERROR lost\n  \t\nERROR lost"), 3);
+}
+
+#[test]
 fn colours_hide_no_field_and_no_text() {
     for line in [
         "\x1b[33m WARN\x1b[0m slow call \x1b[3mtook\x1b[0m\x1b[2m=\x1b[0m12.5s",

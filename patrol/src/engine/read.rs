@@ -317,8 +317,10 @@ impl<'a> RecordAssembler<'a, '_> {
         let uncoloured_lines;
         // A record with a single line and no colours is never copied.
         let (original, uncoloured) = if record.is_joined {
-            let empty_lines = self.joined.iter().rev().take_while(|byte| **byte == b'\n').count();
-            let lines = &self.joined[..self.joined.len() - empty_lines];
+            // Blank lines at the end are no part of the record.
+            let end = self.joined.trim_ascii_end().len();
+            let spaces = self.joined[end..].iter().take_while(|byte| **byte != b'\n').count();
+            let lines = &self.joined[..end + spaces];
             uncoloured_lines = remove_colours(lines);
             (lines, &uncoloured_lines)
         } else {
