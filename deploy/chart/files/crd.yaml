@@ -306,7 +306,7 @@ spec:
                     - target
                     type: object
                   elasticsearch-rebuild-node:
-                    description: Delete a node with its disk. Indices without replicas lose data
+                    description: Delete a node with its disk, and let it copy its shards again
                     properties:
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
@@ -734,8 +734,11 @@ spec:
                       claims:
                         description: Also volumes that still have a claim, if no pod uses it
                         type: boolean
+                      no_snapshot:
+                        description: Take no snapshots, even where the cluster can
+                        type: boolean
                       snapshot:
-                        description: Take a snapshot of each volume first
+                        description: Refuse if a volume cannot get a snapshot first
                         type: boolean
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
