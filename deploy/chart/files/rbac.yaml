@@ -87,7 +87,7 @@ rules:
   # warnings that GitOps reverts a change
   - {apiGroups: [helm.toolkit.fluxcd.io], resources: [helmreleases], verbs: [get]}
   # warnings that GitOps reverts a change
-  - {apiGroups: [kustomize.toolkit.fluxcd.io], resources: [kustomizations], verbs: [get]}
+  - {apiGroups: [kustomize.toolkit.fluxcd.io], resources: [kustomizations], verbs: [get, list]}
   # floor, hpa, nodes-list, top
   - {apiGroups: [metrics.k8s.io], resources: [nodes], verbs: [list]}
   # top
