@@ -4,10 +4,12 @@ use super::server;
 use crate::environment::{self, Shop, app, ledger};
 use bot::{
     app::App,
+    commands::intervene::intervene,
     workers::{call, notice},
 };
-use heal::react::reconciler;
+use heal::react::{people::Intervention, reconciler};
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::{Handling, Incident};
 use ledger::{CardSubject, DeliveryLimits, Person, RunFailure, RunOutcome, testing::eventually};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
@@ -71,15 +73,32 @@ impl Case {
         reconciler::reconcile(&self.app.healer, incident, self.now).await.unwrap();
     }
 
+    /// Reports an alert about the same workload, and returns the incident afterwards.
+    async fn report(&mut self, name: &str, severity: &str, status: &str) -> (Incident, Handling) {
+        self.now += SignedDuration::from_mins(10);
+        let labels = json!({
+            "alertname": name, "severity": severity,
+            "cluster": "prod-eu", "namespace": "shop", "deployment": "checkout",
+        });
+        let alert = json!({"status": status, "startsAt": self.now, "endsAt": self.now, "labels": labels});
+        environment::report(&self.app, json!([alert]), self.now).await;
+        self.reconcile_after(0).await;
+        self.app.ledger.incidents(true, 1).await.unwrap().remove(0)
+    }
+
     /// Returns the rooms and contents of the messages that ask people to act.
     async fn messages(&self, platform: &str) -> Vec<(String, String)> {
+        self.messages_with(platform, "Someone needs to look").await
+    }
+
+    async fn messages_with(&self, platform: &str, text: &str) -> Vec<(String, String)> {
         let limits = DeliveryLimits::of(99);
         let due = self.app.ledger.claim_deliveries(platform, "w", Duration::ZERO, &limits).await.unwrap();
         let fixed = due.into_iter().filter_map(|delivery| match delivery.subject {
             CardSubject::Fixed(card) => Some((delivery.room.0, card.to_string())),
             CardSubject::Request(_) | CardSubject::Incident(_) => None,
         });
-        fixed.filter(|(_, card)| card.contains("Someone needs to look")).collect()
+        fixed.filter(|(_, card)| card.contains(text)).collect()
     }
 
     /// Checks that the room and Bob get one message each, and returns the number of pages.
@@ -143,4 +162,34 @@ async fn an_unknown_result_or_a_failed_undo_escalates_while_the_rule_still_runs(
         assert!(handling.execution.is_some(), "`else` waits for its approval");
         assert_eq!(case.expect_escalation("unknown result").await, 1, "{name}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_standing_alert_does_not_keep_the_severity_and_the_stop_of_an_ended_problem() {
+    let mut case = Case::new("lead_ended", NEEDS_APPROVAL, "critical").await;
+    case.report("Throttled", "info", "firing").await;
+    case.reconcile_after(31).await;
+    let (incident, handling) = case.report("Throttled", "info", "firing").await;
+    assert_eq!((incident.severity.number(), handling.stop_reason.is_some()), (5, true));
+
+    let (incident, handling) = case.report("Sick", "critical", "resolved").await;
+    assert_eq!((incident.severity.number(), handling.stop_reason), (1, None));
+
+    let (incident, _) = case.report("Sick", "critical", "firing").await;
+    assert_eq!((incident.severity.number(), incident.healings.len()), (5, 2));
+    assert_eq!(case.messages_with("console", "new_problem").await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_takeover_attends_to_symptoms_but_not_to_a_more_severe_problem() {
+    let mut case = Case::new("lead_taken", "then [ restart(workload) ]", "warning").await;
+    let id = case.app.ledger.incidents(true, 1).await.unwrap().remove(0).0.id;
+    let bob = "slack:T1:UBOB".parse().unwrap();
+    intervene(&case.app, &bob, id, &Intervention::TakeOver, "take", case.now).await.unwrap();
+
+    assert_eq!(case.report("Slow", "warning", "firing").await.0.attended_by(), Some("bob"));
+    let (incident, handling) = case.report("Down", "critical", "firing").await;
+    assert_eq!((incident.attended_by(), incident.taken.is_some()), (None, true));
+    assert_eq!(handling.leading_event().unwrap().name, "Down");
+    assert_eq!(case.messages_with("console", "new_problem").await.len(), 1);
 }

@@ -248,6 +248,9 @@ impl Decider<'_> {
     fn inherited(&self) -> Option<String> {
         let incident = &self.state.incident;
         match &incident.taken {
+            Some((by, at)) if *at >= incident.times.detected => {
+                Some(format!("{by} took over before this problem began"))
+            }
             Some((by, _)) => Some(format!("{by} took over an earlier incident, and the problem is back")),
             None if incident.denied => {
                 Some("a fix for an earlier incident was denied; to request it again, take over this incident and hand it back".into())

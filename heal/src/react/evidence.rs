@@ -1,5 +1,5 @@
 //! Collects evidence for the card of an incident: the last log lines, Kubernetes warnings,
-//! and one hour of a metric. This happens once per incident, and never delays the healing.
+//! and one hour of a metric. This happens once per problem, and never delays the healing.
 
 use crate::healer::Healer;
 use crate::intake::messages::{LogMessage, Messages, place_of};
@@ -37,7 +37,7 @@ pub fn collect(healer: &Healer, incident: &Incident, handling: &Handling, now: T
     if !lacks_evidence(incident, handling) {
         return;
     }
-    let Some(event) = handling.event.clone() else { return };
+    let Some(event) = handling.leading_event().cloned() else { return };
     let Ok(place) = PLACES.try_acquire() else { return };
     let (healer, id, turn) = (healer.clone(), incident.id, TURNS.try_acquire().ok());
     tokio::spawn(async move {

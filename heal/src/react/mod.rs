@@ -17,6 +17,7 @@ mod decide;
 mod drill;
 pub mod escalation;
 mod evidence;
+mod lead;
 mod notice;
 mod outcome;
 mod owners;

@@ -21,6 +21,12 @@ pub enum HealingNotice {
         rule: String,
         text: Option<String>,
     },
+    /// An open incident has got a more severe or an unrelated alert.
+    NewProblem {
+        incident: Incident,
+        alert: String,
+        summary: Option<String>,
+    },
     StormBegan {
         cluster: String,
     },

@@ -5,7 +5,7 @@ use super::decide::{Decider, HealingDecision, HealingFacts};
 use super::outcome::NextMove;
 use super::since::history_window;
 use super::update::LEASE;
-use super::{condition, escalation, evidence, step};
+use super::{condition, escalation, evidence, lead, step};
 use crate::healer::Healer;
 use crate::language::ast::RuleCondition;
 use crate::rules::{ConditionResult, Rules, Truth};
@@ -14,7 +14,9 @@ use actions::runner::is_known_only_elsewhere;
 use jiff::Timestamp;
 use ledger::event::Event;
 use ledger::incident::{Alert, Group, Handling, Incident};
-use ledger::{CLAIMS_PER_CLUSTER, HealingState, IncidentId, RequestId, Result, Ticker, Wake, Wakeups};
+use ledger::{
+    CLAIMS_PER_CLUSTER, HealingState, HistoryWindow, IncidentId, RequestId, Result, Ticker, Wake, Wakeups,
+};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use tokio::sync::broadcast::Receiver;
@@ -173,7 +175,8 @@ pub async fn reconcile(
     Ok(())
 }
 
-/// Tries the rules for an incident. If a rule has started, returns the updated incident.
+/// Tries the rules for an incident. If a rule has started, or another alert leads now, returns the
+/// updated incident.
 async fn try_rules(
     healer: &Healer,
     incident: &Incident,
@@ -184,6 +187,18 @@ async fn try_rules(
     // An inherited takeover or denial counts too.
     let is_stopped = handling.stop_reason.is_some() || incident.taken.is_some() || incident.denied;
     let mut alerts = healer.ledger.alerts(id).await?;
+    if lead::next(handling, &alerts).is_some() {
+        let follow = |state| {
+            let change = lead::follow(&state, &healer.rooms, now);
+            let next = change.as_ref().map(|change| (change.incident.clone(), change.handling.clone()));
+            (change, next)
+        };
+        let next = healer.ledger.change_incident(id, &HistoryWindow::default(), now, follow).await?;
+        if let Some((incident, handling)) = next.flatten() {
+            evidence::collect(healer, &incident, &handling, now);
+            return Ok(Some((incident, handling)));
+        }
+    }
     alerts.retain(|(_, event)| !handling.notified.contains_key(&event.name));
     let rules = healer.rules.current();
     let began = Instant::now();

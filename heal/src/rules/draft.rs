@@ -278,6 +278,8 @@ mod tests {
     fn incident() -> Incident {
         let at = Timestamp::UNIX_EPOCH;
         Incident {
+            peak_severity: None,
+            problem_since: None,
             id: "0190a5a4-0000-7000-8000-00001f3c9a2b".parse().unwrap(),
             group: Group::Workload {
                 cluster: Some("prod".into()),

@@ -1,7 +1,7 @@
 //! The card of an incident, and messages about incidents.
 
 use super::{alert_texts, badge, length, state::approved_by, time, title::title, upper};
-use crate::cards::visible::without_backticks;
+use crate::cards::visible::{without_backticks, without_markup};
 use crate::{
     access::guard::{self, Guard},
     cards::{
@@ -103,7 +103,7 @@ fn unguarded_fields(incident: &Incident, handling: &Handling, alerts: &[(Alert, 
         }
     }
     if let Some((by, at)) = &incident.taken {
-        let earlier = if incident.attended_by().is_some() { "" } else { ", in an earlier incident" };
+        let earlier = if *at >= incident.times.detected { "" } else { ", in an earlier incident" };
         fields.push(("Taken over by".to_string(), format!("{by}, {}{earlier}", time(*at))));
     }
     if let Some(to) = &incident.escalated {
@@ -187,6 +187,9 @@ pub fn notice(notice: &HealingNotice, labels: impl Fn(&str) -> BTreeMap<String, 
         HealingNotice::Message { incident, rule, text } => {
             rule_message(incident, rule, text.as_deref(), &of(incident))
         }
+        HealingNotice::NewProblem { incident, alert, summary } => {
+            new_problem(incident, alert, summary.as_deref(), &of(incident))
+        }
         HealingNotice::StormBegan { cluster } => storm(cluster, &labels(cluster), true),
         HealingNotice::StormEnded { cluster } => storm(cluster, &labels(cluster), false),
     }
@@ -210,6 +213,24 @@ fn call(incident: &Incident, why: &str, history: &[String], labels: &BTreeMap<St
         link: Some(format!("/incidents/{}", incident.id)),
         guard: Guard::incident(&incident.group),
         ..Card::titled(Tone::Urgent, format!("Action needed: {} at {place}", incident.alert_names()))
+    }
+}
+
+/// The notice that an open incident has a new leading alert. Its card may be days old.
+fn new_problem(
+    incident: &Incident,
+    alert: &str,
+    summary: Option<&str>,
+    labels: &BTreeMap<String, String>,
+) -> Card {
+    let (alert, place) = (without_backticks(alert), incident.group.place());
+    Card {
+        cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
+        text: summary.map(without_markup),
+        footer: Some(format!("`incident {}` shows details", incident.id.short())),
+        link: Some(format!("/incidents/{}", incident.id)),
+        guard: Guard::incident(&incident.group),
+        ..Card::titled(Tone::Bad, format!("New problem ({}): {alert} at {place}", incident.severity.word()))
     }
 }
 
@@ -337,8 +358,12 @@ fn text(
     };
     let inherited =
         incident.taken.as_ref().filter(|_| incident.end.is_none() && incident.attended_by().is_none());
-    let inherited = inherited.map(|(by, _)| {
-        format!("The problem returned after {by} took over. Automatic fixes stay off until somebody hands the incident back.")
+    let inherited = inherited.map(|(by, at)| {
+        let what =
+            if *at >= incident.times.detected { "A new problem began" } else { "The problem returned" };
+        format!(
+            "{what} after {by} took over. Automatic fixes stay off until somebody hands the incident back."
+        )
     });
     let lines: Vec<String> = summary.into_iter().chain(inherited).chain(healing).collect();
     (!lines.is_empty()).then(|| lines.join("\n"))

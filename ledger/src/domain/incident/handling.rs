@@ -40,6 +40,9 @@ pub struct Handling {
     pub request: Option<RequestId>,
     /// The event that opened the incident. `petrel heal test` uses it to test changed rules.
     pub event: Option<Event>,
+    /// The alert that has replaced `event` as the most severe one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lead: Option<Event>,
     /// Evidence from the cluster. `None` if Petrel has not collected it yet.
     pub seen: Option<IncidentEvidence>,
     /// The summary and links of the event, which the card shows.
@@ -66,6 +69,11 @@ pub struct Escalation {
 }
 
 impl Handling {
+    /// Returns the event of the alert that leads the incident.
+    pub fn leading_event(&self) -> Option<&Event> {
+        self.lead.as_ref().or(self.event.as_ref())
+    }
+
     /// Records an escalation. A page that an earlier one has asked for stays due.
     pub fn record_escalation(&mut self, incident: &Incident, key: &str, why: &str, always_pages: bool) {
         let always_pages = always_pages || self.escalation.as_ref().is_some_and(|last| last.always_pages);

@@ -21,8 +21,14 @@ const TIME_TO_TAKE_EFFECT: SignedDuration = SignedDuration::from_mins(5);
 pub struct Incident {
     pub id: IncidentId,
     pub group: Group,
-    /// The highest severity of its alerts.
+    /// The highest severity of its active alerts. After its end, the highest that it has had.
     pub severity: Severity,
+    /// The highest severity before the leading alert last changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peak_severity: Option<Severity>,
+    /// When a new problem last joined the incident.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem_since: Option<Timestamp>,
     /// Number of alerts that belong or belonged to the incident. The alerts refer to their
     /// incident, not the other way round, so an incident stays small with any number of alerts.
     #[serde(rename = "troubles")]
@@ -183,6 +189,8 @@ impl Incident {
             id,
             group,
             severity: Severity::INFORMATION,
+            peak_severity: None,
+            problem_since: None,
             alerts: 0,
             active: 0,
             names: BTreeSet::new(),
@@ -241,10 +249,11 @@ impl Incident {
         self.times.recovered.filter(|_| self.end.is_some())
     }
 
-    /// Returns who took over this incident. Ignores a takeover inherited from an earlier incident,
-    /// because that person may not know that the problem is back.
+    /// Returns who took over this incident. Ignores a takeover of an earlier incident or problem,
+    /// because that person may not know of the present one.
     pub fn attended_by(&self) -> Option<&str> {
-        self.taken.as_ref().filter(|(_, at)| *at >= self.times.detected).map(|(by, _)| by.as_str())
+        let since = self.problem_since.unwrap_or(self.times.detected);
+        self.taken.as_ref().filter(|(_, at)| *at >= since).map(|(by, _)| by.as_str())
     }
 
     fn check_not_ended(self) -> IncidentResult {
@@ -269,6 +278,7 @@ impl Incident {
             (_, None, None) => End::Itself,
         });
         self.times.recovered = Some(now);
+        self.severity = self.severity.max(self.peak_severity.unwrap_or(self.severity));
         self
     }
 
