@@ -186,6 +186,8 @@ fn the_level_that_a_line_states_overrules_its_words() {
 fn rules_can_compare_the_level_of_a_text_line() {
     let errors = when("level", FieldOperator::Equal, FieldValue::Text("error".into()));
     assert_eq!(count(errors, "2026-01-31 12:00:00 SEVERE a\nINFO no error\n[error] b\nc level=error"), 3);
+    let errors = when("level", FieldOperator::Equal, FieldValue::Text("error".into()));
+    assert_eq!(count(errors, "{\"level\":\"ERROR\"}\n{\"level\":50}\n{\"level\":30}\nlevel=ERROR msg=a"), 3);
 }
 
 #[test]

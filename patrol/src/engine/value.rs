@@ -1,6 +1,6 @@
 //! Compares fields with numbers, durations, sizes and texts.
 
-use super::{expression::LazyRegex, literal, pairs::list_items};
+use super::{expression::LazyRegex, level::Level, literal, pairs::list_items};
 use crate::rule::{FieldOperator, FieldTest, FieldValue};
 
 #[derive(Debug)]
@@ -64,9 +64,15 @@ impl Compare {
             FieldValue::Text(wanted) => {
                 let matches =
                     || self.regex.as_ref().is_some_and(|regex| regex.find(text, &mut None).is_some());
+                // A level equals its usual name in any spelling, such as `ERROR` or `50`.
+                let is_equal = || {
+                    text == wanted.as_bytes()
+                        || self.field == "level"
+                            && Level::in_field(text).is_some_and(|one| one.name() == wanted)
+                };
                 return match self.operator {
-                    FieldOperator::Equal => text == wanted.as_bytes(),
-                    FieldOperator::NotEqual => text != wanted.as_bytes(),
+                    FieldOperator::Equal => is_equal(),
+                    FieldOperator::NotEqual => !is_equal(),
                     FieldOperator::Matches => matches(),
                     FieldOperator::MatchesNot => !matches(),
                     _ => false,
