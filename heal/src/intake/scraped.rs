@@ -23,10 +23,12 @@ enum Reports {
     Node,
     /// The address in the label `instance`.
     Probe,
+    /// The custom resource in the label `name`. Its other series are about itself.
+    Resource,
 }
 
 /// Exporters that report on others, by a part of the name of their job or Service.
-const EXPORTERS: [(&str, Reports); 7] = [
+const EXPORTERS: [(&str, Reports); 9] = [
     ("kube-state-metrics", Reports::Cluster),
     ("kubelet", Reports::Node),
     ("cadvisor", Reports::Node),
@@ -34,6 +36,8 @@ const EXPORTERS: [(&str, Reports); 7] = [
     ("windows-exporter", Reports::Node),
     ("node-problem-detector", Reports::Node),
     ("blackbox", Reports::Probe),
+    ("argocd", Reports::Resource),
+    ("cert-manager", Reports::Resource),
 ];
 
 /// Labels that name an object other than a workload, with its kind.
@@ -88,13 +92,13 @@ pub(super) fn refine(mut subject: Subject, labels: &BTreeMap<String, String>) ->
             subject.namespace = None;
         }
         Some(Reports::Cluster) if subject.node.is_some() => subject.namespace = None,
-        Some(Reports::Probe) => subject.node = None,
+        Some(Reports::Probe | Reports::Resource) => subject.node = None,
         Some(Reports::Cluster) | None => {}
     }
     if subject.node.is_none() {
         let candidates: &[&str] = match reports {
             Some(Reports::Node | Reports::Probe) => &[INSTANCE],
-            Some(Reports::Cluster) => &["ingress", "name"],
+            Some(Reports::Cluster | Reports::Resource) => &["ingress", "name"],
             None => &["ingress", "name", INSTANCE],
         };
         subject.object = candidates.iter().find_map(|label| {
@@ -128,7 +132,8 @@ impl<'a> AlertLabels<'a> {
             names.extend(self.get("pod"));
         }
         let names = names.join(" ").replace('_', "-");
-        EXPORTERS.into_iter().find(|(exporter, _)| is_single && names.contains(exporter))
+        let found = EXPORTERS.into_iter().find(|(exporter, _)| is_single && names.contains(exporter));
+        found.filter(|(_, reports)| *reports != Reports::Resource || self.get("name").is_some())
     }
 
     /// Whether the Prometheus operator has scraped a program that reports on another namespace.

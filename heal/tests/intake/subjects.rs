@@ -143,7 +143,10 @@ fn the_table_has_all_alerts_of_kube_prometheus() {
 fn other_ways_to_scrape_give_the_same_objects() {
     let ingress = "job=nginx namespace=ingress pod=nginx-5c6d7f8b9-q2w4x service=nginx endpoint=metrics";
     let blackbox = "job=blackbox namespace=monitoring pod=blackbox-5c6d7f8b9-q2w4x service=blackbox";
+    let argo = "job=argocd-metrics namespace=argocd pod=argocd-controller-0 endpoint=metrics";
     for (target, series, expected) in [
+        (argo, "name=cart exported_namespace=argocd", "argocd name cart"),
+        (argo, "", "argocd pod argocd-controller-0"),
         // kube-prometheus puts the name of the node into `instance`.
         (HOST, "instance=worker-2", "node worker-2"),
         (HOST, "node=worker-2", "node worker-2"),
