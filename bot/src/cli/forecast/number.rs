@@ -47,12 +47,11 @@ pub fn column(cells: &[(u64, &str)], delimiter: u8, notes: &mut Vec<String>) -> 
                 );
             }
             // Spreadsheets that write semicolons often separate thousands with a point.
-            let doubtful = containing('.').filter(|_| delimiter == b';');
-            notes.extend(
-                doubtful.map(|(line, text)| {
-                    format!("line {line}: the point in '{text}' counts as a decimal point")
-                }),
-            );
+            if let Some((line, text)) = containing('.').filter(|_| delimiter == b';') {
+                bail!(
+                    "line {line}: '{text}' is ambiguous: the point can separate decimals or thousands; write 1234.5"
+                );
+            }
             Ok(values)
         }
         (Err(comma), Err(point)) => {

@@ -138,6 +138,7 @@ fn errors_name_the_cause() {
         ("time,n\n01/02/2026,1\n01/03/2026,2\n", "'01/02/2026' is ambiguous"),
         ("time,n\n46035.5,1\n46036.5,2\n", "serial numbers"),
         ("time,n\n60,\"1,234\"\n120,987\n", "line 2: '1,234' is ambiguous"),
+        ("time;n\n60;600\n120;1.400\n", "line 3: '1.400' is ambiguous"),
         ("time;n\n60;1,5\n120;2.5\n", "'1,5' in line 2 has a decimal comma"),
         ("time,n\n60,1,5\n120,2,5\n", "line 2 has 3 fields"),
         ("time,n\n60,980 MiB\n120,1.1 GiB\n", "Formatted data"),
