@@ -79,6 +79,8 @@ impl Alerting {
                 "prometheus",
                 &[
                     format!("--config.file={}", at("prometheus.yml").display()),
+                    // Prometheus drops alerts until it has discovered Alertmanager.
+                    "--rules.alert.resend-delay=15s".into(),
                     format!("--storage.tsdb.path={}", at("tsdb").display()),
                     format!("--web.listen-address=127.0.0.1:{prometheus}"),
                 ],
