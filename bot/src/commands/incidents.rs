@@ -69,7 +69,10 @@ fn row(
             "needs approval".into()
         }
         (.., Some(execution)) => format!("rule \"{}\"", execution.rule),
-        _ => Silence::covering(silences, &incident.group, now).map_or("open".into(), Silence::words),
+        _ => {
+            let state = if incident.escalated.is_some() { "escalated" } else { "open" };
+            Silence::covering(silences, &incident.group, now).map_or(state.into(), Silence::words)
+        }
     };
     vec![
         incident.id.short(),
