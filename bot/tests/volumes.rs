@@ -191,16 +191,14 @@ async fn a_claim_is_deleted_only_if_no_pod_uses_it() {
     let spec = json!({"accessModes": ["ReadWriteOnce"], "volumeName": "pv-1", "resources": {"requests": {"storage": "1Gi"}}});
     env.apply(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": spec,
         "metadata": {"name": "data", "namespace": "shop"}, "status": {"phase": "Bound"}}));
-    let card = env.ask("release-volumes pv/pv-1 --claims").await;
-    let deletes =
-        |card: &Card| card.code.as_ref().unwrap().text.contains("delete PersistentVolumeClaim shop/data");
-    assert!(!deletes(&card), "{card:#?}");
+    for (option, says) in [("", "still has a claim"), ("--claims", "A pod uses the claim")] {
+        let refusal = format!("{:?}", env.reply("ann", &format!("release-volumes pv/pv-1 {option}")).await);
+        assert!(refusal.contains(says) && refusal.contains("pv-1"), "{refusal}");
+    }
 
-    // Deleting the pod changes the plan, so Petrel asks for approval again.
     env.delete("v1", "Pod", Some("shop"), "batch");
-    assert_eq!(env.click("bob", "approve", &card).await, None);
-    let has_claim = async || deletes(&env.card("ops", "Needs 1 approval").await);
-    eventually("the claim in the plan", has_claim).await;
+    let card = env.ask("release-volumes pv/pv-1 --claims").await;
+    assert!(card.code.as_ref().unwrap().text.contains("delete PersistentVolumeClaim shop/data"), "{card:#?}");
 
     // Once the claim is gone, an undo must not restore the policy that deletes the disk.
     let mut volume = env

@@ -28,7 +28,12 @@ impl Planner<'_> {
             let mut lists = Vec::new();
             for (label, item) in group {
                 self.scope.bind(name, item.clone());
-                let mut steps = self.plan_statements(steps).await?;
+                let mut steps = self.plan_statements(steps).await.map_err(|error| match (error, item) {
+                    (PlanError::Invalid(why), Binding::Object(..)) if !why.contains(label.as_str()) => {
+                        PlanError::Invalid(format!("{label}: {why}"))
+                    }
+                    (error, _) => error,
+                })?;
                 for one in &mut steps {
                     one.items = vec![label.clone()];
                 }
