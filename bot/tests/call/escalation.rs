@@ -172,8 +172,14 @@ async fn a_standing_alert_does_not_keep_the_severity_and_the_stop_of_an_ended_pr
     let (incident, handling) = case.report("Throttled", "info", "firing").await;
     assert_eq!((incident.severity.number(), handling.stop_reason.is_some()), (5, true));
 
+    tokio::spawn(call::work(case.app.clone()));
+    let pages = case.pages.clone();
+    let has = |event: &str| pages.lock().unwrap().iter().any(|page| page["event"] == event);
+    eventually("the page", async || has("page")).await;
+
     let (incident, handling) = case.report("Sick", "critical", "resolved").await;
     assert_eq!((incident.severity.number(), handling.stop_reason), (1, None));
+    eventually("the end of the page", async || has("resolve")).await;
 
     let (incident, _) = case.report("Sick", "critical", "firing").await;
     assert_eq!((incident.severity.number(), incident.healings.len()), (5, 2));

@@ -34,8 +34,8 @@ pub(super) fn next<'a>(handling: &Handling, alerts: &'a [(Alert, Event)]) -> Opt
     (is_new_problem || has_ended).then_some(NextLead { alert, event, is_new_problem })
 }
 
-/// Changes the leading alert. Rules then start afresh. A new problem also gets new evidence and a
-/// new message, and an earlier takeover does not attend to it.
+/// Changes the leading alert. Rules then start afresh, and an escalation ends with its alert. A new
+/// problem gets new evidence and a new message, and an earlier takeover does not attend to it.
 pub(super) fn follow(state: &HealingState, rooms: &Rooms, now: Timestamp) -> Option<HealingChange> {
     let (mut incident, mut handling) = (state.incident.clone(), state.handling.clone());
     let NextLead { alert, event, is_new_problem } = next(&handling, &state.alerts)?;
@@ -48,6 +48,9 @@ pub(super) fn follow(state: &HealingState, rooms: &Rooms, now: Timestamp) -> Opt
     handling.lead = Some(event.clone());
     if is_other_alert && !incident.denied {
         (handling.stop_reason, handling.unplanned, handling.plan_error) = (None, None, None);
+    }
+    if !is_new_problem {
+        incident.escalated = None;
     }
     if is_new_problem && is_other_alert {
         incident.problem_since = alert.turns.last().copied();

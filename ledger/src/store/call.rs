@@ -93,6 +93,15 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("store that people were paged"))
     }
 
+    /// Forgets the page of an open incident, so that its next problem gets a new one.
+    pub async fn forget_page(&self, incident: IncidentId) -> Result<()> {
+        let query = sqlx::query!(
+            "/* call.unpaged */ update incident_call set page = null, sent = null, paged_at = null where incident = $1",
+            incident.0
+        );
+        query.execute(&self.pool).await.map(drop).map_err(sql("store the end of a page"))
+    }
+
     /// Whether another open incident may have used the same key to page people.
     pub async fn is_paged_for_others(&self, due: &DueCall, key: &str) -> Result<bool> {
         let query = sqlx::query_scalar!(

@@ -95,6 +95,18 @@ async fn page_if_needed(
         tell_on_call(app, &format!("{}:{}", incident.id, escalation.key), &card, now).await?;
     }
     let Some(pager) = pager else { return Ok(Some(RECHECK_WITHOUT_PAGER)) };
+    // The problem behind the page has ended, and only lesser alerts keep the incident open.
+    let is_harmless = incident.severity < Severity::CRITICAL && incident.escalated.is_none();
+    if let Some(key) = due.sent.as_ref().or(due.page.as_ref()).filter(|_| is_harmless) {
+        if !app.ledger.is_paged_for_others(due, key).await? {
+            open_pages.remove(key);
+            if !succeeded(app, due, pager.resolve(key).await) {
+                return Ok(Some(RETRY));
+            }
+        }
+        app.ledger.forget_page(due.incident).await?;
+        return Ok(Some(IDLE));
+    }
     let idle = Some(if due.page.is_some() { RECHECK_AFTER_PAGE } else { IDLE });
     let Some(since) = unpaged_since(app, due, &incident, now).await? else { return Ok(idle) };
     let Some((why, wait)) = needs_page(app, &incident, &handling, since, now).await? else {
@@ -127,7 +139,7 @@ async fn unpaged_since(
         .as_ref()
         .is_none_or(|key| key.starts_with(STORM_KEY) && incident.severity == Severity::CRITICAL)
     {
-        return Ok(Some(incident.times.detected));
+        return Ok(Some(incident.problem_since.unwrap_or(incident.times.detected)));
     }
     let paged_at = due.paged_at.unwrap_or(incident.times.detected);
     if now.duration_since(paged_at) < PAGE_INTERVAL {
