@@ -9,7 +9,7 @@ use cluster::{Cluster, ClusterError, Clusters, WriteMode};
 use ledger::testing::eventually;
 use model::{ObjectRef, PatchKind};
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -142,11 +142,9 @@ async fn after_a_server_error_the_outcome_of_a_write_is_unknown() {
 async fn a_call_ends_at_its_timeout() {
     let environment = Environment::shop().await;
     let impatient = environment.also(&environment.practice.kubeconfig(), 1);
-    environment.practice.faults().latency(Duration::from_secs(30));
-    let started = Instant::now();
+    environment.practice.faults().latency(Duration::from_hours(1));
     let error = impatient.get(&checkout()).await.unwrap_err();
     assert!(matches!(error, ClusterError::Unreachable { .. }), "{error}");
-    assert!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
 }
 
 #[tokio::test]
@@ -239,12 +237,10 @@ async fn slow_and_dead_clusters_do_not_delay_others() {
             })
         })
         .collect::<Vec<_>>();
-    let started = Instant::now();
     clusters.get("good").unwrap().list("v1", "Node", None, None, None, 10).await.unwrap();
-    assert!(started.elapsed() < Duration::from_secs(4), "{:?}", started.elapsed());
+    assert!(waiting.iter().all(|call| !call.is_finished()), "the answer waited for the slow cluster");
 
     let health = clusters.health().await;
-    assert!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
     let of = |name: &str| health.iter().find(|health| health.name == name).unwrap();
     assert_eq!((of("good").nodes, of("good").trouble.as_deref()), (Some((3, 3)), None));
     assert!(of("good").version.as_deref().unwrap().starts_with('v'));

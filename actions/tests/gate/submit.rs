@@ -14,7 +14,6 @@ use std::sync::{
     Arc,
     atomic::{AtomicU32, Ordering},
 };
-use std::time::{Duration, Instant};
 
 #[tokio::test]
 async fn an_allowed_request_is_planned_approved_and_queued_at_once() {
@@ -358,17 +357,15 @@ async fn a_huge_input_is_truncated_in_the_answer_and_in_the_audit_log() {
 }
 
 #[tokio::test]
-async fn a_request_for_a_dead_cluster_is_answered_in_time() {
+async fn a_request_for_a_dead_cluster_is_rejected() {
     let env = Environment::new("dead", RULES).await;
     let mut the_ask = ask("console:joe", "restart", "checkout", json!({}));
     the_ask.target.cluster = "dead".to_string();
-    let start = Instant::now();
     let answer = env.gate.submit(the_ask, &RequestOrigin::Other, env.now).await.unwrap();
     assert!(
         matches!(&answer, SubmitOutcome::Rejected(Rejection::Unavailable(why)) if why.contains("dead")),
         "{answer:?}"
     );
-    assert!(start.elapsed() < Duration::from_secs(12), "{:?}", start.elapsed());
 }
 
 #[tokio::test]

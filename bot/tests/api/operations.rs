@@ -400,11 +400,16 @@ async fn an_outage_of_the_cluster_does_not_end_waiting_operations() {
     cluster.0.apply(more_replicas("unsigned"));
     cluster.reaches("unsigned", "refused").await;
 
-    cluster.0.shop.practice.faults().fail_share(1.0, 403);
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    let faults = cluster.0.shop.practice.faults();
+    let two_more_failures = async || {
+        let before = faults.failures();
+        eventually("two failed calls", async || faults.failures() >= before + 2).await;
+    };
+    faults.fail_share(1.0, 403);
+    two_more_failures().await;
     drop(full);
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    cluster.0.shop.practice.faults().clear();
+    two_more_failures().await;
+    faults.clear();
     cluster.reaches("more", "awaiting").await;
 }
 

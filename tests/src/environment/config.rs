@@ -12,6 +12,8 @@ pub struct ReplicaConfig {
     pub kubeconfig: PathBuf,
     /// With short leases, a replica quickly takes over the work of a killed one.
     pub has_short_leases: bool,
+    /// Connections of each replica to the database.
+    pub connections: u32,
     pub extra_sections: String,
     pub chat_sections: String,
 }
@@ -30,14 +32,12 @@ impl ReplicaConfig {
     }
 
     fn text(&self, concurrency: usize, people: &str) -> String {
-        let ReplicaConfig { database_url, extra_sections, chat_sections, .. } = self;
+        let ReplicaConfig { database_url, connections, extra_sections, chat_sections, .. } = self;
         let extra_sections = without_pack(extra_sections);
         let kubeconfig = self.kubeconfig.display();
         let lease = if self.has_short_leases { r#"lease = "2s""# } else { "" };
         // A real control plane answers slowly while other tests use the CPU.
         let timeout = std::env::var_os("PETREL_TEST_KUBECONFIG").map_or("", |_| "timeout_s = 30");
-        // New connections are slow, so only replicas under high load get many.
-        let connections = if self.has_short_leases { 5 } else { 8 };
         format!(
             r#"
 [server]

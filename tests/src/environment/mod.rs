@@ -33,6 +33,9 @@ use tokio::process::Command;
 const SMALL_CLUSTER_NODES: u32 = 3;
 const LARGE_CLUSTER_NODES: u32 = 40;
 const RUNNER_CONCURRENCY: usize = 8;
+/// New connections are slow, so only replicas under high load get many.
+const FEW_CONNECTIONS: u32 = 5;
+const MANY_CONNECTIONS: u32 = 8;
 
 pub struct Environment {
     folder: TempDir,
@@ -78,13 +81,19 @@ impl Environment {
         Environment::without_replicas(options).await?.start_replicas(replicas).await
     }
 
+    /// Creates an environment whose replicas quickly take over the work of a killed one.
+    pub async fn for_crashes(replicas: usize) -> Result<Environment> {
+        let options = EnvironmentOptions { short_leases: true, ..EnvironmentOptions::default() };
+        Environment::with_options(replicas, options).await
+    }
+
     /// Creates an environment with its own Postgres server, which the test can restart.
     pub async fn with_own_database(replicas: usize) -> Result<Environment> {
         let env = Environment::build(EnvironmentOptions::default(), DatabaseSetup::OwnBehindProxy).await?;
         env.start_replicas(replicas).await
     }
 
-    /// Creates an environment with a large cluster, production leases and no database proxy.
+    /// Creates an environment with a large cluster and no database proxy.
     pub async fn for_benchmarks() -> Result<Environment> {
         let options = EnvironmentOptions { large_cluster: true, ..EnvironmentOptions::default() };
         Environment::build(options, DatabaseSetup::SharedDirect).await
@@ -110,7 +119,8 @@ impl Environment {
             file: folder.path().join("petrel.toml"),
             database_url: if uses_proxy { proxy.url.clone() } else { url.clone() },
             kubeconfig: cluster.kubeconfig.clone(),
-            has_short_leases: uses_proxy,
+            has_short_leases: options.short_leases,
+            connections: if uses_proxy { FEW_CONNECTIONS } else { MANY_CONNECTIONS },
             extra_sections: options.extra_config,
             chat_sections: chats.config(folder.path(), &options.room_settings)?,
         };
@@ -141,9 +151,9 @@ impl Environment {
         Ok(self)
     }
 
-    /// Uses production leases, because workers under high load cannot renew short ones in time.
-    pub fn with_usual_leases(mut self) -> Result<Environment> {
-        self.config.has_short_leases = false;
+    /// Gives each replica the connections to the database that a high load needs.
+    pub fn with_many_connections(mut self) -> Result<Environment> {
+        self.config.connections = MANY_CONNECTIONS;
         self.config.write(RUNNER_CONCURRENCY)?;
         Ok(self)
     }

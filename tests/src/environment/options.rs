@@ -11,6 +11,9 @@ pub struct EnvironmentOptions {
     pub discord_rules: discord::Rules,
     /// Whether the cluster has enough nodes for about 4,000 pods.
     pub large_cluster: bool,
+    /// Whether leases of runs last two seconds. Only for tests that kill many replicas: on a busy
+    /// machine, a living replica can lose such a lease too.
+    pub short_leases: bool,
     /// Additional settings for the `[[room]]` of each platform.
     pub room_settings: String,
     /// Additional text for `petrel.toml`.

@@ -161,7 +161,7 @@ async fn despite_bad_deliveries_and_kills_each_command_and_vote_counts_once() {
     let (count, kills) = if long() { (1000, 10) } else { (40, 3) };
     let options =
         EnvironmentOptions { large_cluster: long(), ..EnvironmentOptions::both(EventTransport::Connection) };
-    let env = Environment::without_replicas(options).await.and_then(Environment::with_usual_leases);
+    let env = Environment::without_replicas(options).await.and_then(Environment::with_many_connections);
     let mut env = env.expect("an environment");
     for _ in 0..2 {
         env.start().await.expect("a replica");

@@ -136,7 +136,7 @@ async fn a_temporary_change_is_given_back_after_death_at_every_commit() {
     if !long() {
         return println!("skipped: runs with ./dev test --long");
     }
-    let mut env = Environment::with_replicas(1).await.expect("an environment");
+    let mut env = Environment::for_crashes(1).await.expect("an environment");
     if !env.cluster.is_own() {
         return println!("skipped: the audit log of this cluster is unknown");
     }
@@ -149,7 +149,7 @@ async fn a_temporary_change_is_given_back_after_death_at_every_commit() {
 }
 
 async fn scale_and_die_everywhere(replicas: usize) {
-    let mut env = Environment::with_replicas(replicas).await.expect("an environment");
+    let mut env = Environment::for_crashes(replicas).await.expect("an environment");
     if !env.cluster.is_own() {
         return println!("skipped: the audit log of this cluster is unknown");
     }
@@ -183,7 +183,7 @@ async fn a_runbook_survives_death_at_every_commit() {
     if !long() {
         return println!("skipped: runs with ./dev test --long");
     }
-    let env = Environment::with_replicas(0).await.expect("an environment");
+    let env = Environment::for_crashes(0).await.expect("an environment");
     if !env.cluster.is_own() {
         return println!("skipped: the audit log of this cluster is unknown");
     }
@@ -206,7 +206,7 @@ async fn every_action_survives_death_at_every_commit() {
     if !long() {
         return println!("skipped: runs with ./dev test --long");
     }
-    let mut env = Environment::with_replicas(1).await.expect("an environment");
+    let mut env = Environment::for_crashes(1).await.expect("an environment");
     if !env.cluster.is_own() {
         return println!("skipped: the audit log of this cluster is unknown");
     }
@@ -251,7 +251,7 @@ async fn every_action_survives_death_at_every_commit() {
 #[tokio::test]
 async fn random_kills_under_load_repeat_no_effect_and_lose_nothing() {
     let (kills, replicas, submitters) = if long() { (500, 3, 8) } else { (15, 3, 4) };
-    let mut env = Environment::with_replicas(replicas).await.expect("an environment");
+    let mut env = Environment::for_crashes(replicas).await.expect("an environment");
     if !env.cluster.is_own() {
         return println!("skipped: the audit log of this cluster is unknown");
     }

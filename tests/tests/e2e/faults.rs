@@ -50,8 +50,7 @@ async fn a_database_that_restarts_under_running_requests_loses_and_repeats_nothi
 
 #[tokio::test]
 async fn the_inventory_is_repaired_after_the_database_has_lost_commits() {
-    let env = Environment::with_own_database(0).await.and_then(Environment::with_usual_leases);
-    let mut env = env.expect("an environment");
+    let mut env = Environment::with_own_database(0).await.expect("an environment");
     env.cluster.deployment("checkout", 1).await.expect("a deployment");
     env.start().await.expect("a replica");
     let owner = sqlx::PgPool::connect(&env.owner_url).await.expect("a connection");

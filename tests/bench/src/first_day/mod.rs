@@ -90,7 +90,7 @@ pub async fn measure() -> Result<()> {
 async fn install(port: u16) -> Result<Environment> {
     let extra_config = hook::CONFIG.replace("[heal]\n", "[heal]\npack = true\n");
     let options = EnvironmentOptions { extra_config, ..EnvironmentOptions::default() };
-    let env = Environment::without_replicas(options).await?.with_usual_leases()?;
+    let env = Environment::without_replicas(options).await?.with_many_connections()?;
     env.write_rules("")?;
     std::fs::write(env.folder().join("policy.toml"), POLICY)?;
     let cluster = format!("[[cluster]]\nwatch = true\nprometheus = {{ url = \"http://127.0.0.1:{port}\" }}");

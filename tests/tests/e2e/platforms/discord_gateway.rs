@@ -40,9 +40,8 @@ async fn after_a_kill_discords_session_is_resumed_and_missed_commands_run_once()
 
 #[tokio::test]
 async fn a_burst_of_messages_takes_only_four_connections_to_the_database() {
-    // Replicas with the usual leases have eight connections.
     let env =
-        Environment::without_replicas(over_connections()).await.and_then(Environment::with_usual_leases);
+        Environment::without_replicas(over_connections()).await.and_then(Environment::with_many_connections);
     let env = env.expect("an environment").start_replicas(1).await.expect("a replica");
     let (discord, lock) = (env.discord(), InboxLock::acquire(&env).await);
     for _ in 0..20 {
