@@ -115,6 +115,11 @@ impl Nightly {
         all.into_iter().map(|request| request.state).collect()
     }
 
+    async fn expect_skip(&self, why: &str) {
+        let card = self.env.titled("ops", "ann", "Petrel skipped the schedule nightly").await;
+        assert!(card.text.as_ref().is_some_and(|text| text.contains(why)), "{card:?}");
+    }
+
     /// Waits until the only card in the room scales from this number of replicas.
     async fn card_from(&self, replicas: i64) -> Card {
         let words = format!("from {replicas} to 9");
@@ -167,6 +172,7 @@ async fn a_schedule_with_nothing_to_do_is_silent_and_a_denial_lasts() {
     nightly.env.scale_by_hand(replicas + 1);
     nightly.next().await;
     assert_eq!(nightly.states().await, [RequestState::Denied]);
+    nightly.expect_skip("denied or cancelled").await;
 
     for replicas in 10..30 {
         nightly.env.post("ann", &format!("scale deploy/checkout {replicas} --dry-run")).await;
@@ -182,6 +188,7 @@ async fn a_schedule_does_not_repeat_an_open_request_of_a_person() {
     nightly.env.post("ann", "scale deploy/checkout 7").await;
     nightly.next().await;
     assert_eq!(nightly.states().await, [RequestState::Awaiting]);
+    nightly.expect_skip("is still open").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,8 @@
 //!
 //! Petrel shows the requests in the schedule's room. If nobody has answered the previous request,
 //! the next one replaces it on its card, but only if the plan differs. The room also gets the
-//! answers to commands that change nothing, such as `cost`, and the reasons for refused commands.
+//! answers to commands that change nothing, such as `cost`, and the reasons for refused and
+//! skipped commands.
 
 use super::pull_request::MERGE;
 use crate::App;
@@ -30,6 +31,9 @@ const GRACE: TimeDelta = TimeDelta::minutes(30);
 const REPEAT_COOLDOWN: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of earlier requests for the same action and target that Petrel reads.
 const MAX_EARLIER_REQUESTS: u32 = 20;
+
+const BUSY: &str = "Another request for the same action and target is still open. `requests` lists it.";
+const DENIED: &str = "Somebody has denied or cancelled its last request, so the schedule pauses for a day.";
 
 pub async fn work(app: App) {
     if !app.config.schedules.is_empty() {
@@ -115,7 +119,7 @@ fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAc
     if let Some(open) = earlier.iter().find(|request| !request.state.is_final()) {
         return match open.state {
             RequestState::Awaiting if open.ask.actor == *actor => ScheduleAction::Renew(open),
-            _ => ScheduleAction::Skip("another request for the same action and target is still open"),
+            _ => ScheduleAction::Skip(BUSY),
         };
     }
     let last = earlier.iter().find(|request| request.ask.actor == *actor);
@@ -125,9 +129,7 @@ fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAc
     // The runner cancels a request without an identity, for example if it has nothing to do.
     let is_cancelled = last.cancel.as_ref().is_some_and(|by| by.as_str() != MERGE);
     match last.state {
-        state if is_cancelled || state == RequestState::Denied => {
-            ScheduleAction::Skip("somebody denied or cancelled the same request within the last day")
-        }
+        state if is_cancelled || state == RequestState::Denied => ScheduleAction::Skip(DENIED),
         RequestState::Expired => ScheduleAction::Renew(last),
         _ => ScheduleAction::Ask,
     }
@@ -179,17 +181,12 @@ async fn run_line(
         };
     }
     if has_denied_step(app, &earlier, &scheduled.actor, now).await? {
-        let why = "somebody denied a step of the same request within the last day";
-        tracing::info!(schedule = scheduled.name, why, "skipped a scheduled command");
-        return Ok(());
+        return report_skipped(app, scheduled, DENIED, now).await;
     }
     let mut ask = ask_without_room(&scheduled.actor, key, line);
     ask.why = ask.why.or_else(|| Some(format!("schedule {}", scheduled.name)));
     let renewed = match next(&earlier, &scheduled.actor, now) {
-        ScheduleAction::Skip(why) => {
-            tracing::info!(schedule = scheduled.name, why, "skipped a scheduled command");
-            return Ok(());
-        }
+        ScheduleAction::Skip(why) => return report_skipped(app, scheduled, why, now).await,
         ScheduleAction::Ask => None,
         ScheduleAction::Renew(old) => Some(old),
     };
@@ -288,19 +285,33 @@ async fn report_not_run(
     why: &str,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
-    let ScheduledCommand { name, room, line, .. } = scheduled;
-    tracing::warn!(why, schedule = name, "a scheduled command did not run");
-    let card = Card {
-        text: Some(without_backticks(why)),
-        footer: Some(code_span(&hide_typed(line))),
-        guard: guard(app, room, line),
-        ..Card::titled(Tone::Bad, format!("The schedule {name} could not run"))
-    };
-    app.ledger
-        .chat()
-        .post(&daily_key(scheduled, "not-run", now), room, None, &draw::json(&card))
-        .await
-        .map(drop)
+    tracing::warn!(why, schedule = scheduled.name, "a scheduled command did not run");
+    let card = Card::titled(Tone::Bad, format!("The schedule {} could not run", scheduled.name));
+    post_daily(app, scheduled, "not-run", Card { text: Some(without_backticks(why)), ..card }, now).await
+}
+
+async fn report_skipped(
+    app: &App,
+    scheduled: &ScheduledCommand,
+    why: &'static str,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
+    tracing::info!(why, schedule = scheduled.name, "skipped a scheduled command");
+    let card = Card::titled(Tone::Waiting, format!("Petrel skipped the schedule {}", scheduled.name));
+    post_daily(app, scheduled, "skipped", Card { text: Some(why.into()), ..card }, now).await
+}
+
+/// Posts a card with the schedule's command, unless the room has had one of this kind today.
+async fn post_daily(
+    app: &App,
+    scheduled: &ScheduledCommand,
+    kind: &str,
+    card: Card,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
+    let ScheduledCommand { room, line, .. } = scheduled;
+    let card = Card { footer: Some(code_span(&hide_typed(line))), guard: guard(app, room, line), ..card };
+    app.ledger.chat().post(&daily_key(scheduled, kind, now), room, None, &draw::json(&card)).await.map(drop)
 }
 
 /// Runs a command that changes nothing, and posts its answer once for each key.
