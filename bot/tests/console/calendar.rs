@@ -3,6 +3,7 @@
 use crate::{browser::Browser, environment::Environment};
 use bot::serve;
 use jiff::{SignedDuration, Timestamp};
+use ledger::testing::eventually;
 
 const POLICY: &str = r#"
 person = [
@@ -69,13 +70,27 @@ async fn the_calendar_shows_what_is_planned_to_those_who_may_read_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn planned_maintenance_has_a_button_to_end_it_only_if_that_ends_no_other_one() {
+async fn the_button_of_a_maintenance_ends_no_other_one() {
     let env = Environment::under(POLICY, "calendar_end", &config()).await;
-    let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
-    for (start, buttons) in [(r#"--at "in 2h""#, 1), (r#"--at "in 5h""#, 0), ("", 1)] {
-        env.said("ann", &format!("maintenance 1h {start} -c prod-eu --why disks")).await;
-        let page = ann.get("/calendar").await.text;
-        assert_eq!(page.matches("End the maintenance of").count(), buttons, "{start}: {page}");
+    let mut buttons = Vec::new();
+    for options in ["--why running", r#"--at "in 2h" --why sooner"#, r#"--at "in 5h" --why later"#] {
+        env.post("ann", &format!("maintenance 1h -c prod-eu {options}")).await;
+        let why = options.rsplit(' ').next().unwrap();
+        let has_reason =
+            |card: &app::cards::Card| card.text.as_ref().is_some_and(|text| text.starts_with(why));
+        let card = eventually(why, async || env.cards("ops", "ann").await.into_iter().find(has_reason)).await;
+        buttons.push(card.buttons[0].line.clone().unwrap());
+    }
+    let ann = env.app.gate.who(&crate::environment::actor("ann")).await.unwrap().unwrap();
+    // The last click repeats the one before it.
+    for (button, left) in [(1, &["running", "later"][..]), (0, &["later"]), (0, &["later"])] {
+        env.post("ann", &buttons[button]).await;
+        eventually(&format!("only {left:?}"), async || {
+            let entries = env.app.silences_for(&ann, Timestamp::now()).await.unwrap();
+            entries.len() == left.len()
+                && left.iter().all(|why| entries.iter().any(|one| one.text.contains(why)))
+        })
+        .await;
     }
 }
 

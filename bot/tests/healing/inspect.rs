@@ -101,6 +101,13 @@ async fn a_serious_finding_opens_an_incident_until_somebody_accepts_it() {
     let entries = env.records("finding.accepted").await;
     assert_eq!((entries.len(), &entries[0].body["accepted"]["why"]), (1, &json!("moves on Monday")));
     assert_eq!(incidents(false).await.len(), 1, "the accepted finding opens no other incident");
+
+    for answer in ["No longer accepted", "is not accepted"] {
+        assert!(env.post("ann", &format!("inspect accept {id} --end")).await.unwrap().contains(answer));
+    }
+    assert_eq!(env.records("finding.reopened").await.len(), 1);
+    env.post("ann", "inspect --only endpoints").await;
+    eventually("an incident again", async || incidents(true).await.len() == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -23,7 +23,7 @@ pub struct CheckResult {
     pub error: Option<String>,
     /// The findings, grouped by problem, most severe first.
     pub findings: Vec<Findings>,
-    /// Findings of the previous inspection that no longer exist.
+    /// Findings of the previous inspection that no longer exist, unless their object has a new one.
     pub solved: Vec<Findings>,
 }
 
@@ -106,7 +106,10 @@ impl CheckResult {
                 group.objects.push(object);
             }
         }
-        let solved = only(before, |one| !seen.contains(&one.id));
+        // A new finding can hide an older one of its object: a single pod lacks no disruption budget.
+        let new = groups.values().flat_map(|group| &group.objects).filter(|one| !known.contains_key(&one.id));
+        let changed: BTreeSet<String> = new.map(StoredFinding::place).collect();
+        let solved = only(before, |one| !seen.contains(&one.id) && !changed.contains(&one.place()));
         CheckResult { check, at: now, took_ms, error: None, findings: groups.into_values().collect(), solved }
     }
 

@@ -72,7 +72,8 @@ impl Signals<'_> {
         Ok(docs.iter().filter_map(|doc| self.parse_or_ignore("result of an inspection", doc)).collect())
     }
 
-    /// Stores that a person accepts a finding, and writes an entry in the audit log.
+    /// Stores that a person accepts a finding, and writes an entry in the audit log. An acceptance
+    /// until `now` takes the earlier one back.
     pub async fn accept_finding(
         self,
         cluster: &str,
@@ -93,7 +94,7 @@ impl Signals<'_> {
                  values ($1, $2, $3::text::json, $4, $5)
                  on conflict (cluster, finding) do update
                  set doc = excluded.doc, until = excluded.until, signature = excluded.signature returning 1)
-             insert into entry (at, kind, actor, body) select $6, 'finding.accepted', $7, $8::text::json from kept",
+             insert into entry (at, kind, actor, body) select $6, $9, $7, $8::text::json from kept",
             cluster,
             row.finding,
             row.doc.0,
@@ -101,7 +102,8 @@ impl Signals<'_> {
             row.sign(&self.keys),
             utc(now),
             actor.as_str(),
-            body_text(&entry)
+            body_text(&entry),
+            if accepted.until > now { "finding.accepted" } else { "finding.reopened" }
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("accept a finding"))
     }

@@ -3,12 +3,12 @@
 use crate::App;
 use crate::access::Guard;
 use crate::calendar::{CalendarEntry, maintenance_access};
-use crate::cards::{Card, CardField, FieldRole, Table, Tone, draw, visible::without_markup};
+use crate::cards::{Button, Card, CardField, FieldRole, Table, Tone, draw, visible::without_markup};
 use crate::commands::grammar::{AT, CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
 use actions::policy::{Access, IncidentAction, PlannedStart, Scope};
 use cluster::ClusterError;
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingEntry, InventoryFilter, LedgerError};
 use model::incident::{Matcher, Silence};
 use model::{Digest, ObjectRef, entry_kind};
@@ -94,8 +94,11 @@ pub async fn handle_maintenance(app: &App, caller: &Caller, command: &OwnLine) -
         .then(|| CardField::new("From", draw::time(from)).with_role(FieldRole::PlannedTime));
     let fields = [CardField::new("Until", draw::time(silence.until)), CardField::new("By", by.clone())];
     let paused = "During maintenance, Petrel runs no automatic fixes there and pages nobody.";
+    let only = namespace.map(|name| format!(" -n {name}")).unwrap_or_default();
+    let end = format!("maintenance --end --at {from:.0} -c {cluster}{only}");
     Ok(Reply::public(Card {
-        text: Some(format!("{}\n{paused} `maintenance --end` ends it early.", without_markup(&why))),
+        text: Some(format!("{}\n{paused}", without_markup(&why))),
+        buttons: vec![Button::command("end", if from > caller.now { "Cancel" } else { "End" }, end)],
         fields: begins.into_iter().chain(fields).collect(),
         ..card
     }))
@@ -131,8 +134,8 @@ async fn require_namespace(app: &App, caller: &Caller, cluster: &str, namespace:
     Err(error_reply(title, format!("No maintenance was announced.{hint}")))
 }
 
-/// Ends the current maintenance of a cluster or namespace. If no maintenance has begun, cancels the
-/// planned maintenance.
+/// Ends the maintenance of a cluster or namespace that begins at `--at`. Without that option, ends
+/// the current one, or else cancels all planned ones.
 async fn end_maintenance(
     app: &App,
     caller: &Caller,
@@ -143,11 +146,14 @@ async fn end_maintenance(
 ) -> CommandResult {
     let mut standing = app.ledger.incidents().silences(caller.now).await?;
     standing.retain(|silence| silence.matcher == *matcher);
+    if let Some(start) = named_start(app, caller, command)? {
+        standing.retain(|silence| silence.from.as_second() == start.as_second());
+    }
     let has_begun = standing.iter().any(|silence| silence.from <= caller.now);
     standing.retain(|silence| (silence.from <= caller.now) == has_begun);
     if standing.is_empty() {
         let text = "`calendar` lists maintenance of all clusters.".into();
-        return Err(error_reply(format!("There is no maintenance of {place}"), text));
+        return Err(error_reply(format!("There is no maintenance of {place} to end"), text));
     }
     let end = |(index, silence): (usize, &Silence)| {
         silence.ended(silence_id(caller, command, index), &caller.who.person.0)
@@ -158,6 +164,15 @@ async fn end_maintenance(
     }
     let what = if has_begun { "has ended" } else { "is cancelled" };
     Ok(Reply::public(Card { title: format!("The maintenance of {place} {what}"), ..card }))
+}
+
+/// Returns the time of `--at`. A timestamp can be in the past, because it names a maintenance.
+fn named_start(app: &App, caller: &Caller, command: &OwnLine) -> Result<Option<Timestamp>, Stop> {
+    Ok(match command.matches.get_one::<PlannedStart>(AT) {
+        Some(PlannedStart::At(at)) => Some(*at),
+        Some(at) => Some(app.policy.current().planned_start(*at, caller.now)?),
+        None => None,
+    })
 }
 
 /// Returns the id of a command's silence with this index. The inbox or an API client can repeat a

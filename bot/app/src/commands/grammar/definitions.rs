@@ -160,7 +160,8 @@ pub(super) const INSPECT_ACCEPT: OwnDefinition = OwnDefinition {
         vec![
             id().help("The id of the finding, as in the console"),
             duration_or("90d").help("How long, such as 30d; at most a year"),
-            why().value_parser(reason).required(true),
+            flag("end", "Take the acceptance back"),
+            why().value_parser(reason).required_unless_present("end"),
         ]
     },
     example: "inspect accept 1f3c9a2b 30d --why \"replaced in January\"",
@@ -417,7 +418,7 @@ pub(super) const MAINTENANCE: OwnDefinition = OwnDefinition {
             option(NAMESPACE, "NAMESPACE", "Only in this namespace").short('n').value_parser(label),
             option(CLUSTER, "CLUSTER", "The cluster").short('c').required(true),
             at("Begin later"),
-            flag("end", "End the maintenance now, or cancel it if it has not begun"),
+            flag("end", "End or cancel the maintenance; if there are several, --at names its start"),
             why().value_parser(reason).required_unless_present("end"),
         ]
     },

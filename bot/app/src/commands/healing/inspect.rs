@@ -100,9 +100,18 @@ pub async fn accept_finding(app: &App, caller: &Caller, command: &OwnLine) -> Co
     let needs = access(&cluster, &found);
     app.may_act_on_incident(IncidentAction::Silence, &caller.who, &needs, caller.now)?;
     let why = command.why().unwrap_or_default();
-    let until = caller.now + lasts;
+    let is_end = command.matches.get_flag("end");
+    let until = if is_end { caller.now } else { caller.now + lasts };
     let accepted = AcceptedFinding { finding: found.id, by: caller.who.person.clone(), why, until };
     let what = format!("{title}: {}", found.place());
-    accept(&app.healer, &cluster, &accepted, &what, &caller.actor, caller.now).await?;
-    Ok(Reply::private(Card::titled(Tone::Good, format!("Accepted until {}: {what}", draw::time(until)))))
+    let title = if !is_end {
+        accept(&app.healer, &cluster, &accepted, &what, &caller.actor, caller.now).await?;
+        format!("Accepted until {}: {what}", draw::time(until))
+    } else if found.accepted.is_some() {
+        app.ledger.signals().accept_finding(&cluster, &accepted, &what, &caller.actor, caller.now).await?;
+        format!("No longer accepted: {what}")
+    } else {
+        return Err(error_reply("This finding is not accepted", "Nothing was changed."));
+    };
+    Ok(Reply::private(Card::titled(Tone::Good, title)))
 }

@@ -38,18 +38,19 @@ pub struct Form<'a> {
 }
 
 /// The rank of the fields below "More options".
-const FOLDED: u8 = 5;
+const FOLDED: u8 = 6;
 
-/// Returns the sort order of a form field: arguments, the action's own values, the reason, cluster and
-/// namespace, options that are set, and the other options.
+/// Returns the sort order of a form field: switches that are on, arguments, the action's own values, the
+/// reason, cluster and namespace, options that are set, and the other options.
 fn rank(field: &Field, value: &str) -> u8 {
     let is_option = field.before.contains("--");
     match field.name.as_str() {
-        _ if field.is_required || !is_option => 0,
-        _ if field.is_parameter && field.takes != FieldType::Switch => 1,
-        WHY => 2,
-        "namespace" | "cluster" => 3,
-        _ if value != field.default => 4,
+        _ if field.takes == FieldType::Switch && !value.is_empty() => 0,
+        _ if field.is_required || !is_option => 1,
+        _ if field.is_parameter && field.takes != FieldType::Switch => 2,
+        WHY => 3,
+        "namespace" | "cluster" => 4,
+        _ if value != field.default => 5,
         _ => FOLDED,
     }
 }

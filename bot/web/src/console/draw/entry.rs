@@ -76,6 +76,7 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
             format!("{who} accepted the changed configuration of {object}.")
         }
         "finding.accepted" => format!("{who} accepted a finding of an inspection."),
+        "finding.reopened" => format!("{who} took back the acceptance of a finding."),
         entry_kind::SIGN_IN_ACCEPTED => format!("{who} signed in."),
         entry_kind::SIGN_IN_TERMINAL => format!("{who} signed in a terminal."),
         entry_kind::SIGN_IN_REFUSED => "Petrel refused a sign-in.".into(),

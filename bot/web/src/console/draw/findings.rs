@@ -58,6 +58,10 @@ impl FindingsReport<'_> {
                 h2 { "Accepted" }
                 ul.list { @for (group, one) in &accepted { li {
                     span { (visible::line(&group.advice.title)) ": " (visible::line(&one.place())) }
+                    @if self.has_links {
+                        a.button href={ "/commands/inspect-accept?end=on&id=" (one.short()) }
+                            aria-label={ "Take back the acceptance of " (visible::line(&one.name)) } { "Take back" }
+                    }
                     @if let Some(accepted) = &one.accepted {
                         p.small { "by " (accepted.by) " until " (time(accepted.until)) ": " (visible::line(&accepted.why)) }
                     }

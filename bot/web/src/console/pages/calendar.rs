@@ -27,20 +27,13 @@ pub(crate) fn draw(viewer: &Viewer, all: &[CalendarEntry]) -> Html {
             div.buttons { a.button href="/commands/maintenance" { "Begin maintenance" } }
             div id="live" data-refresh="5" {
                 @if all.is_empty() { p.empty { "Nothing is planned." } }
-                ul.list { @for one in all { (line(one, can_end(one, all))) } }
+                ul.list { @for one in all { (line(one)) } }
             }
         },
     )
 }
 
-/// Whether `maintenance --end` would end this entry. It ends the maintenance that has begun, or
-/// else all planned ones of the place.
-fn can_end(one: &CalendarEntry, all: &[CalendarEntry]) -> bool {
-    let is_here = |other: &&CalendarEntry| other.kind == MAINTENANCE && other.place() == one.place();
-    one.kind == MAINTENANCE && (one.from <= Timestamp::now() || all.iter().filter(is_here).count() == 1)
-}
-
-fn line(one: &CalendarEntry, can_end: bool) -> Html {
+fn line(one: &CalendarEntry) -> Html {
     let text = visible::line(&one.text);
     html! {
         li {
@@ -51,8 +44,9 @@ fn line(one: &CalendarEntry, can_end: bool) -> Html {
                 }
                 " " span.pill.tone-neutral { (one.kind) }
             }
-            @if can_end {
-                a.button href=(end(one)) aria-label={ "End the maintenance of " (visible::line(&one.place())) } { "End" }
+            @if one.kind == MAINTENANCE {
+                @let verb = if one.from > Timestamp::now() { "Cancel" } else { "End" };
+                a.button href=(end(one)) aria-label={ (verb) " the maintenance of " (visible::line(&one.place())) } { (verb) }
             }
             p.small {
                 (time(one.from)) @if let Some(until) = one.until { " – " (time(until)) }
@@ -66,7 +60,13 @@ fn line(one: &CalendarEntry, can_end: bool) -> Html {
 fn end(one: &CalendarEntry) -> String {
     let cluster = one.clusters.first().map(String::as_str).unwrap_or_default();
     let namespace = one.namespace.as_deref().unwrap_or_default();
-    let query = address::query([("end", "on"), ("cluster", cluster), ("namespace", namespace)]);
+    let start = format!("{:.0}", one.from);
+    let query = address::query([
+        ("end", "on"),
+        ("at", start.as_str()),
+        ("cluster", cluster),
+        ("namespace", namespace),
+    ]);
     // An explicit empty namespace overrides the room's default namespace.
     let all = if namespace.is_empty() { "&namespace=" } else { "" };
     format!("/commands/maintenance?{query}{all}")
