@@ -3,7 +3,7 @@
 use super::intervene::{self, intervene, no_such_incident};
 use crate::App;
 use crate::access::guard::{self, Guard};
-use crate::cards::{self, Card, CardField, Table, Tone, draw};
+use crate::cards::{self, Button, Card, CardField, Table, Tone, draw};
 use crate::commands::grammar::OwnLine;
 use crate::commands::line::only_one;
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
@@ -14,6 +14,7 @@ use model::incident::{CircuitBreaker, Handling, Incident, Silence};
 use model::{IncidentId, RequestId};
 
 const MAX_INCIDENTS: u32 = 50;
+const MAX_UNBLOCK_BUTTONS: usize = 3;
 
 pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let open_only = !command.matches.get_flag("all");
@@ -23,16 +24,20 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let (found, all) = (&list.rows, if open_only { "" } else { " --all" });
     let mut guards: Vec<Guard> =
         found.iter().map(|(incident, _)| guard::incident(&incident.group).into()).collect();
-    let mut blocked = Vec::new();
+    let (mut blocked, mut buttons) = (Vec::new(), Vec::new());
     for CircuitBreaker { rule, target, .. } in app.ledger.incidents().blocked_breakers(None).await? {
         let access = guard::incident(&target);
         if app.may_query(&caller.who, &access, caller.now).is_ok() {
             let newest =
                 IncidentFilter { group: Some(target.clone()), limit: 1, ..IncidentFilter::default() };
             let newest = app.ledger.incidents().find_incidents(&newest).await?.pop();
-            let how = newest.map(|(incident, _)| {
-                format!(": `unblock {} --rule {}`", incident.id.short(), shell_words::quote(&rule))
+            let line = newest.map(|(incident, _)| {
+                format!("unblock {} --rule {}", incident.id.short(), shell_words::quote(&rule))
             });
+            let how = line.as_ref().map(|line| format!(": `{line}`"));
+            let (id, label) =
+                (format!("unblock-{}", buttons.len()), format!("Unblock {rule} for {}", target.place()));
+            buttons.extend(line.map(|line| Button::command(&id, &label, line)));
             blocked.push((
                 "Blocked".to_string(),
                 format!("Rule \"{rule}\" for {target}{}", how.unwrap_or_default()),
@@ -44,9 +49,13 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let awaiting = app.requests_needing_approval().await?;
     let silences = app.ledger.incidents().silences(caller.now).await?;
     let links = found.iter().map(|(incident, _)| format!("/incidents/{}", incident.id));
+    let next = format!("incidents{all} --page {}", page + 1);
+    buttons.truncate(MAX_UNBLOCK_BUTTONS);
+    buttons.extend(list.more_text().map(|_| Button::command("next", "Next page", next.clone())));
     Ok(Reply::public(Card {
+        buttons,
         text: match list.more_text() {
-            Some(more) => Some(format!("{more}: `incidents{all} --page {}`", page + 1)),
+            Some(more) => Some(format!("{more}: `{next}`")),
             None => found.is_empty().then(|| "None.".into()),
         },
         fields: blocked.into_iter().map(CardField::from).collect(),

@@ -2,7 +2,7 @@
 
 use crate::App;
 use crate::access::Guard;
-use crate::cards::{Card, Code, Table, Tone, draw};
+use crate::cards::{Button, Card, Code, Table, Tone, draw};
 use crate::commands::grammar::OwnLine;
 use crate::commands::line::target;
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
@@ -100,7 +100,11 @@ async fn list(app: &App, caller: &Caller, target: &Target) -> Result<Card, Ledge
         vec![version.number.to_string(), draw::time(version.at), by, version.summary()]
     };
     let (kind, name, newest) = (target.kind.to_lowercase(), &target.name, versions[0].number);
+    let show = format!("versions {} {newest}", target.command_arguments());
+    let show = Button::command("show-version", &format!("Show version {newest}"), show);
+    let previous = versions.get(1).map(|version| restore_button(target, version.number));
     Ok(Card {
+        buttons: [show].into_iter().chain(previous).collect(),
         table: Table::new(&["version", "since", "by", "changes"], versions.iter().map(row), []),
         footer: Some(format!(
             "`versions {kind}/{name} {newest}` shows a version, `restore {kind}/{name} VERSION` goes back to it. \
@@ -109,6 +113,11 @@ async fn list(app: &App, caller: &Caller, target: &Target) -> Result<Card, Ledge
         guard: Guard::all(requests.iter().map(Guard::request)),
         ..Card::titled(Tone::Neutral, title)
     })
+}
+
+fn restore_button(target: &Target, version: u32) -> Button {
+    let line = format!("restore {} {version}", target.command_arguments());
+    Button::command("restore-version", &format!("Restore version {version}"), line)
 }
 
 /// Returns the diff of two stored versions, without the secrets that a Helm chart has copied into them.
@@ -131,8 +140,14 @@ async fn compare(app: &App, target: &Target, old: u32, new: u32) -> Result<Card,
         let title = format!("{words} does not have these versions");
         return Ok(Card { text: Some(text), ..Card::titled(Tone::Bad, title) });
     };
+    let buttons = Vec::from_iter(before.as_ref().map(|_| restore_button(target, old)));
     let text = shown_diff(app, target, before.unwrap_or_default(), after).await;
     let code = (!text.is_empty()).then(|| Code::diff(text));
     let same = code.is_none().then(|| "There is no difference.".to_string());
-    Ok(Card { code, text: same, ..Card::titled(Tone::Neutral, format!("{words}: version {old} → {new}")) })
+    Ok(Card {
+        code,
+        buttons,
+        text: same,
+        ..Card::titled(Tone::Neutral, format!("{words}: version {old} → {new}"))
+    })
 }

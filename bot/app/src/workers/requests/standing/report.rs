@@ -1,7 +1,7 @@
 //! The cards about a standing plan: what it has saved, why it has ended, and that it is stuck.
 
 use crate::access::guard::Guard;
-use crate::cards::{Card, Table, Tone, draw};
+use crate::cards::{Button, Card, Table, Tone, draw};
 use actions::catalogue::scaling_in_words;
 use actions::standing::PlanReview;
 use forecast::capacity::scaling::PodUsage;
@@ -79,12 +79,13 @@ fn ending(end: &PlanEnd, plan: &StandingPlan) -> (Tone, String) {
 }
 
 pub(super) fn refused(request: &Request, plan: &StandingPlan) -> Card {
+    let end = format!("hpa rollback {}", plan.workload().command_arguments());
     let text = format!(
         "The cluster refuses to change the autoscaler, so it keeps its last settings. Petrel tries again every \
-         3 minutes, and its log has the cause. To end the plan, type `hpa rollback {}`.",
-        plan.workload().command_arguments()
+         3 minutes, and its log has the cause. To end the plan, type `{end}`."
     );
-    Card { text: Some(text), ..about(request, plan, Tone::Urgent, "is stuck") }
+    let buttons = vec![Button::command("end", "End the plan", end)];
+    Card { text: Some(text), buttons, ..about(request, plan, Tone::Urgent, "is stuck") }
 }
 
 fn about(request: &Request, plan: &StandingPlan, tone: Tone, news: &str) -> Card {
