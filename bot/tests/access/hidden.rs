@@ -258,6 +258,30 @@ async fn the_policy_page_hides_identities_that_name_a_hidden_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_policy_page_explains_for_others_only_what_its_reader_may_read() {
+    let rule = r#"{ name = "no billing", action = "query", decide = "refuse",
+        when = '"leads" in actor.groups && target.namespace == "billing"' },"#;
+    let policy = POLICY.replace("rule = [", &format!("rule = [\n{rule}"));
+    let env = Environment::under(&policy, "access_explain", CONFIG).await;
+    let restart = "restart deploy/checkout -n shop -c prod-eu";
+    for (reader, other, command, expected) in [
+        ("lea", "console:ann", restart, "decision: needs 1 approval from sre within"),
+        ("lea", "console:eve", restart, "decision: refused<"),
+        ("lea", "console:eve", "get pods -n shop -c prod-eu", "eve may not read this.<"),
+        ("lea", "console:ann", "restart deploy/checkout -n billing -c prod-eu", "what you may read"),
+        ("lea", "kubernetes:secret:bob", restart, "Choose a person"),
+        ("eve", "console:ann", restart, "no cluster"),
+        ("ann", "console:bob", restart, "by rule"),
+    ] {
+        let browser = sign_in(&env, reader).await;
+        let form = [("csrf", &*browser.csrf().await), ("as", other), ("command", command)];
+        let page = browser.post("/policy", &form, "text/html").await.text;
+        assert!(page.contains(expected), "{reader} as {other}, {command}: {page}");
+        assert_eq!(page.contains("by rule"), reader == "ann", "{page}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_form_in_slack_checks_the_name_of_a_cluster_only_for_readers_of_the_request() {
     let config = "[slack]\nbot_token_env = \"SLACK_BOT\"\nsigning_secret_env = \"SLACK\"\n\
         [[cluster]]\nname = \"prod-eu\"\nserver = \"http://127.0.0.1:9\"\nlabels = { production = \"true\" }\n";

@@ -71,12 +71,8 @@ impl Gate {
         now: Timestamp,
     ) -> Result<Explanation, LedgerError> {
         let plan = match self.explain(&Ask { actor: reader.clone(), ..ask.clone() }, now).await? {
-            Explanation::Decided(plan, _) => plan,
-            Explanation::Refused(_) => {
-                return Ok(Explanation::NoPlan(
-                    "Petrel plans with your rights, and you may not request this".into(),
-                ));
-            }
+            Explanation::Decided(plan, _) => Some(plan),
+            Explanation::Refused(_) => None,
             no_plan @ Explanation::NoPlan(_) => return Ok(no_plan),
         };
         let policy = self.policy.current();
@@ -85,7 +81,8 @@ impl Gate {
             return Ok(Explanation::NoPlan(unknown_identity(&policy, &ask.actor).to_string()));
         };
         let mut target = cluster::normalize_target(ask.target.clone());
-        target.namespace = target.namespace.filter(|_| plan.target.namespace.is_some());
+        target.namespace =
+            target.namespace.filter(|_| plan.as_ref().is_none_or(|plan| plan.target.namespace.is_some()));
         let ask = &Ask { person: who.person.clone(), target, ..ask.clone() };
         let activity = self
             .ledger
@@ -94,6 +91,11 @@ impl Gate {
             .await?;
         let asked =
             RequestFacts { who: &who, ask, cluster_labels: cluster.labels(), activity: &activity, now };
+        let Some(plan) = plan else {
+            let why = "Petrel plans with your rights, and you may not request this";
+            let refusal = policy.refusal_before_planning(asked);
+            return Ok(refusal.map_or_else(|| Explanation::NoPlan(why.into()), Explanation::Refused));
+        };
         let explained = policy.decide(Facts { asked, plan: &plan });
         Ok(Explanation::Decided(plan, explained))
     }

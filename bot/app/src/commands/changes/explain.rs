@@ -5,6 +5,7 @@ use crate::cards::draw;
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::{access_of, ask_from_person};
 use crate::commands::reply::Caller;
+use actions::policy::Access;
 use engine::gate::Explanation;
 use jiff::Timestamp;
 use ledger::LedgerError;
@@ -17,8 +18,8 @@ pub struct ExplanationText {
 }
 
 /// Explains what the policy would decide if `actor` typed the command. Plans with the rights of
-/// `reader`. `with_trace` adds the evaluated rules, which can reveal names that are hidden from the
-/// reader.
+/// `reader`. Rules can contain names that are hidden from the reader (G13). So only `with_trace` adds
+/// the evaluated rules, and the name and message of a rule that decides for another person.
 pub async fn explain(
     app: &App,
     reader: &Actor,
@@ -32,12 +33,26 @@ pub async fn explain(
     let Some(who) = app.gate.who(actor).await? else {
         return one(app.gate.unknown_identity(actor).to_string(), false);
     };
-    let parsed = match parse(command, context) {
+    let (parsed, names_rules) = (parse(command, context), with_trace || reader == actor);
+    let access = match &parsed {
+        Ok(ParsedCommand::Ask(parsed)) => Some(Access::describe(&parsed.target)),
+        Ok(ParsedCommand::Query(parsed)) => Some(access_of(parsed)),
+        _ => None,
+    };
+    if let Some(access) = access.filter(|_| !names_rules)
+        && app.gate.who(reader).await?.is_none_or(|reader| app.may_query(&reader, &access, now).is_err())
+    {
+        return one("For other people, you can test only commands about what you may read.".into(), false);
+    }
+    let parsed = match parsed {
         Ok(ParsedCommand::Ask(parsed)) => parsed,
         Ok(ParsedCommand::Query(parsed)) => {
             return match app.may_query(&who, &access_of(&parsed), now) {
                 Ok(()) => one(format!("{} may read this.", who.person), true),
-                Err(refusal) => one(format!("{} may not read this. {refusal}", who.person), false),
+                Err(refusal) if names_rules => {
+                    one(format!("{} may not read this. {refusal}", who.person), false)
+                }
+                Err(_) => one(format!("{} may not read this.", who.person), false),
             };
         }
         Ok(ParsedCommand::Own(_)) => {
@@ -82,13 +97,14 @@ pub async fn explain(
         }
     };
     lines.extend(explained.trace.iter().filter(|_| with_trace).map(|line| format!("  {line}")));
-    lines.push(decision(&explained.decision));
+    lines.push(decision(&explained.decision, names_rules));
     Ok(ExplanationText { lines, is_allowed: !matches!(explained.decision, Decision::Refuse { .. }) })
 }
 
-fn decision(decision: &Decision) -> String {
+fn decision(decision: &Decision, names_rule: bool) -> String {
+    let by = |rule: &str| if names_rule { format!(", by rule \"{rule}\"") } else { String::new() };
     match decision {
-        Decision::Allow { rule } => format!("decision: runs without approval, by rule \"{rule}\""),
+        Decision::Allow { rule } => format!("decision: runs without approval{}", by(rule)),
         Decision::Needs { rule, quorum } => {
             let confirmation = match (quorum.type_cluster, quorum.passkey) {
                 (true, _) => "; approvers must type the name of the cluster",
@@ -97,11 +113,12 @@ fn decision(decision: &Decision) -> String {
             };
             let (approvals, groups) = (draw::count(quorum.votes, "approval"), quorum.groups.join(" or "));
             let within = draw::span(quorum.within_s.into());
-            format!(
-                "decision: needs {approvals} from {groups} within {within}, by rule \"{rule}\"{confirmation}"
-            )
+            format!("decision: needs {approvals} from {groups} within {within}{}{confirmation}", by(rule))
         }
-        Decision::Refuse { rule, reason, .. } => format!("decision: refused by rule \"{rule}\": {reason}"),
+        Decision::Refuse { rule, reason, .. } if names_rule => {
+            format!("decision: refused by rule \"{rule}\": {reason}")
+        }
+        Decision::Refuse { .. } => "decision: refused".into(),
     }
 }
 
@@ -114,7 +131,7 @@ mod tests {
     fn a_decision_counts_approvals_and_has_a_readable_duration() {
         let groups = vec!["sre".into()];
         let quorum = Quorum { votes: 2, groups, within_s: 1800, type_cluster: false, passkey: false };
-        let text = decision(&Decision::Needs { rule: "prod".into(), quorum });
+        let text = decision(&Decision::Needs { rule: "prod".into(), quorum }, true);
         assert_eq!(text, "decision: needs 2 approvals from sre within 30 min, by rule \"prod\"");
     }
 }

@@ -43,10 +43,8 @@ pub(crate) async fn explain_command(
 
 async fn draw(app: App, viewer: Viewer, asked: ExplainForm) -> Result<Html, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
-    // Show the policy's details only to people who may read everything. The policy file names
-    // clusters, and testing a command as another person reveals what that person may read.
+    // The policy file names clusters, so only people who may read everything see its details.
     let may_read = app.may_read_everything(&who, now);
-    let explained = answer(&app, &viewer, &asked, may_read, now).await?;
     let policy = app.policy.current();
     let file = if may_read { file(&app, policy.version()).await } else { None };
     // Hide identities such as `kubernetes:prod-eu:ann` from readers who may not see that cluster.
@@ -55,6 +53,20 @@ async fn draw(app: App, viewer: Viewer, asked: ExplainForm) -> Result<Html, Erro
         Some(rest) => may_read || clusters.iter().any(|name| rest.split(':').next() == Some(name.as_str())),
         None => true,
     };
+    // Each person is tested with their identity in the console, if they have one.
+    let mut choices = vec![(viewer.actor.clone(), who.person.clone())];
+    for (person, mut identities, _) in
+        policy.people().into_iter().filter(|(person, ..)| *person != who.person)
+    {
+        identities.retain(|identity| is_shown(&identity.as_str()));
+        let identity = identities.into_iter().min_by_key(|identity| identity.kind() != "console");
+        choices.extend(identity.map(|identity| (identity, person)));
+    }
+    let chosen = if asked.actor.is_empty() { viewer.actor.as_str() } else { &asked.actor };
+    let actor = chosen.parse::<Actor>().ok();
+    let actor = actor.filter(|actor| may_read || choices.iter().any(|(offered, _)| offered == actor));
+    let actor = actor.ok_or_else(|| ErrorPage::Bad("Choose a person from the list.".into()))?;
+    let explained = answer(&app, &viewer, &actor, &asked, may_read, now).await?;
     Ok(page(
         "Policy",
         CurrentPage::Policy,
@@ -69,16 +81,10 @@ async fn draw(app: App, viewer: Viewer, asked: ExplainForm) -> Result<Html, Erro
                         input name="command" value=(visible::line(&asked.command)) required maxlength="2000" autocapitalize="none" spellcheck="false"
                             placeholder="restart deploy/checkout -n shop -c prod-eu";
                     }
-                    @if may_read {
-                        label { span { "Typed by" }
-                            select name="as" {
-                                @for (person, identities, _) in policy.people() {
-                                    @if let Some(identity) = identities.first() {
-                                        option value=(identity) selected[chosen(&asked, &viewer) == identity.as_str()] { (person) }
-                                    }
-                                }
-                            }
-                        }
+                    label { span { "Typed by" }
+                        select name="as" { @for (identity, person) in &choices {
+                            option value=(identity) selected[*identity == actor] { (visible::line(&person.0)) }
+                        } }
                     }
                     button.button.primary { "Explain" }
                 }
@@ -121,13 +127,10 @@ fn file_section(version: &str, file: Option<&str>, may_read: bool) -> Html {
     }
 }
 
-fn chosen<'a>(asked: &'a ExplainForm, viewer: &'a Viewer) -> &'a str {
-    if asked.actor.is_empty() { viewer.actor.as_str() } else { &asked.actor }
-}
-
 async fn answer(
     app: &App,
     viewer: &Viewer,
+    actor: &Actor,
     asked: &ExplainForm,
     may_read: bool,
     now: Timestamp,
@@ -136,17 +139,11 @@ async fn answer(
         return Ok(None);
     }
     check_rate(app, viewer, &asked.command)?;
-    let actor: Actor = chosen(asked, viewer)
-        .parse()
-        .map_err(|_| ErrorPage::Bad("This identity is not valid. Write one such as console:alice.".into()))?;
-    if actor != viewer.actor && !may_read {
-        return Err(ErrorPage::Bad("You can test commands only as yourself.".into()));
-    }
     let clusters = app.clusters_for(&viewer.who(), now);
     let context = line::context(app, None, &clusters);
     let body = json!({"line": hide_typed(&asked.command), "as": actor});
     app.ledger.audit().record(entry_kind::POLICY_EXPLAINED, viewer.actor.as_str(), None, &body, now).await?;
-    Ok(Some(explain(app, &viewer.actor, &actor, &asked.command, &context, may_read, now).await?))
+    Ok(Some(explain(app, &viewer.actor, actor, &asked.command, &context, may_read, now).await?))
 }
 
 /// Returns the text of the policy file, if it is the version in force.
