@@ -101,6 +101,6 @@ async fn petrel_knows_where_an_object_is_and_completes_the_command() {
     ] {
         let room = ParseContext { clusters: &clusters, cluster, namespace, ..ParseContext::default() };
         let words = completion::complete(&env.app, &ann, text, text.len(), &room, Timestamp::now()).await;
-        assert_eq!(words.first().map(String::as_str), Some(offered), "{words:?}");
+        assert_eq!(words.first().map(|one| one.word.as_str()), Some(offered), "{words:?}");
     }
 }

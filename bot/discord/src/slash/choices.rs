@@ -28,7 +28,8 @@ pub async fn choices(
     // Add the other options, which contain the cluster and the namespace.
     let complete = move |begun: String| async move {
         let line = format!("{begun} {others}");
-        completion::complete(app, who, &line, begun.len(), context, now).await
+        let found = completion::complete(app, who, &line, begun.len(), context, now).await;
+        Vec::from_iter(found.into_iter().map(|completion| completion.word))
     };
     match focused {
         CLUSTER => fitting(clusters.listed.clone(), typed),

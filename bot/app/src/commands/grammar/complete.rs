@@ -2,6 +2,7 @@
 
 use super::arguments::{CLUSTER, NAMESPACE};
 use super::kubectl::translate_word;
+use super::own::OwnCommand;
 use super::parsed::ParseContext;
 use super::split::split;
 use super::tree::CommandEntry;
@@ -27,13 +28,8 @@ pub fn complete(
     context: &ParseContext<'_>,
     names: &CompletionNames,
 ) -> Vec<String> {
-    let before = &text[..text.floor_char_boundary(cursor.min(text.len()))];
-    let Ok(mut words) = split(before) else { return Vec::new() };
-    let current = match before.chars().next_back() {
-        Some(last) if !last.is_whitespace() => words.pop().map(|word| word.text).unwrap_or_default(),
-        _ => String::new(),
-    };
-    let words: Vec<&str> = words.iter().map(|word| word.text.as_str()).collect();
+    let Some((words, current)) = words_before(text, cursor) else { return Vec::new() };
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let command = context.grammar.named(words.iter().copied());
     let candidates: Vec<String> = match &command {
         None if words.is_empty() => {
@@ -72,6 +68,36 @@ pub fn complete(
     fitting
 }
 
+/// The argument that a person is typing.
+pub struct TypedArgument {
+    /// `None` for actions and queries.
+    pub command: Option<OwnCommand>,
+    pub name: String,
+    /// The part of the value before the cursor.
+    pub typed: String,
+    /// The first positional value before this one, which is usually the target.
+    pub first: Option<String>,
+}
+
+/// Returns the argument whose value ends at the byte offset `cursor`.
+pub fn typed_argument(text: &str, cursor: usize, context: &ParseContext<'_>) -> Option<TypedArgument> {
+    let (words, typed) = words_before(text, cursor)?;
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let command = context.grammar.named(words.iter().copied())?;
+    let name = argument(&command, &words, &typed)?.get_id().to_string();
+    let first = positionals(&command, &words).first().map(ToString::to_string);
+    let command = OwnCommand::ALL.iter().copied().find(|own| own.name() == command.get_name());
+    Some(TypedArgument { command, name, typed, first })
+}
+
+/// Returns the complete words before the cursor, and the word that ends there.
+fn words_before(text: &str, cursor: usize) -> Option<(Vec<String>, String)> {
+    let before = &text[..text.floor_char_boundary(cursor.min(text.len()))];
+    let mut words: Vec<String> = split(before).ok()?.into_iter().map(|word| word.text).collect();
+    let current = if before.ends_with(char::is_whitespace) { None } else { words.pop() };
+    Some((words, current.unwrap_or_default()))
+}
+
 fn of_command(
     command: &clap::Command,
     words: &[&str],
@@ -79,44 +105,56 @@ fn of_command(
     context: &ParseContext<'_>,
     names: &CompletionNames,
 ) -> Vec<String> {
-    let takes_value = |arg: &&Arg| matches!(arg.get_action(), ArgAction::Set | ArgAction::Append);
-    let option = |word: &str| {
-        command.get_arguments().find(|arg| {
-            let long = word.strip_prefix("--").is_some_and(|name| arg.get_long() == Some(name));
-            let short = word.len() == 2 && word.starts_with('-') && arg.get_short() == word.chars().nth(1);
-            long || short
-        })
-    };
-    if let Some(arg) = words.last().and_then(|word| option(word)).filter(takes_value) {
+    if let Some(arg) = argument(command, words, current) {
         return values(arg, command, context, names);
     }
-    if current.starts_with('-') {
-        let unused = |arg: &&Arg| {
-            matches!(arg.get_action(), ArgAction::Append)
-                || !words.iter().any(|word| option(word).is_some_and(|used| used.get_id() == arg.get_id()))
-        };
-        let longs = command.get_arguments().filter(unused).filter_map(|arg| arg.get_long());
-        return longs.map(|long| format!("--{long}")).collect();
+    let unused = |arg: &&Arg| {
+        matches!(arg.get_action(), ArgAction::Append)
+            || !words
+                .iter()
+                .any(|word| option(command, word).is_some_and(|used| used.get_id() == arg.get_id()))
+    };
+    let longs = command.get_arguments().filter(unused).filter_map(|arg| arg.get_long());
+    longs.filter(|_| current.starts_with('-')).map(|long| format!("--{long}")).collect()
+}
+
+/// Returns the argument whose value follows `words`.
+fn argument<'a>(command: &'a clap::Command, words: &[&str], current: &str) -> Option<&'a Arg> {
+    let of_option = words.last().and_then(|word| option(command, word)).filter(|arg| takes_value(arg));
+    if of_option.is_some() || current.starts_with('-') {
+        return of_option;
     }
-    let mut position = 0;
+    let takes_several = |arg: &&Arg| arg.get_num_args().is_some_and(|count| count.max_values() > 1);
+    let next = command.get_positionals().nth(positionals(command, words).len());
+    next.or(command.get_positionals().last().filter(takes_several))
+}
+
+fn takes_value(arg: &Arg) -> bool {
+    matches!(arg.get_action(), ArgAction::Set | ArgAction::Append)
+}
+
+fn option<'a>(command: &'a clap::Command, word: &str) -> Option<&'a Arg> {
+    command.get_arguments().find(|arg| {
+        let long = word.strip_prefix("--").is_some_and(|name| arg.get_long() == Some(name));
+        let short = word.len() == 2 && word.starts_with('-') && arg.get_short() == word.chars().nth(1);
+        long || short
+    })
+}
+
+fn positionals<'a>(command: &clap::Command, words: &[&'a str]) -> Vec<&'a str> {
     let name = command.get_name();
-    let whole = words.iter().position(|word| *word == name);
     // Skip the command's name, which can be typed as two words, such as `kafka scale-out`.
-    let mut skip = whole
-        .map_or_else(|| 1 + words.iter().position(|word| name.ends_with(word)).unwrap_or(0), |at| at + 1);
-    while let Some(word) = words.get(skip) {
-        match option(word) {
-            Some(arg) if takes_value(&arg) => skip += 1,
-            Some(_) => {}
-            None if word.starts_with('-') => {}
-            None => position += 1,
+    let whole = words.iter().position(|word| *word == name);
+    let end = whole.or_else(|| words.iter().position(|word| name.ends_with(word))).unwrap_or(0);
+    let (mut rest, mut found) = (words.iter().skip(end + 1), Vec::new());
+    while let Some(word) = rest.next() {
+        if option(command, word).is_some_and(takes_value) {
+            rest.next();
+        } else if !word.starts_with('-') {
+            found.push(*word);
         }
-        skip += 1;
     }
-    match command.get_positionals().nth(position) {
-        Some(arg) => values(arg, command, context, names),
-        None => Vec::new(),
-    }
+    found
 }
 
 fn values(

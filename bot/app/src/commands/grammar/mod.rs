@@ -20,7 +20,7 @@ mod usage_error;
 
 pub(crate) use arguments::{AT, TICKET};
 pub use arguments::{CLUSTER, DRY_RUN, NAMESPACE, WHY};
-pub use complete::{CompletionNames, complete};
+pub use complete::{CompletionNames, TypedArgument, complete, typed_argument};
 pub use form::{Field, FieldType, fields, line};
 pub use implied::with_implied;
 pub use kubectl::ignored_options_note;

@@ -1,6 +1,7 @@
 //! Completion of the command that a person is typing.
 
 use super::names::{ClusterNames, kinds, short};
+use super::values::{self, Place};
 use crate::App;
 use crate::access::permission;
 use crate::commands::grammar;
@@ -17,6 +18,13 @@ use std::{collections::BTreeSet, sync::Arc};
 /// Maximum number of suggested objects from other clusters and namespaces.
 const MAX_SUGGESTIONS: u32 = 20;
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Completion {
+    pub word: String,
+    /// What the word stands for, such as the title of a request. Can be empty.
+    pub help: String,
+}
+
 /// Returns completions for the word that ends at `cursor`, best first. Objects of other clusters
 /// and namespaces come with the missing `-c` and `-n`.
 pub async fn complete(
@@ -26,9 +34,14 @@ pub async fn complete(
     cursor: usize,
     context: &ParseContext<'_>,
     now: Timestamp,
-) -> Vec<String> {
+) -> Vec<Completion> {
     let typed = &line[..line.floor_char_boundary(cursor.min(line.len()))];
     let (cluster, namespace) = place(line, context);
+    if let Some(argument) = grammar::typed_argument(line, cursor, context)
+        && let Some(found) = Box::pin(values::of(app, who, &argument, (cluster, namespace), now)).await
+    {
+        return found;
+    }
     let (known, namespaces) = match cluster {
         Some(cluster) => readable(app, who, cluster, now).await,
         None => Default::default(),
@@ -58,7 +71,10 @@ pub async fn complete(
     }
     // Put objects from the command's own cluster and namespace first.
     targets.sort_by_key(|target| target.contains(' '));
-    grammar::complete(line, cursor, context, &CompletionNames { namespaces, targets })
+    let words = grammar::complete(line, cursor, context, &CompletionNames { namespaces, targets });
+    let is_command = !typed.trim_start().contains(char::is_whitespace);
+    let help = |word: &str| if is_command { grammar::summary(context.grammar, word) } else { String::new() };
+    words.into_iter().map(|word| Completion { help: help(&word), word }).collect()
 }
 
 /// Returns objects of the inventory that match the last word of `typed`.
@@ -81,7 +97,7 @@ async fn objects(app: &App, who: &Principal, line: &str, typed: &str, now: Times
 }
 
 /// Returns the cluster and namespace of a command, typed or from the room's defaults.
-fn place<'a>(line: &'a str, context: &ParseContext<'a>) -> (Option<&'a str>, Option<&'a str>) {
+fn place<'a>(line: &'a str, context: &ParseContext<'a>) -> Place<'a> {
     let cluster = option(line, "-c", "--cluster").or(context.cluster);
     (cluster, option(line, "-n", "--namespace").or(context.namespace))
 }

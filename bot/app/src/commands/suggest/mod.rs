@@ -3,3 +3,4 @@
 pub mod completion;
 pub mod names;
 pub mod nearest;
+mod values;

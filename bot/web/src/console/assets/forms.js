@@ -10,10 +10,11 @@
   const suggestWords = async ({ target: field }) => {
     if (!field.list) return;
     const place = ["cluster", "namespace"].filter(value).map((name) => ` --${name} ${value(name)}`).join("");
-    const text = `${form.dataset.command}${place}${field.dataset.before} ${field.value}`;
+    const before = field.dataset.before.replace(/^ x/, () => ` ${value("target") || "x"}`);
+    const text = `${form.dataset.command}${place}${before} ${field.value}`;
     const query = new URLSearchParams({ room: value("form_room"), text });
     const answer = await fetch(`/complete?${query}`, { headers: { Accept: "application/json" } }).catch(() => null);
-    if (answer?.ok) field.list.replaceChildren(...(await answer.json()).map((option) => new Option("", option.word)));
+    if (answer?.ok) field.list.replaceChildren(...(await answer.json()).map((option) => new Option(option.help, option.word)));
   };
   for (const type of ["focusin", "input"]) form.addEventListener(type, suggestWords);
 

@@ -4,8 +4,9 @@ use super::rooms;
 use crate::console::auth::viewer::Viewer;
 use crate::console::problem::ErrorPage;
 use app::App;
-use app::commands::suggest::completion;
-use app::commands::{grammar, line};
+use app::cards::visible;
+use app::commands::line;
+use app::commands::suggest::completion::{self, Completion};
 use axum::Json;
 use axum::extract::{Query, State};
 use jiff::Timestamp;
@@ -43,18 +44,16 @@ pub(crate) async fn words(
     // Include the text after the cursor, which can name the cluster and the namespace.
     let line = format!("{}{}", typed.text, typed.rest);
     let words = completion::complete(&app, &who, &line, typed.text.len(), &context, now).await;
-    let about = |command: &str| grammar::summary(&app.grammar, command);
-    Ok(Json(words.into_iter().map(|word| choice(&typed.text, word, about)).collect()))
+    Ok(Json(words.into_iter().map(|word| choice(&typed.text, word)).collect()))
 }
 
-fn choice(text: &str, word: String, about: impl Fn(&str) -> String) -> OfferedWord {
+fn choice(text: &str, Completion { word, help }: Completion) -> OfferedWord {
     let before = &text[..text
         .rfind(char::is_whitespace)
         .map_or(0, |at| at + text[at..].chars().next().map_or(1, char::len_utf8))];
-    // Add no space after `deploy/`, because the name follows directly.
-    let gap = if word.ends_with(['/', '=']) { "" } else { " " };
-    let help = if before.trim().is_empty() { about(&word) } else { String::new() };
-    OfferedWord { line: format!("{before}{word}{gap}"), word, help }
+    // Add no space after `deploy/` or `app=nginx:`, because the name or the tag follows directly.
+    let gap = if word.ends_with(['/', '=', ':']) { "" } else { " " };
+    OfferedWord { line: format!("{before}{word}{gap}"), word, help: visible::line(&help).to_string() }
 }
 
 #[cfg(test)]
@@ -63,16 +62,11 @@ mod tests {
 
     #[test]
     fn a_completion_replaces_the_last_word() {
-        let line = |text, word: &str| choice(text, word.into(), |_| String::new()).line;
+        let line =
+            |text, word: &str| choice(text, Completion { word: word.into(), help: String::new() }).line;
         assert_eq!(line("scale dep", "deploy/"), "scale deploy/");
         assert_eq!(line("get pods -c ", "prod-eu"), "get pods -c prod-eu ");
         assert_eq!(line("sc", "scale"), "scale ");
         assert_eq!(line("a\u{3000}b", "c"), "a\u{3000}c ");
-    }
-
-    #[test]
-    fn only_commands_have_a_description() {
-        let help = |text| choice(text, "logs".into(), |word| format!("about {word}")).help;
-        assert_eq!((help("lo"), help("get lo")), ("about logs".to_string(), String::new()));
     }
 }
