@@ -5,6 +5,7 @@ mod button_token;
 mod card;
 pub mod cause;
 pub mod chart;
+pub mod chart_data;
 pub mod draw;
 mod field;
 pub mod incident;

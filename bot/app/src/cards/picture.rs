@@ -3,6 +3,7 @@
 
 use super::card::Picture;
 use super::chart::{Chart, ChartError, Theme};
+use super::chart_data::ChartData;
 use super::plan_chart::PlanChart;
 use super::sketch::Sketch;
 use crate::App;
@@ -32,7 +33,7 @@ pub async fn store_review(
     now: Timestamp,
 ) -> Option<Picture> {
     draw_and_store(id, ledger, PlanChart::ALT.into(), guard, now, move || {
-        Ok((chart.adaptive_svg()?, chart.png()?))
+        Ok((ChartData::plan(&chart).embedded_in(&chart.adaptive_svg()?), chart.png()?))
     })
     .await
 }
@@ -83,9 +84,20 @@ pub async fn ensure_for_incident(app: &App, incident: &Incident, handling: &Hand
         mark: ("detected", incident.times.detected.as_second()),
         zone: TimeZone::UTC,
     };
-    let (alt, guard) = (sketch.alt(), Guard::incident(&incident.group));
-    let draw = move || Ok((sketch.adaptive_svg()?, sketch.png(Theme::Light)?));
-    draw_and_store(id, &app.ledger, alt, &guard, Timestamp::now(), draw).await
+    store_sketch(id, &app.ledger, sketch.alt(), &Guard::incident(&incident.group), sketch).await
+}
+
+pub(super) async fn store_sketch(
+    id: PictureId,
+    ledger: &Ledger,
+    alt: String,
+    guard: &Guard,
+    sketch: Sketch,
+) -> Option<Picture> {
+    draw_and_store(id, ledger, alt, guard, Timestamp::now(), move || {
+        Ok((ChartData::sketch(&sketch).embedded_in(&sketch.adaptive_svg()?), sketch.png(Theme::Light)?))
+    })
+    .await
 }
 
 async fn store_as(
@@ -106,12 +118,12 @@ async fn store_as(
             zone: &TimeZone::UTC,
         };
         // A chat's theme is unknown. A picture with the light theme is readable in both.
-        Ok((chart.adaptive_svg()?, chart.png(Theme::Light)?))
+        Ok((ChartData::forecast(&plot, false).embedded_in(&chart.adaptive_svg()?), chart.png(Theme::Light)?))
     })
     .await
 }
 
-pub(super) async fn draw_and_store(
+async fn draw_and_store(
     id: PictureId,
     ledger: &Ledger,
     alt: String,

@@ -1,13 +1,12 @@
 //! What the card of a request says about the watch of the service's signals.
 
 use super::card::{Card, Picture, Tone};
-use super::chart::Theme;
 use super::field::CardField;
-use super::picture::draw_and_store;
+use super::picture::store_sketch;
 use super::sketch::Sketch;
 use crate::App;
 use crate::access::Guard;
-use jiff::{Timestamp, tz::TimeZone};
+use jiff::tz::TimeZone;
 use ledger::RequestView;
 use model::{MaskedPlan, Phase, PictureId, RequestState};
 use std::time::Duration;
@@ -65,6 +64,5 @@ pub async fn picture(app: &App, view: &RequestView) -> Option<Picture> {
     };
     let (alt, guard) =
         (format!("{} before and after the change", sketch.title), Guard::request(&view.request));
-    let draw = move || Ok((sketch.adaptive_svg()?, sketch.png(Theme::Light)?));
-    draw_and_store(id, &app.ledger, alt, &guard, Timestamp::now(), draw).await
+    store_sketch(id, &app.ledger, alt, &guard, sketch).await
 }

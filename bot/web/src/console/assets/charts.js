@@ -37,10 +37,26 @@
     ctx.restore();
   };
 
+  // Draws a vertical line, such as the time of a detection. It can be later than the last sample.
+  const markTime = (plot, [label, at]) => {
+    const { ctx, bbox: { left, top, width, height } } = plot;
+    const x = Math.min(plot.valToPos(at, "x", true), left + width), gap = 4 * devicePixelRatio;
+    if (x < left) return;
+    ctx.save();
+    ctx.strokeStyle = ctx.fillStyle = colour("--ink-soft");
+    ctx.lineWidth = devicePixelRatio;
+    ctx.setLineDash([gap / 2, gap]);
+    ctx.stroke(new Path2D(`M${x} ${top}v${height}`));
+    Object.assign(ctx, { textAlign: "center", textBaseline: "bottom" });
+    ctx.fillText(label, x, top - gap);
+    ctx.restore();
+  };
+
   const draw = (figure, data) => {
-    const { title, times, lines, is_bytes: isBytes } = data;
+    const { title, times, lines, mark, is_bytes: isBytes } = data;
     const peak = peakOf(data);
     const caption = figure.querySelector("figcaption");
+    figure.setAttribute("aria-description", caption.textContent);
     caption.textContent = title;
     if (peak) {
       const words = document.createElement("span");
@@ -52,7 +68,7 @@
     const plot = new uPlot({
       width: figure.clientWidth,
       height: HEIGHT,
-      padding: [10, 34, 0, 0],
+      padding: [mark ? 24 : 10, 34, 0, 0],
       cursor: { y: false, drag: { x: false, y: false } },
       scales: { y: { range: (_, least, most) => [Math.min(0, least ?? 0), most > 0 ? 1.1 * most : 1] } },
       axes: [
@@ -77,7 +93,7 @@
         })),
       ],
       bands: bounds[0] ? [{ series: bounds, fill: () => `${colour("--working")}30` }] : [],
-      hooks: { draw: peak ? [(chart) => markPeak(chart, peak)] : [] },
+      hooks: { draw: [(chart) => peak && markPeak(chart, peak), (chart) => mark && markTime(chart, mark)] },
     }, [times, ...lines.map((line) => line.values)], figure);
     new ResizeObserver(() => plot.setSize({ width: figure.clientWidth, height: HEIGHT })).observe(figure);
     matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => plot.redraw(true, true));
@@ -86,17 +102,26 @@
     for (const event of ["touchstart", "touchmove"]) plot.over.addEventListener(event, touch, { passive: true });
   };
 
+  const unescape = (xml) => xml.replaceAll("&lt;", "<").replaceAll("&gt;", ">").replaceAll("&amp;", "&");
+  // The picture of a card has its numbers as metadata.
+  const read = async (answer) => {
+    if (answer.headers.get("content-type") !== "image/svg+xml") return answer.json();
+    return JSON.parse(unescape((await answer.text()).match(/<metadata>(.*)<\/metadata>/s)?.[1] ?? "null"));
+  };
+
   const load = async (figure) => {
     const caption = figure.querySelector("figcaption");
     try {
       const answer = await fetch(figure.dataset.chart, { headers: { accept: "application/json" } });
-      const data = await answer.json();
-      if (data.note) caption.textContent = data.note;
+      const data = answer.status === 404 ? { note: "This chart no longer exists." } : await read(answer);
+      if (!data) caption.replaceWith(Object.assign(new Image(), { className: "picture", src: answer.url, alt: caption.textContent }));
+      else if (data.note) caption.textContent = data.note;
       else draw(figure, data);
     } catch {
       caption.textContent = "This chart did not load. Reload the page.";
     }
-    figure.removeAttribute("aria-busy");
+    figure.setAttribute("aria-busy", "false");
+    figure.dispatchEvent(new Event("chart", { bubbles: true }));
   };
 
   // Each chart costs a query, so it loads only when it comes near the screen.
@@ -106,8 +131,12 @@
       load(target);
     }
   }, { rootMargin: "600px" });
-  for (const figure of document.querySelectorAll("figure[data-chart]")) {
-    figure.setAttribute("aria-busy", "true");
-    watcher.observe(figure);
-  }
+  const watchNew = () => {
+    for (const figure of document.querySelectorAll("figure[data-chart]:not([aria-busy])")) {
+      figure.setAttribute("aria-busy", "true");
+      watcher.observe(figure);
+    }
+  };
+  watchNew();
+  new MutationObserver(watchNew).observe(document.body, { childList: true, subtree: true });
 })();

@@ -36,11 +36,14 @@
   // Identifies the request and the plan that the form of a button is about.
   const planOf = (form) => ["request", "digest"].map((name) => form.elements.namedItem(name).value).join();
 
-  // --- Replacing an element. Keeps the opened details, the typed text and the focus.
+  // --- Replacing an element. Keeps the opened details, the charts, the typed text and the focus.
   const replace = (old, fresh) => {
     for (const opened of all("details[data-keep][open]", old)) {
       const same = find(`details[data-keep="${CSS.escape(opened.dataset.keep)}"]`, fresh);
       if (same) same.open = true;
+    }
+    for (const chart of all("figure[data-chart]", old)) {
+      find(`figure[data-chart="${CSS.escape(chart.dataset.chart)}"]`, fresh)?.replaceWith(chart);
     }
     let focus = null;
     for (const form of all("form[data-button]", old)) {
@@ -220,7 +223,7 @@
   };
   // On phones, the menu is one line that scrolls. Begin at the current page.
   const current = find("#menu nav [aria-current]");
-  if (current) current.closest("nav").scrollLeft = current.offsetLeft - 60;
+  if (current) current.closest("nav").scrollLeft = current.offsetLeft > 100 ? current.offsetLeft - 60 : 0;
   const showMenu = (fresh) => {
     const old = find("#menu");
     const focused = old.contains(document.activeElement) && document.activeElement.getAttribute("href");
@@ -269,7 +272,7 @@
     };
     messages.append(fresh);
     if (!follow() && unseen) unseen.hidden = false;
-    find(".picture", fresh)?.addEventListener("load", follow);
+    fresh.addEventListener("chart", follow);
   };
   const upsert = (fresh) => {
     const old = document.getElementById(fresh.id);

@@ -175,7 +175,18 @@ fn evidence(card: &Card) -> Html {
     html! {
         @if let Some(rows) = &card.table { (table(rows)) }
         @if let Some(picture) = &card.picture {
-            img.picture src={ "/pictures/" (picture.id) ".svg" } alt=(visible::line(&picture.alt)) loading="lazy";
+            @let address = format!("/pictures/{}.svg", picture.id);
+            (chart(&address, &address, &picture.alt))
+        }
+    }
+}
+
+/// Draws the figure that `charts.js` fills from the URL `data`. Without scripts, it shows `picture`.
+pub(super) fn chart(data: &str, picture: &str, alt: &str) -> Html {
+    html! {
+        figure.chart data-chart=(data) {
+            figcaption { (visible::line(alt)) }
+            noscript { img.picture src=(picture) alt=(visible::line(alt)) loading="lazy"; }
         }
     }
 }

@@ -185,9 +185,9 @@ fn document(title: &str, class: &str, body: Html) -> Html {
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
                 title { (visible::line(title)) " · Petrel" }
-                link rel="stylesheet" href=(assets::path("console.css"));
+                @for name in ["uplot.css", "console.css"] { link rel="stylesheet" href=(assets::path(name)); }
                 link rel="icon" type="image/svg+xml" href=(assets::path("petrel.svg"));
-                @for name in ["console.js", "search.js", "typing.js"] {
+                @for name in ["console.js", "search.js", "typing.js", "uplot.js", "charts.js"] {
                     script src=(assets::path(name)) defer {}
                 }
             }

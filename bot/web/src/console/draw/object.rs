@@ -1,10 +1,9 @@
 //! Draws the page of a workload or another object.
 
-use super::card::{lines, table};
+use super::card::{chart, lines, table};
 use super::layout::{CurrentPage, page};
 use super::parts::{cluster_badge, code};
 use super::timeline::RecentHistory;
-use crate::console::assets;
 use crate::console::auth::viewer::Viewer;
 use actions::query::Answer;
 use app::address;
@@ -195,17 +194,11 @@ impl<'a> MeasuredObject<'a> {
         }
     }
 
-    /// Returns the figure that `charts.js` fills. Without scripts, it shows a picture.
     fn chart(&self, file: &str, metric: &str, range: &str, alt: &str) -> Html {
         let place =
             [("cluster", self.cluster), ("namespace", self.namespace), ("target", self.target.as_str())];
         let query = address::query(place.into_iter().chain([("metric", metric), ("range", range)]));
-        html! {
-            figure.chart data-chart={ "/charts/" (file) ".json?" (query) } {
-                figcaption { (alt) }
-                noscript { img.picture src={ "/charts/" (file) ".svg?" (query) } alt=(alt) loading="lazy"; }
-            }
-        }
+        chart(&format!("/charts/{file}.json?{query}"), &format!("/charts/{file}.svg?{query}"), alt)
     }
 }
 
@@ -214,8 +207,6 @@ impl<'a> MeasuredObject<'a> {
 pub fn charts(of: &MeasuredObject<'_>, range: Option<&str>) -> Html {
     let range = range.filter(|range| RANGES.contains(range)).unwrap_or("6h");
     html! {
-        link rel="stylesheet" href=(assets::path("uplot.css"));
-        @for name in ["uplot.js", "charts.js"] { script src=(assets::path(name)) defer {} }
         section aria-labelledby="usage" {
             h2 id="usage" { "Usage" }
             nav.pages aria-label="period" {

@@ -106,7 +106,7 @@ impl RoomPage<'_> {
                     input type="hidden" name="key" value=(Uuid::new_v4().simple());
                     input type="hidden" name="room" value=(self.room);
                     label.hush for="line" { "Command" }
-                    input #line name="text" required maxlength="2000" placeholder="Type a command, for example help"
+                    input #line name="text" required maxlength="2000" placeholder="Type a command, or help"
                         role="combobox" aria-expanded="false" aria-controls="options" aria-autocomplete="list"
                         aria-describedby="keys" autocapitalize="none" autocorrect="off" spellcheck="false" enterkeyhint="send";
                     button.button.primary { "Send" }

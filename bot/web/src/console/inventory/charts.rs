@@ -1,7 +1,6 @@
 //! The charts `usage`, `forecast` and `plan` below `/charts/` show metrics of a workload: as `.json` for
 //! the script of the page, and as `.svg` for browsers without scripts.
 
-use super::chart_data::ChartData;
 use super::links::MEASURED;
 use super::query::ask;
 use crate::console::auth::viewer::{Viewer, in_page_queue};
@@ -15,6 +14,7 @@ use actions::standing::{PlanReview, PlannedWorkload};
 use app::App;
 use app::access::permission;
 use app::cards::chart::{Chart, ChartError};
+use app::cards::chart_data::ChartData;
 use app::cards::plan_chart::PlanChart;
 use app::cards::sketch::Sketch;
 use app::cards::visible;

@@ -1,7 +1,6 @@
 //! The pages about clusters and their objects.
 
 pub(crate) mod capacity;
-mod chart_data;
 pub(crate) mod charts;
 pub(crate) mod cluster;
 pub(crate) mod clusters;

@@ -1,7 +1,8 @@
-//! The numbers of a chart, which `charts.js` draws in the browser.
+//! The numbers of a chart, which the console draws in the browser.
 
+use super::plan_chart::PlanChart;
+use super::sketch::Sketch;
 use actions::query::Plot;
-use app::cards::plan_chart::PlanChart;
 use serde::Serialize;
 use std::iter::repeat_n;
 
@@ -9,12 +10,14 @@ use std::iter::repeat_n;
 const HISTORY_SHOWN: usize = 3;
 
 #[derive(Debug, Serialize)]
-pub(super) struct ChartData {
+pub struct ChartData {
     title: String,
     is_bytes: bool,
     /// Unix seconds, oldest first.
     times: Vec<i64>,
     lines: Vec<ChartLine>,
+    /// The label and the Unix time of a vertical line.
+    mark: Option<(&'static str, i64)>,
 }
 
 #[derive(Debug, Serialize)]
@@ -49,7 +52,16 @@ impl ChartData {
             values.push(value);
         }
         let lines = vec![ChartLine { label: "usage", role: LineRole::Load, values }];
-        ChartData { title: title.into(), is_bytes, times, lines }
+        ChartData { title: title.into(), is_bytes, times, lines, mark: None }
+    }
+
+    pub fn sketch(sketch: &Sketch) -> ChartData {
+        let (times, values): (Vec<i64>, Vec<f64>) = sketch.points.iter().copied().unzip();
+        let limit =
+            |level| ChartLine { label: "limit", role: LineRole::Capacity, values: vec![level; times.len()] };
+        let measured = ChartLine { label: "value", role: LineRole::Load, values };
+        let lines = [measured].into_iter().chain(sketch.bound.map(limit)).collect();
+        ChartData { title: sketch.title.clone(), is_bytes: false, times, lines, mark: Some(sketch.mark) }
     }
 
     pub fn forecast(plot: &Plot, is_bytes: bool) -> ChartData {
@@ -74,7 +86,7 @@ impl ChartData {
         lines.extend(plot.capacity.map(capacity));
         let times =
             (first..first + count).map(|index| plot.series.time_at(index).unwrap_or_default()).collect();
-        ChartData { title: plot.title.clone(), is_bytes, times, lines }
+        ChartData { title: plot.title.clone(), is_bytes, times, lines, mark: None }
     }
 
     pub fn plan(chart: &PlanChart) -> ChartData {
@@ -86,7 +98,14 @@ impl ChartData {
             role,
             values: points.into_iter().map(|(_, value)| value).collect(),
         });
-        ChartData { title: chart.title.clone(), is_bytes: false, times, lines: lines.collect() }
+        ChartData { title: chart.title.clone(), is_bytes: false, times, lines: lines.collect(), mark: None }
+    }
+
+    /// Returns the picture of this chart with the numbers as its metadata.
+    pub fn embedded_in(&self, svg: &str) -> String {
+        let json = serde_json::json!(self).to_string();
+        let text = json.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        svg.replacen("</svg>", &format!("<metadata>{text}</metadata></svg>"), 1)
     }
 }
 
@@ -102,6 +121,15 @@ mod tests {
         let data = json!(ChartData::usage("cpu", &[(0, 1.0), (30, 2.0), (120, 3.0)], 30, false));
         assert_eq!(data["times"], json!([0, 30, 60, 120]));
         assert_eq!(data["lines"][0]["values"], json!([1.0, 2.0, null, 3.0]));
+    }
+
+    #[test]
+    fn a_title_cannot_end_the_metadata_of_a_picture() {
+        let svg = ChartData::usage("</metadata><script>&", &[], 30, false).embedded_in("<svg></svg>");
+        assert!(
+            svg.contains("&lt;/metadata&gt;&lt;script&gt;&amp;") && svg.matches('<').count() == 4,
+            "{svg}"
+        );
     }
 
     #[test]
