@@ -19,10 +19,10 @@ use axum::{
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster::JsonFilter;
-use object::{ENDED, FINALIZER, SIGNATURE, has_ended};
+use cluster::views::{View, typed};
+use object::{ENDED, FINALIZER, OperationView, SIGNATURE};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use text::json::items;
 use tokio::net::TcpListener;
 use tokio_util::task::TaskTracker;
 
@@ -109,7 +109,7 @@ async fn admit_create(app: &App, cluster: &str, request: &Value) -> Result<Value
     if !object["metadata"].is_object() || !(annotations.is_object() || annotations.is_null()) {
         return Err("the object has no valid metadata".into());
     }
-    if !object["metadata"]["labels"][ENDED].is_null() {
+    if cluster::objects::label(&object, ENDED).is_some() {
         return Err(format!(
             "this is a copy of an Operation that has ended; to run it again, remove the label {ENDED}"
         ));
@@ -123,17 +123,17 @@ async fn admit_create(app: &App, cluster: &str, request: &Value) -> Result<Value
 /// Refuses changes of an object's content, because Petrel creates its request only once.
 fn admit_update(request: &Value) -> Result<Value, String> {
     let (new, old) = (&request["object"], &request["oldObject"]);
-    let signature = |object: &Value| object["metadata"]["annotations"][SIGNATURE].clone();
-    let has_label = |object: &Value| !object["metadata"]["labels"][ENDED].is_null();
-    let has_finalizer =
-        |object: &Value| items(&object["metadata"]["finalizers"]).any(|name| name == FINALIZER);
+    let has_same_spec = cluster::objects::spec::has_same_spec(new, old);
+    let (new, old): (&OperationView, &OperationView) = (&typed(new), &typed(old));
+    let has_label = |object: &OperationView| object.label(ENDED).is_some();
+    let has_finalizer = |object: &OperationView| object.finalizers().any(|name| name == FINALIZER);
     // Protect the finalizer and the label. Petrel needs the finalizer to notice a deletion, and the
     // label to handle each object only once.
-    let keeps_marks = match has_ended(old) {
+    let keeps_marks = match old.has_ended() {
         true => has_label(new) || !has_label(old),
         false => (has_label(old) || !has_label(new)) && has_finalizer(new) == has_finalizer(old),
     };
-    match new["spec"] == old["spec"] && signature(new) == signature(old) && keeps_marks {
+    match has_same_spec && new.annotation(SIGNATURE) == old.annotation(SIGNATURE) && keeps_marks {
         true => Ok(Value::Null),
         false => Err("an Operation cannot be changed; delete it, and create another one".into()),
     }

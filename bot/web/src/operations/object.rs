@@ -3,8 +3,10 @@
 use super::super::api::ActionBody;
 use actions::catalogue::Catalogue;
 use app::commands::grammar;
+use cluster::objects::{annotation, namespace};
+use cluster::views::{ObjectMeta, OfKind, Unreadable, View, typed};
 use model::{Actor, Digest, Keys, NotAnActor, RequestId};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub const API: &str = "petrel.dev/v1";
@@ -16,9 +18,56 @@ pub const FINALIZER: &str = "petrel.dev/request";
 /// Label of objects whose request has ended. Petrel lists only objects without this label.
 pub const ENDED: &str = "petrel.dev/ended";
 
-/// Whether the status of an object is final.
-pub fn has_ended(object: &Value) -> bool {
-    matches!(object["status"]["conditions"][0]["status"].as_str(), Some("True" | "False"))
+/// The metadata and the status of an `Operation`. Its `spec` stays JSON, because the signature covers
+/// every field.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct OperationView {
+    pub metadata: ObjectMeta,
+    status: OperationStatus,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct OperationStatus {
+    request: Option<String>,
+    conditions: Vec<OperationCondition>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct OperationCondition {
+    status: String,
+}
+
+impl View for OperationView {
+    fn read(object: &Value) -> Result<OperationView, Unreadable> {
+        Ok(typed(object))
+    }
+
+    fn meta(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+}
+
+impl OfKind for OperationView {
+    const API_VERSION: &'static str = API;
+    const KIND: &'static str = KIND;
+}
+
+impl OperationView {
+    /// Whether the status is final.
+    pub fn has_ended(&self) -> bool {
+        self.status.conditions.first().is_some_and(|first| matches!(first.status.as_str(), "True" | "False"))
+    }
+
+    pub fn has_had_request(&self) -> bool {
+        self.status.request.is_some()
+    }
+
+    pub fn finalizers(&self) -> impl Iterator<Item = &str> {
+        self.metadata.finalizers.iter().flatten().map(String::as_str)
+    }
 }
 
 /// A verified `Operation` object: the person, and the command.
@@ -41,8 +90,8 @@ impl Operation {
     ) -> Result<Operation, String> {
         const UNSIGNED: &str =
             "Petrel's webhook has not signed this object, so nobody knows who created it. Create it again.";
-        let annotation = object["metadata"]["annotations"][SIGNATURE].as_str().unwrap_or_default();
-        let (id, signature) = annotation.split_once(' ').ok_or(UNSIGNED)?;
+        let (id, signature) =
+            annotation(object, SIGNATURE).and_then(|text| text.split_once(' ')).ok_or(UNSIGNED)?;
         if !keys.verify(KIND, &signed(object, cluster, id), signature) {
             return Err(UNSIGNED.into());
         }
@@ -112,7 +161,7 @@ fn line(catalogue: &Catalogue, object: &Value, cluster: &str) -> Result<String, 
     if definition.is_some_and(|definition| definition.file().is_some()) {
         return Err(format!("an Operation cannot run {name}; request it in chat, the console or the API"));
     }
-    let namespace = object["metadata"]["namespace"].as_str().map(str::to_string);
+    let namespace = namespace(object).map(str::to_string);
     let named = catalogue.action(name).and_then(|action| action.read(&target, &parameters).ok());
     if named.is_some_and(|(named, _)| named.kind == "Namespace" && Some(&named.name) != namespace.as_ref()) {
         return Err("an Operation cannot target another namespace; create it in that namespace".into());
@@ -128,6 +177,8 @@ fn line(catalogue: &Catalogue, object: &Value, cluster: &str) -> Result<String, 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cluster::objects::{annotation, namespace};
+    use cluster::views::{ObjectMeta, OfKind, Unreadable, View, typed};
     use model::examples::test_keys;
 
     fn object() -> Value {

@@ -1,17 +1,18 @@
 //! Creates a request for each new `Operation` object, and updates the object's status. If somebody
 //! deletes the object, cancels the request, and removes the finalizer when the request has ended.
 
-use super::object::{API, ENDED, FINALIZER, KIND, Operation, has_ended};
+use super::object::{API, ENDED, FINALIZER, KIND, Operation, OperationView};
 use anyhow::{Result, bail};
 use app::App;
 use app::cards::request;
 use app::commands::answer::{IncomingCommand, answer_command};
 use app::commands::reply::Reply;
+use cluster::views::{OfKind, View, typed};
 use cluster::{Cluster, ClusterError, WriteMode};
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Outage, Ticker};
-use model::{Actor, ObjectRef, PatchKind, Request, RequestId, RequestState};
+use model::{Actor, PatchKind, Request, RequestId, RequestState};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet, hash_map::Entry};
@@ -177,7 +178,7 @@ pub async fn reconcile_all(
         let (objects, next) = page?;
         for object in objects {
             let Err(error) = handle(app, &cluster, &object, oldest, submissions).await else { continue };
-            let name = object["metadata"]["name"].as_str();
+            let name = cluster::objects::name(&object);
             let error = without_token(app, cluster.name(), &format!("{error:#}"));
             // All objects of a user above the rate limit have the same error.
             if !logged.insert(error.clone()) {
@@ -200,42 +201,33 @@ async fn handle(
     oldest: Timestamp,
     submissions: &mut Submissions,
 ) -> Result<()> {
-    let text = |name: &str| object["metadata"][name].as_str().map(str::to_string);
-    let reference = ObjectRef {
-        api_version: API.into(),
-        kind: KIND.into(),
-        namespace: text("namespace"),
-        name: text("name").unwrap_or_default(),
-        uid: text("uid"),
-    };
+    let mut seen: OperationView = typed(object);
+    let reference = seen.reference();
     let operation = Operation::read(&app.catalogue, object, cluster.name(), app.ledger.keys());
     let status = match &operation {
         // Never change a final status. A refused object may have no stored request, and Petrel must
         // not submit it again in its creator's name.
-        _ if has_ended(object) => object["status"].clone(),
-        Ok(operation) => match follow(app, operation, object, oldest, submissions).await? {
+        _ if seen.has_ended() => object["status"].clone(),
+        Ok(operation) => match follow(app, operation, &seen, oldest, submissions).await? {
             Some(status) => status,
             None => return Ok(()),
         },
         // Petrel has signed this object with a key that it no longer has.
-        Err(_) if has_had_request(object) => lost(),
+        Err(_) if seen.has_had_request() => lost(),
         Err(why) => ended("Invalid", why),
     };
-    let mut seen = object.clone();
-    if seen["status"] != status {
+    if object["status"] != status {
         // Send the version, so that a patch that arrives late cannot replace a newer status.
-        let body = json!({"metadata": {"resourceVersion": text("resourceVersion")}, "status": status});
-        seen = cluster.patch_subresource(&reference, "status", PatchKind::Merge, &body).await?;
+        let body = json!({"metadata": {"resourceVersion": seen.metadata.resource_version}, "status": status});
+        seen = typed(&cluster.patch_subresource(&reference, "status", PatchKind::Merge, &body).await?);
     }
-    if has_ended(&seen) {
+    if seen.has_ended() {
         if let Ok(operation) = &operation {
             submissions.refusals.remove(&operation.id);
         }
-        let metadata = &seen["metadata"];
-        let others =
-            metadata["finalizers"].as_array().into_iter().flatten().filter(|name| **name != FINALIZER);
+        let others = seen.finalizers().filter(|name| *name != FINALIZER);
         let body = json!({"metadata": {
-            "resourceVersion": metadata["resourceVersion"], "labels": {ENDED: "true"},
+            "resourceVersion": seen.metadata.resource_version, "labels": {ENDED: "true"},
             "finalizers": others.collect::<Vec<_>>(),
         }});
         cluster.patch(&reference, PatchKind::Merge, &body, WriteMode::Real).await?;
@@ -248,20 +240,18 @@ async fn handle(
 async fn follow(
     app: &App,
     operation: &Operation,
-    object: &Value,
+    object: &OperationView,
     oldest: Timestamp,
     submissions: &mut Submissions,
 ) -> Result<Option<Value>> {
     let Operation { id, actor, line } = operation;
-    let time = |name: &str| object["metadata"][name].as_str()?.parse::<Timestamp>().ok();
-    let is_deleted = time("deletionTimestamp").is_some();
-    let is_old = time("creationTimestamp").is_some_and(|at| at < oldest);
+    let (is_deleted, is_old) = (object.is_terminating(), object.created_at().is_some_and(|at| at < oldest));
     submissions.seen.insert(*id);
     if let Some(request) = app.ledger.requests().request_by_key(&key_of(operation)).await? {
         return follow_request(app, &request, is_deleted).await.map(Some);
     }
     // A failover or a restore can lose a request whose change Petrel has already made.
-    if has_had_request(object) {
+    if object.has_had_request() {
         return Ok(Some(lost()));
     }
     if let Some(status) = submissions.refusals.get(id) {
@@ -333,10 +323,6 @@ fn status(request: &Request, message: &str, url: &str) -> Value {
         "request": request.id, "state": state, "message": message, "url": url,
         "conditions": [condition(succeeded, &words.concat(), message, Some(at))],
     })
-}
-
-fn has_had_request(object: &Value) -> bool {
-    object["status"]["request"].is_string()
 }
 
 /// Returns the status of an object whose request Petrel cannot find any more.
