@@ -1,16 +1,17 @@
 //! Draws a forecast: the history, the forecast with its intervals, changes of the trend, and the
 //! current and proposed capacities. The console shows SVG, chats show PNG.
 
+pub(super) mod canvas;
+
+pub use canvas::{ChartError, Theme};
+
+use canvas::{Colours, Drawing, Drawn, caption, short};
 use forecast::{Forecast, Series};
-use jiff::{Timestamp, tz::TimeZone};
+use jiff::tz::TimeZone;
 use plotters::coord::Shift;
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
-use plotters::style::{FontStyle, register_font};
-use std::sync::OnceLock;
 
-/// Width and height in pixels. Text stays readable at the width of a chat message.
-const SIZE: (u32, u32) = (860, 380);
 /// Maximum number of drawn points, about two per pixel column.
 const MAX_POINTS: usize = 1_600;
 /// Length of the drawn history, as a multiple of the forecast horizon.
@@ -26,68 +27,18 @@ pub struct Chart<'a> {
     pub zone: &'a TimeZone,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Theme {
-    Light,
-    Dark,
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("cannot draw a chart: {0}")]
-pub struct ChartError(pub String);
-
-pub(crate) struct Colours {
-    pub background: RGBColor,
-    pub text: RGBColor,
-    pub grid: RGBColor,
-    pub history: RGBColor,
-    pub ahead: RGBColor,
-    pub capacity: RGBColor,
-    pub plan: RGBColor,
-}
-
-impl Theme {
-    pub(crate) fn colours(self) -> Colours {
-        match self {
-            Theme::Light => Colours {
-                background: RGBColor(255, 255, 255),
-                text: RGBColor(38, 44, 52),
-                grid: RGBColor(226, 230, 236),
-                history: RGBColor(71, 85, 105),
-                ahead: RGBColor(29, 99, 191),
-                capacity: RGBColor(190, 37, 40),
-                plan: RGBColor(20, 122, 72),
-            },
-            Theme::Dark => Colours {
-                background: RGBColor(22, 26, 32),
-                text: RGBColor(224, 229, 236),
-                grid: RGBColor(52, 59, 69),
-                history: RGBColor(160, 172, 188),
-                ahead: RGBColor(106, 169, 255),
-                capacity: RGBColor(255, 118, 117),
-                plan: RGBColor(94, 205, 143),
-            },
-        }
-    }
-}
-
 impl Chart<'_> {
     pub fn svg(&self, theme: Theme) -> Result<String, ChartError> {
-        let mut text = String::new();
-        self.draw(&SVGBackend::with_string(&mut text, SIZE).into_drawing_area(), theme)?;
-        Ok(text)
+        canvas::svg(self, theme)
     }
 
     /// Returns an SVG that adapts to light and dark mode.
     pub fn adaptive_svg(&self) -> Result<String, ChartError> {
-        adaptive(&self.svg(Theme::Light)?)
+        canvas::adaptive_svg(self)
     }
 
     pub fn png(&self, theme: Theme) -> Result<Vec<u8>, ChartError> {
-        let (width, height) = SIZE;
-        let mut pixels = vec![0; (width * height * 3) as usize];
-        self.draw(&BitMapBackend::with_buffer(&mut pixels, SIZE).into_drawing_area(), theme)?;
-        encode(&pixels, SIZE)
+        canvas::png(self, theme)
     }
 
     /// The index of the first drawn point of the history.
@@ -96,45 +47,47 @@ impl Chart<'_> {
         have.saturating_sub((HORIZONS_BACK * ahead).max(48))
     }
 
-    fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, theme: Theme) -> Result<(), ChartError> {
-        ensure_font_registered()?;
-        self.draw_on(area, &theme.colours()).map_err(|error| ChartError(error.to_string()))
+    /// Returns the range of the vertical axis with a margin. The axis starts at zero if the values
+    /// are close to zero.
+    fn range<'a>(&self, history: &[(f64, f64)], ahead: impl Iterator<Item = &'a f64>) -> (f64, f64) {
+        let all = history.iter().map(|(_, value)| *value).chain(ahead.copied()).chain(self.capacity);
+        let (least, most) = all
+            .filter(|value| value.is_finite())
+            .fold((f64::INFINITY, f64::NEG_INFINITY), |(least, most), value| {
+                (least.min(value), most.max(value))
+            });
+        if least > most {
+            return (0.0, 1.0);
+        }
+        let room = ((most - least) * 0.12).max(most.abs() * 1e-3).max(f64::MIN_POSITIVE * 1e9);
+        let low = if least >= 0.0 && least < 0.6 * most { 0.0 } else { least - room };
+        (low, most + room)
     }
+}
 
-    fn draw_on<B: DrawingBackend>(
-        &self,
-        area: &DrawingArea<B, Shift>,
-        colours: &Colours,
-    ) -> Result<(), DrawingAreaErrorKind<B::ErrorType>> {
+impl Drawing for Chart<'_> {
+    /// Text stays readable at the width of a chat message.
+    const SIZE: (u32, u32) = (860, 380);
+
+    fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, colours: &Colours) -> Drawn<B> {
         let (first, now) = (self.first(), self.series.values().len());
         let end = now + self.forecast.mean.len();
         let (near, far) = (self.forecast.interval(0.8), self.forecast.interval(0.95));
         let history = thinned(self.series.values(), first);
-        let (low, high) = drawable(self.range(&history, far.lower.iter().chain(&far.upper)))?;
-        area.fill(&colours.background)?;
-        let words = |size: u32| ("sans-serif", size).into_font().color(&colours.text);
-        let has_times = self.series.time_at(first).is_some();
-        let title = if has_times { caption(self.title, self.zone) } else { self.title.to_string() };
-        let mut chart = ChartBuilder::on(area)
-            .caption(title, words(17))
-            .margin(10)
-            .margin_right(44)
-            .x_label_area_size(30)
-            .y_label_area_size(64)
-            .build_cartesian_2d(first as f64..(end - 1).max(first + 1) as f64, low..high)?;
-        let time = |index: &f64| self.label(*index, first, end);
-        chart
-            .configure_mesh()
-            .disable_x_mesh()
-            .light_line_style(TRANSPARENT)
-            .bold_line_style(colours.grid)
-            .axis_style(colours.grid)
-            .label_style(words(13))
-            .x_labels(6)
-            .y_labels(6)
-            .x_label_formatter(&time)
-            .y_label_formatter(&|value| short(*value))
-            .draw()?;
+        let (low, high) = self.range(&history, far.lower.iter().chain(&far.upper));
+        let at = |index| self.series.time_at(index);
+        let title = if at(first).is_some() { caption(self.title, self.zone) } else { self.title.to_string() };
+        let time = |index: &f64| {
+            let index = index.round().max(0.0) as usize;
+            match (at(index), at(first), at(end)) {
+                (Some(time), Some(from), Some(to)) => {
+                    Self::time_label(time, to.saturating_sub(from), self.zone)
+                }
+                _ => index.to_string(),
+            }
+        };
+        let ranges = (first as f64..(end - 1).max(first + 1) as f64, (low, high));
+        let mut chart = Self::axes(area, colours, &title, ranges, &time)?;
 
         let place = |(step, value): (usize, &f64)| ((now + step) as f64, *value);
         for (interval, strength) in [(&far, 0.16), (&near, 0.26)] {
@@ -154,76 +107,18 @@ impl Chart<'_> {
         let last = history.iter().rev().find(|(_, value)| value.is_finite()).copied();
         let expected = last.into_iter().chain(self.forecast.mean.iter().enumerate().map(place));
         chart.draw_series(LineSeries::new(expected, colours.ahead.stroke_width(2)))?;
-        let label = |colour: &RGBColor, side| {
-            ("sans-serif", 13).into_font().color(colour).pos(Pos::new(side, VPos::Bottom))
-        };
         if let Some(level) = self.capacity {
             let line = vec![(first as f64, level), (end as f64, level)];
             chart.draw_series(DashedLineSeries::new(line, 7, 4, colours.capacity.stroke_width(2)))?;
             let text = format!("capacity {}", short(level));
-            let style = label(&colours.capacity, HPos::Left);
+            let style = colours.words(13).color(&colours.capacity).pos(Pos::new(HPos::Left, VPos::Bottom));
             chart.draw_series(std::iter::once(Text::new(text, (first as f64, level), style)))?;
         }
-        let style = words(13).pos(Pos::new(HPos::Right, VPos::Top));
+        let style = colours.words(13).pos(Pos::new(HPos::Right, VPos::Top));
         let legend = "forecast with 80 % and 95 % intervals";
         chart.draw_series(std::iter::once(Text::new(legend, ((end - 1) as f64, high), style)))?;
-        area.present()
+        Ok(())
     }
-
-    /// Returns the range of the vertical axis with a margin. The axis starts at zero if the values
-    /// are close to zero.
-    fn range<'a>(&self, history: &[(f64, f64)], ahead: impl Iterator<Item = &'a f64>) -> (f64, f64) {
-        let all = history.iter().map(|(_, value)| *value).chain(ahead.copied()).chain(self.capacity);
-        let (least, most) = all
-            .filter(|value| value.is_finite())
-            .fold((f64::INFINITY, f64::NEG_INFINITY), |(least, most), value| {
-                (least.min(value), most.max(value))
-            });
-        if least > most {
-            return (0.0, 1.0);
-        }
-        let room = ((most - least) * 0.12).max(most.abs() * 1e-3).max(f64::MIN_POSITIVE * 1e9);
-        let low = if least >= 0.0 && least < 0.6 * most { 0.0 } else { least - room };
-        (low, most + room)
-    }
-
-    fn label(&self, index: f64, first: usize, end: usize) -> String {
-        let index = index.round().max(0.0) as usize;
-        let at = |index| self.series.time_at(index).and_then(|at| Timestamp::from_second(at).ok());
-        let (Some(time), Some(from), Some(to)) = (at(index), at(first), at(end)) else {
-            return index.to_string();
-        };
-        let days = from.duration_until(to).as_hours() / 24;
-        time.to_zoned(self.zone.clone()).strftime(if days <= 2 { "%H:%M" } else { "%b %d %H:%M" }).to_string()
-    }
-}
-
-/// Fails for an axis that is too long. plotters would search for its labels for ever.
-pub(super) fn drawable<E: std::error::Error + Send + Sync>(
-    (low, high): (f64, f64),
-) -> Result<(f64, f64), DrawingAreaErrorKind<E>> {
-    if high - low < 1e300 { Ok((low, high)) } else { Err(DrawingAreaErrorKind::LayoutError) }
-}
-
-/// Adds the time zone to the title of a chart if it is UTC. Any other zone is the reader's own.
-pub(crate) fn caption(title: &str, zone: &TimeZone) -> String {
-    if *zone == TimeZone::UTC { format!("{title} (times in UTC)") } else { title.to_string() }
-}
-
-/// Returns CSS rules that replace each colour of the light theme with its dark counterpart.
-fn dark_rules() -> String {
-    let of = |colours: Colours| {
-        let Colours { background, text, grid, history, ahead, capacity, plan } = colours;
-        [background, text, grid, history, ahead, capacity, plan]
-    };
-    let hex = |RGBColor(red, green, blue): RGBColor| format!("#{red:02X}{green:02X}{blue:02X}");
-    let pairs = of(Theme::Light.colours()).into_iter().zip(of(Theme::Dark.colours()));
-    pairs
-        .map(|(light, dark)| {
-            let (light, dark) = (hex(light), hex(dark));
-            format!("[fill=\"{light}\"]{{fill:{dark}}}[stroke=\"{light}\"]{{stroke:{dark}}}")
-        })
-        .collect()
 }
 
 /// Returns the history from `first` on. If it has more points than pixels, only the lowest and the
@@ -248,48 +143,6 @@ fn thinned<'a>(values: impl IntoIterator<Item = &'a f64>, first: usize) -> Vec<(
             }
         })
         .collect()
-}
-
-/// Formats a number in a short form, such as `1.5 k`, `20 M` or `0.25`.
-pub fn short(value: f64) -> String {
-    let (scaled, unit) = match value.abs() {
-        size if size >= 1e12 => return format!("{value:.1e}"),
-        size if size >= 1e9 => (value / 1e9, " G"),
-        size if size >= 1e6 => (value / 1e6, " M"),
-        size if size >= 1e4 => (value / 1e3, " k"),
-        size if size > 0.0 && size < 1e-3 => return format!("{value:.1e}"),
-        _ => (value, ""),
-    };
-    let text = format!("{scaled:.3}");
-    format!("{}{unit}", text.trim_end_matches('0').trim_end_matches('.'))
-}
-
-/// Adds the colours of the dark theme to an SVG, and larger labels for phones.
-/// The browser chooses between them.
-pub(crate) fn adaptive(svg: &str) -> Result<String, ChartError> {
-    let (head, drawing) =
-        svg.split_once('>').ok_or_else(|| ChartError("the SVG has no opening tag".into()))?;
-    let dark = format!("@media (prefers-color-scheme: dark) {{{}}}", dark_rules());
-    Ok(format!("{head}><style>@media (max-width: 480px) {{text{{font-size:22px}}}}{dark}</style>{drawing}"))
-}
-
-/// Encodes RGB pixels as PNG.
-pub fn encode(pixels: &[u8], (width, height): (u32, u32)) -> Result<Vec<u8>, ChartError> {
-    let mut file = Vec::new();
-    let mut encoder = png::Encoder::new(&mut file, width, height);
-    encoder.set_color(png::ColorType::Rgb);
-    encoder.set_depth(png::BitDepth::Eight);
-    let written = encoder.write_header().and_then(|mut writer| writer.write_image_data(pixels));
-    written.map_err(|error| ChartError(error.to_string()))?;
-    Ok(file)
-}
-
-/// Registers the embedded font, so that charts look the same on every system.
-pub(crate) fn ensure_font_registered() -> Result<(), ChartError> {
-    static FONT: OnceLock<bool> = OnceLock::new();
-    let there =
-        FONT.get_or_init(|| register_font("sans-serif", FontStyle::Normal, dejavu::sans::regular()).is_ok());
-    if *there { Ok(()) } else { Err(ChartError("cannot read the built-in font".into())) }
 }
 
 #[cfg(test)]

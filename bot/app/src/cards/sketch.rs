@@ -1,17 +1,11 @@
 //! Draws a small chart of one metric for a card: its recent values, a limit, and the time of an
 //! incident or a change.
 
-use super::chart::{
-    ChartError, Colours, Theme, adaptive, caption, drawable, encode, ensure_font_registered, short,
-};
-use jiff::{Timestamp, tz::TimeZone};
+use super::chart::canvas::{self, ChartError, Colours, Drawing, Drawn, LINE, Theme, caption, short};
+use jiff::tz::TimeZone;
 use plotters::coord::Shift;
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
-
-const SIZE: (u32, u32) = (640, 230);
-/// The height of a line of text. A small picture has larger labels, for which the layout leaves room.
-const LINE: i32 = 28;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sketch {
@@ -42,79 +36,11 @@ impl Sketch {
     }
 
     pub fn adaptive_svg(&self) -> Result<String, ChartError> {
-        let mut text = String::new();
-        self.draw(&SVGBackend::with_string(&mut text, SIZE).into_drawing_area(), Theme::Light)?;
-        adaptive(&text)
+        canvas::adaptive_svg(self)
     }
 
     pub fn png(&self, theme: Theme) -> Result<Vec<u8>, ChartError> {
-        let mut pixels = vec![0; (SIZE.0 * SIZE.1 * 3) as usize];
-        self.draw(&BitMapBackend::with_buffer(&mut pixels, SIZE).into_drawing_area(), theme)?;
-        encode(&pixels, SIZE)
-    }
-
-    fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, theme: Theme) -> Result<(), ChartError> {
-        ensure_font_registered()?;
-        self.draw_on(area, &theme.colours()).map_err(|error| ChartError(error.to_string()))
-    }
-
-    fn draw_on<B: DrawingBackend>(
-        &self,
-        area: &DrawingArea<B, Shift>,
-        colours: &Colours,
-    ) -> Result<(), DrawingAreaErrorKind<B::ErrorType>> {
-        let (first, last) = match (self.points.first(), self.points.last()) {
-            (Some(first), Some(last)) => (first.0, last.0.max(first.0 + 1)),
-            _ => (0, 1),
-        };
-        let (low, high) = drawable(self.range())?;
-        area.fill(&colours.background)?;
-        let words = |size: u32| ("sans-serif", size).into_font().color(&colours.text);
-        let at_top = |side| Pos::new(side, VPos::Top);
-        area.draw_text(&caption(&self.title, &self.zone), &words(15).pos(at_top(HPos::Left)), (8, 6))?;
-        // The title and the label of the mark each have a line above the chart.
-        let mut chart = ChartBuilder::on(area)
-            .margin_top(2 * LINE + 16)
-            .margin_right(48)
-            .x_label_area_size(LINE + 14)
-            .y_label_area_size(96)
-            .build_cartesian_2d(first..last, low..high)?;
-        chart
-            .configure_mesh()
-            .disable_x_mesh()
-            .light_line_style(TRANSPARENT)
-            .bold_line_style(colours.grid)
-            .axis_style(colours.grid)
-            .label_style(words(12))
-            .set_tick_mark_size(LabelAreaPosition::Bottom, 7)
-            .x_labels(4)
-            .y_labels(4)
-            .x_label_formatter(&|second| {
-                let format = match last - first {
-                    ..300 => "%H:%M:%S",
-                    300..172_800 => "%H:%M",
-                    _ => "%-d %b",
-                };
-                let at = Timestamp::from_second(*second).map(|at| at.to_zoned(self.zone.clone()));
-                at.map(|at| at.strftime(format).to_string()).unwrap_or_default()
-            })
-            .y_label_formatter(&|value| short(*value))
-            .draw()?;
-        if let Some(bound) = self.bound {
-            let line = vec![(first, bound), (last, bound)];
-            chart.draw_series(DashedLineSeries::new(line, 6, 4, colours.capacity.stroke_width(1)))?;
-        }
-        let (label, at) = self.mark;
-        if (first..=last).contains(&at) {
-            let line = vec![(at, low), (at, high)];
-            chart.draw_series(DashedLineSeries::new(line, 2, 4, colours.history.stroke_width(1)))?;
-            let (x, _) = chart.backend_coord(&(at, high));
-            area.draw_text(label, &words(12).pos(at_top(HPos::Center)), (x, LINE + 6))?;
-        }
-        for piece in self.points.split(|(_, value)| !value.is_finite()) {
-            chart.draw_series(LineSeries::new(piece.iter().copied(), colours.ahead.stroke_width(2)))?;
-        }
-        area.present()
+        canvas::png(self, theme)
     }
 
     /// Returns the range of the vertical axis. The axis starts at zero unless there are negative
@@ -203,5 +129,36 @@ mod tests {
     fn the_alternative_text_has_the_current_value_and_the_range() {
         let sketch = sketch(vec![(0, 1.0), (60, 4.0), (120, 2.5)]);
         assert_eq!(sketch.alt(), "errors: now 2.5, between 1 and 4 in the last hour");
+    }
+}
+
+impl Drawing for Sketch {
+    const SIZE: (u32, u32) = (640, 230);
+    const IS_SMALL: bool = true;
+
+    fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, colours: &Colours) -> Drawn<B> {
+        let (first, last) = match (self.points.first(), self.points.last()) {
+            (Some(first), Some(last)) => (first.0, last.0.max(first.0 + 1)),
+            _ => (0, 1),
+        };
+        let (low, high) = self.range();
+        let time = |second: &i64| Self::time_label(*second, last - first, &self.zone);
+        let mut chart =
+            Self::axes(area, colours, &caption(&self.title, &self.zone), (first..last, (low, high)), &time)?;
+        if let Some(bound) = self.bound {
+            let line = vec![(first, bound), (last, bound)];
+            chart.draw_series(DashedLineSeries::new(line, 6, 4, colours.capacity.stroke_width(1)))?;
+        }
+        let (label, at) = self.mark;
+        if (first..=last).contains(&at) {
+            let line = vec![(at, low), (at, high)];
+            chart.draw_series(DashedLineSeries::new(line, 2, 4, colours.history.stroke_width(1)))?;
+            let (x, _) = chart.backend_coord(&(at, high));
+            area.draw_text(label, &colours.words(12).pos(Pos::new(HPos::Center, VPos::Top)), (x, LINE + 6))?;
+        }
+        for piece in self.points.split(|(_, value)| !value.is_finite()) {
+            chart.draw_series(LineSeries::new(piece.iter().copied(), colours.ahead.stroke_width(2)))?;
+        }
+        Ok(())
     }
 }
