@@ -1,5 +1,6 @@
 //! Finds the fields of a manifest that a plan changes.
 
+use super::error::{GitError, Result};
 use crate::catalogue::change::merge_patch;
 use model::{MaskedPlan, MaskedStep, ObjectRef, PatchKind, Step};
 use serde_json::{Map, Value};
@@ -40,7 +41,7 @@ pub struct ObjectChanges {
 
 /// Returns the objects that a plan changes, with their fields. Fails unless the plan only changes
 /// fields, and each object once. A standing plan removes the field that it moves.
-pub fn of_plan(plan: &MaskedPlan) -> Result<Vec<ObjectChanges>, String> {
+pub fn of_plan(plan: &MaskedPlan) -> Result<Vec<ObjectChanges>> {
     if let [terms] = plan.flow.standing.as_slice() {
         let (object, field) = terms.moved_field();
         let change =
@@ -51,7 +52,9 @@ pub fn of_plan(plan: &MaskedPlan) -> Result<Vec<ObjectChanges>, String> {
     let distinct: BTreeSet<&ObjectRef> = objects.iter().copied().collect();
     let all: Vec<Patch<'_>> = patches(&plan.steps).collect();
     if all.is_empty() || all.len() != objects.len() || distinct.len() != objects.len() {
-        return Err("Petrel can edit manifests only if the request sets fields, once for each object".into());
+        return Err(GitError::Refused(
+            "Petrel can edit manifests only if the request sets fields, once for each object".into(),
+        ));
     }
     let of_object = |patch: &Patch<'_>| {
         let undo = patches(&plan.undo).filter(|undo| undo.object == patch.object).last();
@@ -62,13 +65,15 @@ pub fn of_plan(plan: &MaskedPlan) -> Result<Vec<ObjectChanges>, String> {
 }
 
 /// `before` is the spec in the undo of the patch.
-fn of_patch(patch: &Patch<'_>, before: &Value) -> Result<Vec<ManifestChange>, String> {
+fn of_patch(patch: &Patch<'_>, before: &Value) -> Result<Vec<ManifestChange>> {
     let mut fields = patch.body.as_object().into_iter().flat_map(|fields| fields.keys());
     if fields.any(|name| name != "spec" && name != "metadata")
         || !patch.body["metadata"]["labels"].is_null()
         || patch.body["spec"].is_null()
     {
-        return Err("Petrel changes only the `spec` of a manifest; edit the manifests by hand".into());
+        return Err(GitError::Refused(
+            "Petrel changes only the `spec` of a manifest; edit the manifests by hand".into(),
+        ));
     }
     let mut spec = patch.body["spec"].clone();
     for list in METRIC_LISTS {
@@ -78,12 +83,14 @@ fn of_patch(patch: &Patch<'_>, before: &Value) -> Result<Vec<ManifestChange>, St
     }
     // A merge patch also removes the items that its lists leave out.
     if patch.kind == PatchKind::Merge && has_list(&spec) {
-        return Err("this change replaces a whole list; edit the manifests by hand".into());
+        return Err(GitError::Refused(
+            "this change replaces a whole list; edit the manifests by hand".into(),
+        ));
     }
     let (mut new, mut old) = (BTreeMap::new(), BTreeMap::new());
     collect_fields(&spec, &mut vec!["spec".into()], &mut new)?;
     if new.values().filter_map(Value::as_str).any(has_hidden_value) {
-        return Err("the change contains a secret; edit the manifests by hand".into());
+        return Err(GitError::Refused("the change contains a secret; edit the manifests by hand".into()));
     }
     // Ignore errors, because the old values only help to find images.
     let _ = collect_fields(before, &mut vec!["spec".into()], &mut old);
@@ -129,14 +136,17 @@ fn collect_fields(
     body: &Value,
     path: &mut Vec<String>,
     found: &mut BTreeMap<Vec<String>, Value>,
-) -> Result<(), String> {
+) -> Result<()> {
     let parts: Vec<(&str, &Value)> = match body {
         Value::Object(fields) => fields.iter().map(|(name, value)| (name.as_str(), value)).collect(),
         Value::Array(items) => {
             let named = items.iter().map(|item| Some((item["name"].as_str()?, item)));
-            named
-                .collect::<Option<_>>()
-                .ok_or("Petrel cannot change a list whose items have no names; edit the manifests by hand")?
+            named.collect::<Option<_>>().ok_or_else(|| {
+                GitError::Refused(
+                    "Petrel cannot change a list whose items have no names; edit the manifests by hand"
+                        .into(),
+                )
+            })?
         }
         leaf => {
             found.insert(path.clone(), leaf.clone());
@@ -146,14 +156,19 @@ fn collect_fields(
     let mut result = Ok(());
     for (name, part) in parts {
         if name.starts_with('$') {
-            result = Err("this change is too complex for Petrel; edit the manifests by hand".into());
+            result = Err(GitError::Refused(
+                "this change is too complex for Petrel; edit the manifests by hand".into(),
+            ));
             continue;
         }
         // The name of a list item is already part of the path.
         if name == "name" && part.is_string() {
             // Any other name refers to an object. Kustomize and Helm often generate such names.
             if path.last().is_none_or(|item| part != item) {
-                result = Err(format!("this changes {}.name; edit the manifests by hand", path.join(".")));
+                result = Err(GitError::Refused(format!(
+                    "this changes {}.name; edit the manifests by hand",
+                    path.join(".")
+                )));
             }
             continue;
         }
@@ -198,7 +213,10 @@ mod tests {
             (PatchKind::Merge, json!({"data": {"LEVEL": "debug"}})),
             (PatchKind::Merge, json!({"metadata": {"labels": {"a": "b"}}, "spec": {"replicas": 2}})),
         ] {
-            assert!(changes(kind, body.clone()).is_err_and(|why| why.contains("by hand")), "{body}");
+            assert!(
+                changes(kind, body.clone()).is_err_and(|why| why.to_string().contains("by hand")),
+                "{body}"
+            );
         }
     }
 

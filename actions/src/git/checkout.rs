@@ -2,6 +2,7 @@
 //! A branch from a newer commit would revert what others have pushed since Petrel read the files.
 
 use super::config::{Host, encoded};
+use super::error::{GitError, Result};
 use super::host::Repository;
 use super::manifest::ManifestFile;
 use super::paths::{folder_of, is_below, is_yaml, resolve};
@@ -34,14 +35,14 @@ pub struct Checkout<'a> {
 
 impl<'a> Checkout<'a> {
     /// Starts at the newest commit of the repository's base branch.
-    pub async fn of(repository: &'a Repository<'a>) -> Result<Checkout<'a>, String> {
+    pub async fn of(repository: &'a Repository<'a>) -> Result<Checkout<'a>> {
         let base = encoded(repository.base);
         let (address, id) = match repository.host {
             Host::GitHub => (format!("/commits/{base}"), "/sha"),
             Host::GitLab => (format!("/repository/branches/{base}"), "/commit/id"),
         };
-        let failed = |why: String| format!("cannot read the branch {}: {why}", repository.base);
-        let head = repository.get(&address).await.map_err(failed)?;
+        let failed = |why: String| GitError::Branch { branch: repository.base.into(), why };
+        let head = repository.get(&address).await.map_err(|error| failed(error.to_string()))?;
         let commit =
             head.pointer(id).and_then(Value::as_str).ok_or_else(|| failed("it has no commit".into()))?;
         let tree = head["commit"]["tree"]["sha"].clone();
@@ -67,17 +68,19 @@ impl<'a> Checkout<'a> {
     }
 
     /// Returns all YAML files in a folder and its subfolders, or a single file.
-    pub async fn files(&self, folder: &str) -> Result<Vec<ManifestFile>, String> {
+    pub async fn files(&self, folder: &str) -> Result<Vec<ManifestFile>> {
         let paths = self.paths(folder).await?;
         if paths.len() > MAX_MANIFESTS {
             let count = paths.len();
-            return Err(format!("{folder} has {count} manifests; name a smaller folder in [[git.path]]"));
+            return Err(GitError::Refused(format!(
+                "{folder} has {count} manifests; name a smaller folder in [[git.path]]"
+            )));
         }
         self.read_all(paths).await
     }
 
     /// Returns the paths of the files that [`Checkout::files`] reads.
-    pub async fn paths(&self, folder: &str) -> Result<Vec<String>, String> {
+    pub async fn paths(&self, folder: &str) -> Result<Vec<String>> {
         let Some(folder) = &resolve("", folder) else { return Ok(Vec::new()) };
         let select = |entries: &[Value]| -> Vec<String> {
             let blobs = entries.iter().filter(|entry| entry["type"] == "blob");
@@ -96,19 +99,19 @@ impl<'a> Checkout<'a> {
         Ok(paths)
     }
 
-    async fn github_tree(&self) -> Result<Vec<Value>, String> {
+    async fn github_tree(&self) -> Result<Vec<Value>> {
         let tree = self.repository.get(&format!("/git/trees/{}?recursive=1", encoded(&self.commit))).await?;
         if tree["truncated"] == true {
-            return Err(format!(
+            return Err(GitError::Refused(format!(
                 "GitHub cannot list all files of {}, because there are too many; edit the manifests by hand",
                 self.repository.name
-            ));
+            )));
         }
         Ok(items(&tree["tree"]).cloned().collect())
     }
 
     /// Lists the files and folders in a folder of GitLab. The list is empty if it does not exist.
-    async fn gitlab_tree(&self, folder: &str, recursive: bool) -> Result<Vec<Value>, String> {
+    async fn gitlab_tree(&self, folder: &str, recursive: bool) -> Result<Vec<Value>> {
         let (commit, path, mut all) = (encoded(&self.commit), encoded(folder), Vec::new());
         for page in 1..=20 {
             let address = format!(
@@ -121,15 +124,17 @@ impl<'a> Checkout<'a> {
                 return Ok(all);
             }
         }
-        Err(format!("the folder /{folder} has too many files; name a smaller folder in [[git.path]]"))
+        Err(GitError::Refused(format!(
+            "the folder /{folder} has too many files; name a smaller folder in [[git.path]]"
+        )))
     }
 
-    pub async fn read_all(&self, paths: Vec<String>) -> Result<Vec<ManifestFile>, String> {
+    pub async fn read_all(&self, paths: Vec<String>) -> Result<Vec<ManifestFile>> {
         let reads: Vec<_> = paths.into_iter().map(|path| self.read(path)).collect();
         stream::iter(reads).buffered(AT_ONCE).try_collect().await
     }
 
-    pub async fn read(&self, path: String) -> Result<ManifestFile, String> {
+    pub async fn read(&self, path: String) -> Result<ManifestFile> {
         let known = self.texts.lock().await.get(&path).cloned();
         if let Some(text) = self.staged.get(&path).cloned().or(known) {
             return Ok(ManifestFile { path, text });
@@ -145,14 +150,14 @@ impl<'a> Checkout<'a> {
         let answer = self.repository.get(&address).await?;
         let lines = answer["content"].as_str().unwrap_or_default().replace(['\n', '\r'], "");
         let text = STANDARD.decode(lines).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-        let text = text.ok_or_else(|| format!("{path} is not a text file"))?;
+        let text = text.ok_or_else(|| GitError::Refused(format!("{path} is not a text file")))?;
         self.texts.lock().await.insert(path.clone(), text.clone());
         Ok(ManifestFile { path, text })
     }
 
     /// Creates or replaces a branch with one commit on top of this one. Files that Petrel has not
     /// read are new.
-    pub async fn commit(&self, branch: &str, files: &[ManifestFile], message: &str) -> Result<(), String> {
+    pub async fn commit(&self, branch: &str, files: &[ManifestFile], message: &str) -> Result<()> {
         let repository = self.repository;
         match repository.host {
             Host::GitHub => {

@@ -1,5 +1,6 @@
 //! `[[git]]`: a repository with manifests, in which Petrel may open pull requests.
 
+use super::error::{GitError, Result};
 use connect::endpoint::EndpointConfig;
 use form_urlencoded::byte_serialize;
 use reqwest::Url;
@@ -54,10 +55,10 @@ pub(super) fn encoded(text: &str) -> String {
 }
 
 /// Parses the address of a repository. `git@github.com:acme/shop` is short for an SSH URL.
-fn parse(address: &str) -> Result<Url, String> {
+fn parse(address: &str) -> Result<Url> {
     let short = address.split_once(':').filter(|_| !address.contains("://"));
     let url = short.map_or(address.into(), |(host, path)| format!("ssh://{host}/{path}"));
-    Url::parse(&url).map_err(|error| error.to_string())
+    Url::parse(&url).map_err(|error| GitError::Config(error.to_string()))
 }
 
 /// Returns the path of a repository's URL, such as `acme/shop`.
@@ -90,7 +91,10 @@ impl GitConfig {
         if self.token_file.is_none() && self.token_env.is_none() {
             return Err(wrong("set token_file or token_env".to_string()));
         }
-        self.endpoint().and_then(|endpoint| endpoint.check()).map_err(wrong)
+        self.endpoint()
+            .map_err(|error| error.to_string())
+            .and_then(|endpoint| endpoint.check())
+            .map_err(wrong)
     }
 
     /// Returns all configured files. Their paths are relative to the folder of the configuration.
@@ -99,7 +103,7 @@ impl GitConfig {
     }
 
     /// Returns the URL of the host's API, without a slash at its end.
-    fn api(&self) -> Result<String, String> {
+    fn api(&self) -> Result<String> {
         if let Some(url) = &self.api_url {
             return Ok(url.trim_end_matches('/').into());
         }
@@ -118,20 +122,22 @@ impl GitConfig {
 
     /// Returns the host's name for the repository, such as `acme/shop`. If the host is below a
     /// path, `api_url` and `repository` both start with that path.
-    pub(super) fn project(&self) -> Result<String, String> {
+    pub(super) fn project(&self) -> Result<String> {
         let url = parse(&self.repository)?;
-        let api = Url::parse(&self.api()?).map_err(|error| format!("api_url: {error}"))?;
+        let api = Url::parse(&self.api()?).map_err(|error| GitError::Config(format!("api_url: {error}")))?;
         let root = api.path().rsplit_once("/api/").map_or("", |(root, _)| root.trim_start_matches('/'));
         let below = path_of(&url).strip_prefix(&format!("{root}/")).filter(|_| !is_ssh(&url));
         let project = below.unwrap_or(path_of(&url));
         if !project.contains('/') {
-            return Err("write the address of a repository, such as https://github.com/acme/shop".into());
+            return Err(GitError::Config(
+                "write the address of a repository, such as https://github.com/acme/shop".into(),
+            ));
         }
         Ok(project.into())
     }
 
     /// Returns the address and the credentials of the repository in the host's API.
-    pub(super) fn endpoint(&self) -> Result<EndpointConfig, String> {
+    pub(super) fn endpoint(&self) -> Result<EndpointConfig> {
         let (api, project) = (self.api()?, self.project()?);
         let url = match self.host {
             Host::GitHub => format!("{api}/repos/{project}"),
@@ -175,7 +181,7 @@ pub(super) fn for_revision<'c>(
     configs: &'c [GitConfig],
     address: &str,
     revision: &str,
-) -> Result<Option<&'c GitConfig>, String> {
+) -> Result<Option<&'c GitConfig>> {
     let entries: Vec<&GitConfig> = configs.iter().filter(|config| config.is_at(address)).collect();
     let Some(&first) = entries.first() else { return Ok(None) };
     let repository = &first.repository;
@@ -184,20 +190,20 @@ pub(super) fn for_revision<'c>(
         if entries.len() == 1 {
             return Ok(Some(first));
         }
-        return Err(format!(
+        return Err(GitError::Config(format!(
             "the cluster follows the default branch of {repository}, and several [[git]] in petrel.toml \
              name this repository. Add a [[git.path]] to the one for the default branch"
-        ));
+        )));
     }
     if let Some(&config) = entries.iter().find(|config| config.has_revision(revision)) {
         return Ok(Some(config));
     }
     let branches: Vec<&str> = entries.iter().map(|config| config.branch.as_str()).collect();
-    Err(format!(
+    Err(GitError::Config(format!(
         "the cluster follows {revision} of {repository}, but pull requests go to {}. If that is a branch, \
          add a [[git]] for it to petrel.toml. Otherwise edit the manifests by hand",
         branches.join(" or ")
-    ))
+    )))
 }
 
 #[cfg(test)]
@@ -255,10 +261,15 @@ mod tests {
         let both = [GitConfig { branch: "staging".into(), ..main.clone() }, main];
         for revision in ["", "HEAD"] {
             assert_eq!(for_revision(&both[1..], address, revision), Ok(Some(&both[1])));
-            assert!(for_revision(&both, address, revision).unwrap_err().contains("Add a [[git.path]]"));
+            assert!(
+                for_revision(&both, address, revision)
+                    .unwrap_err()
+                    .to_string()
+                    .contains("Add a [[git.path]]")
+            );
         }
         assert_eq!(for_revision(&both, address, "main"), Ok(Some(&both[1])));
-        assert!(for_revision(&both, address, "master").unwrap_err().contains("staging or main"));
+        assert!(for_revision(&both, address, "master").unwrap_err().to_string().contains("staging or main"));
         assert_eq!(for_revision(&both, "https://github.com/acme/other", "HEAD"), Ok(None));
     }
 

@@ -2,7 +2,9 @@
 //! <https://docs.github.com/en/rest>, <https://docs.gitlab.com/api/rest/>
 
 use super::config::{GitConfig, Host, encoded};
+use super::error::{GitError, Result};
 use connect::endpoint::Endpoint;
+use connect::outside::CallError;
 use http::Method;
 use jiff::Timestamp;
 use ledger::{PullRequest, PullState};
@@ -31,7 +33,7 @@ pub struct Repository<'a> {
 }
 
 impl<'a> Repository<'a> {
-    pub fn of(config: &'a GitConfig) -> Result<Repository<'a>, String> {
+    pub fn of(config: &'a GitConfig) -> Result<Repository<'a>> {
         let (endpoint, project) = (Endpoint::new(config.endpoint()?).allow_proxy(), config.project()?);
         Ok(Repository {
             host: config.host,
@@ -42,23 +44,21 @@ impl<'a> Repository<'a> {
         })
     }
 
-    pub async fn call(&self, method: Method, path: &str, body: Value) -> Result<Value, String> {
-        let answer = self.endpoint.call(None, method, path, &body, &Secrets::default()).await;
-        answer.map(|answer| answer.body).map_err(|error| error.to_string())
+    pub async fn call(&self, method: Method, path: &str, body: Value) -> Result<Value> {
+        Ok(self.endpoint.call(None, method, path, &body, &Secrets::default()).await?.body)
     }
 
-    pub async fn get(&self, path: &str) -> Result<Value, String> {
+    pub async fn get(&self, path: &str) -> Result<Value> {
         self.call(Method::GET, path, Value::Null).await
     }
 
     /// Like [`Repository::get`], but returns null for a path that does not exist.
-    pub async fn get_or_null(&self, path: &str) -> Result<Value, String> {
-        let found = self.endpoint.find(path).await.map_err(|error| error.to_string())?;
-        Ok(found.map(|answer| answer.body).unwrap_or_default())
+    pub async fn get_or_null(&self, path: &str) -> Result<Value> {
+        Ok(self.endpoint.find(path).await?.map(|answer| answer.body).unwrap_or_default())
     }
 
     /// Returns the pull request from a branch into the base. It can be open, merged or closed.
-    pub async fn find(&self, branch: &str) -> Result<Option<PullRequest>, String> {
+    pub async fn find(&self, branch: &str) -> Result<Option<PullRequest>> {
         let (branch, base) = (encoded(branch), encoded(self.base));
         let address = match self.host {
             Host::GitHub => {
@@ -74,7 +74,7 @@ impl<'a> Repository<'a> {
         own.map(|pull| self.pull(pull)).transpose()
     }
 
-    pub async fn open(&self, branch: &str, title: &str, text: &str) -> Result<PullRequest, String> {
+    pub async fn open(&self, branch: &str, title: &str, text: &str) -> Result<PullRequest> {
         let (address, body) = match self.host {
             Host::GitHub => {
                 ("/pulls", json!({"title": title, "body": text, "head": branch, "base": self.base}))
@@ -90,7 +90,9 @@ impl<'a> Repository<'a> {
         let give_up = Instant::now() + NEW_BRANCH_TIMEOUT;
         loop {
             match self.call(Method::POST, address, body.clone()).await {
-                Err(why) if is_about_missing_branch(&why) && Instant::now() < give_up => {
+                Err(GitError::Call(CallError::Failed(why)))
+                    if is_about_missing_branch(&why) && Instant::now() < give_up =>
+                {
                     sleep(NEW_BRANCH_RETRY).await;
                 }
                 answer => return self.pull(&answer?),
@@ -99,7 +101,7 @@ impl<'a> Repository<'a> {
     }
 
     /// Returns a pull request, and the time of its merge into the base.
-    pub async fn read_pull_request(&self, number: i64) -> Result<(PullRequest, Option<Timestamp>), String> {
+    pub async fn read_pull_request(&self, number: i64) -> Result<(PullRequest, Option<Timestamp>)> {
         let kind = if self.host == Host::GitHub { "pulls" } else { "merge_requests" };
         let answer = self.get(&format!("/{kind}/{number}")).await?;
         let pull = self.pull(&answer)?;
@@ -117,16 +119,17 @@ impl<'a> Repository<'a> {
         branch.as_str() == Some(self.base) && !source.is_null() && source == target
     }
 
-    fn pull(&self, answer: &Value) -> Result<PullRequest, String> {
+    fn pull(&self, answer: &Value) -> Result<PullRequest> {
         let (number, url) = match self.host {
             Host::GitHub => ("number", "html_url"),
             Host::GitLab => ("iid", "web_url"),
         };
         let (Some(number), Some(url)) = (answer[number].as_i64(), answer[url].as_str()) else {
-            return Err(format!(
+            return Err(CallError::Failed(format!(
                 "the answer from {} lacks the number or the URL of the pull request",
                 self.name
-            ));
+            ))
+            .into());
         };
         let is_merged = answer["merged_at"].is_string();
         let state = match answer["state"].as_str() {

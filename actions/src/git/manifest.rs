@@ -2,6 +2,7 @@
 //! Supports plain YAML, the `replicas` and `images` of Kustomize, and values of Helm charts.
 
 use super::changes::{METRIC_LISTS, ManifestChange};
+use super::error::{GitError, Result};
 use super::paths::is_kustomization;
 use cluster::objects::yaml;
 use model::{ImageRef, ObjectRef};
@@ -34,18 +35,6 @@ pub const NAMED_LISTS: &[&str] = &[
 
 /// The fields of a `spec` that a manifest can leave to an autoscaler or a standing plan.
 const MOVED_FIELDS: [&str; 3] = ["replicas", "minReplicas", "minReplicaCount"];
-
-/// Why [`edit`] changed no file.
-#[derive(Debug, thiserror::Error)]
-pub enum EditError {
-    /// The files have no place for this field. Other files may have one.
-    #[error("no manifest sets {0}")]
-    NotSet(String),
-    #[error("the manifests contain this change already")]
-    Unchanged,
-    #[error("{0}")]
-    Refused(String),
-}
 
 #[derive(Clone)]
 pub struct ManifestFile {
@@ -96,7 +85,7 @@ pub fn edit(
     object: &ObjectRef,
     changes: &[ManifestChange],
     values: &BTreeMap<String, String>,
-) -> Result<Vec<ManifestFile>, EditError> {
+) -> Result<Vec<ManifestFile>> {
     let documents = read_documents(&files);
     let mut edits: Vec<Edit> = Vec::new();
     let mut insertions: BTreeMap<FileOffset, Value> = BTreeMap::new();
@@ -106,12 +95,12 @@ pub fn edit(
         let by_document = find_edits(&files, &documents, object, change, helm_value.map(String::as_str))?;
         if change.new.is_null() && change.path.len() == 2 && MOVED_FIELDS.contains(&change.field_name()) {
             let [DocumentEdits { edits: found, .. }, others @ ..] = by_document.as_slice() else {
-                return Err(EditError::NotSet(field));
+                return Err(GitError::NotSet(field));
             };
             let line =
                 found.first().filter(|_| others.is_empty()).and_then(|edit| removal(&files, edit, change));
             edits.push(
-                line.ok_or_else(|| EditError::Refused(format!("remove {field} from the manifests by hand")))?,
+                line.ok_or_else(|| GitError::Refused(format!("remove {field} from the manifests by hand")))?,
             );
             continue;
         }
@@ -119,20 +108,20 @@ pub fn edit(
             if by_document.is_empty() && !manifest_has_field(&documents, object, change) {
                 continue;
             }
-            return Err(EditError::Refused(format!("remove {field} from the manifests by hand")));
+            return Err(GitError::Refused(format!("remove {field} from the manifests by hand")));
         }
         match by_document.as_slice() {
-            [] if helm_value.is_some() => return Err(EditError::NotSet(field)),
+            [] if helm_value.is_some() => return Err(GitError::NotSet(field)),
             [] => {
                 let point = only_insertion_point(&files, &documents, object, change);
-                add_missing_field(&mut insertions, point.ok_or(EditError::NotSet(field))?, &change.new);
+                add_missing_field(&mut insertions, point.ok_or(GitError::NotSet(field))?, &change.new);
             }
             [only] => edits.extend_from_slice(&only.edits),
             several => {
                 let paths: Vec<&str> =
                     several.iter().map(|document| files[document.file].path.as_str()).collect();
                 let paths = paths.join(", ");
-                return Err(EditError::Refused(format!("several manifests set {field}: {paths}")));
+                return Err(GitError::Refused(format!("several manifests set {field}: {paths}")));
             }
         }
     }
@@ -211,7 +200,7 @@ fn find_edits(
     object: &ObjectRef,
     change: &ManifestChange,
     helm_value: Option<&str>,
-) -> Result<Vec<DocumentEdits>, EditError> {
+) -> Result<Vec<DocumentEdits>> {
     let mut by_document = Vec::new();
     if let Some(path) = helm_value {
         for document in documents {
@@ -241,7 +230,7 @@ fn find_kustomization_edits(
     kustomizations: &[&Document],
     object: &ObjectRef,
     change: &ManifestChange,
-) -> Result<Vec<DocumentEdits>, EditError> {
+) -> Result<Vec<DocumentEdits>> {
     let (mut by_document, mut skipped_file) = (Vec::new(), None);
     for document in kustomizations {
         let edits = edits_in_kustomization(document, object, change);
@@ -258,13 +247,13 @@ fn find_kustomization_edits(
     // A GitOps tool or an overlay can replace the namespace, so the skipped file may still apply.
     if let Some(file) = skipped_file.filter(|_| by_document.is_empty()) {
         let why = format!("{file} sets this value for another namespace; change the manifests by hand");
-        return Err(EditError::Refused(why));
+        return Err(GitError::Refused(why));
     }
     Ok(by_document)
 }
 
 /// Applies edits and returns the changed files.
-fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<ManifestFile>, EditError> {
+fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<ManifestFile>> {
     // Edit each file from its end, so that the ranges of the remaining edits stay valid.
     edits.sort_by_key(|edit| std::cmp::Reverse(FileOffset { file: edit.file, offset: edit.range.start }));
     edits.dedup();
@@ -272,7 +261,7 @@ fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<Manif
         edits.windows(2).find(|two| (two[0].file, &two[0].range) == (two[1].file, &two[1].range))
     {
         let path = &files[same[0].file].path;
-        return Err(EditError::Refused(format!(
+        return Err(GitError::Refused(format!(
             "one value in {path} sets several changed fields; edit it by hand"
         )));
     }
@@ -281,7 +270,7 @@ fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<Manif
         let ManifestFile { path, text } = &mut files[file];
         // Flux fills such variables for each cluster, so a fixed value would change all clusters.
         if text[range.clone()].contains("${") {
-            return Err(EditError::Refused(format!(
+            return Err(GitError::Refused(format!(
                 "{path} takes this value from a variable; change it by hand"
             )));
         }
@@ -297,7 +286,7 @@ fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<Manif
     let changed: Vec<ManifestFile> =
         files.into_iter().zip(changed).filter_map(|(file, is_changed)| is_changed.then_some(file)).collect();
     if changed.is_empty() {
-        return Err(EditError::Unchanged);
+        return Err(GitError::Unchanged);
     }
     Ok(changed)
 }
@@ -383,7 +372,7 @@ fn edits_in_kustomization(
     document: &Document,
     object: &ObjectRef,
     change: &ManifestChange,
-) -> Result<Vec<Edit>, EditError> {
+) -> Result<Vec<Edit>> {
     let (file, root) = (document.file, &document.root);
     if change.path == ["spec", "replicas"] {
         let count = root.at(["replicas", object.name.as_str(), "count"].into_iter());
@@ -400,7 +389,7 @@ fn edits_in_kustomization(
         .iter()
         .find(|image| [image.text("newName"), image.text("name")].contains(&Some(old_repository)));
     let Some(image) = image.filter(|_| change.field_name() == "image") else { return Ok(Vec::new()) };
-    let by_hand = || EditError::Refused(format!("set the image {new} in the Kustomization by hand"));
+    let by_hand = || GitError::Refused(format!("set the image {new} in the Kustomization by hand"));
     let tag = tag.ok_or_else(by_hand)?;
     let mut edits = replace_scalar(file, image.get("newTag"), tag);
     // A digest overrides the tag.
@@ -415,7 +404,7 @@ fn edits_in_kustomization(
 
 /// Returns the edit of the Helm value at `path`, if the document has that value. Fails if the value
 /// belongs to a different image, or cannot hold the new image.
-fn edits_in_values(document: &Document, path: &str, change: &ManifestChange) -> Result<Vec<Edit>, EditError> {
+fn edits_in_values(document: &Document, path: &str, change: &ManifestChange) -> Result<Vec<Edit>> {
     let (file, root) = (document.file, &document.root);
     let field = root.at(path.split('.'));
     let (Some(YamlNode::Scalar { text, .. }), Some(new), "image") =
@@ -440,7 +429,7 @@ fn edits_in_values(document: &Document, path: &str, change: &ManifestChange) -> 
         Some(tag) if is_same_repository && (old_tag == Some(text) || tag == text) => {
             Ok(replace_scalar(file, field, tag))
         }
-        _ => Err(EditError::Refused(format!(
+        _ => Err(GitError::Refused(format!(
             "cannot update {path} safely: it does not match the current image, or changing the tag is not \
              enough; set the image {new} in the Helm values by hand"
         ))),

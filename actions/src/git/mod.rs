@@ -3,6 +3,7 @@
 mod changes;
 mod checkout;
 mod config;
+mod error;
 mod host;
 mod manifest;
 mod overlay;
@@ -10,14 +11,15 @@ mod paths;
 mod usage;
 
 pub use config::{GitConfig, GitPath, Host};
+pub use error::GitError;
 
 use changes::ObjectChanges;
 use checkout::Checkout;
 use cluster::{Cluster, gitops};
+use error::Result;
 use host::Repository;
 use jiff::{SignedDuration, Timestamp};
 use ledger::PullRequest;
-use manifest::EditError;
 use model::{ObjectRef, Request, Step};
 use std::collections::BTreeMap;
 use text::shorten::truncate_chars;
@@ -40,7 +42,7 @@ pub struct OpenedPullRequest {
 }
 
 /// Opens the pull request for a request, or returns the existing one.
-/// `link` is the address of the request's page. The error is shown to people.
+/// `link` is the address of the request's page.
 /// The warning names only clusters in `visible` (G13).
 pub async fn open(
     configs: &[GitConfig],
@@ -48,7 +50,7 @@ pub async fn open(
     request: &Request,
     link: &str,
     visible: &[String],
-) -> Result<OpenedPullRequest, String> {
+) -> Result<OpenedPullRequest> {
     let all = changes::of_plan(&request.plan)?;
     let branch = format!("petrel/{}", request.id);
     let mut located = Vec::new();
@@ -60,11 +62,13 @@ pub async fn open(
         located.iter().all(|(_, places)| places.iter().any(|(other, ..)| other == config))
     };
     let mut missing = match located.iter().find(|(_, places)| places.is_empty()) {
-        Some((ObjectChanges { object, .. }, _)) => format!(
+        Some((ObjectChanges { object, .. }, _)) => GitError::Config(format!(
             "Petrel does not know where the manifest of {} {} is. Add a [[git.path]] to petrel.toml",
             object.kind, object.name
-        ),
-        None => "the manifests are in several repositories; make one request for each".into(),
+        )),
+        None => {
+            GitError::Refused("the manifests are in several repositories; make one request for each".into())
+        }
     };
     let candidates: Vec<&GitConfig> = configs.iter().filter(has_all).collect();
     'repositories: for config in candidates {
@@ -86,7 +90,7 @@ pub async fn open(
         }
         let files = checkout.staged();
         if files.is_empty() {
-            return Err(EditError::Unchanged.to_string());
+            return Err(GitError::Unchanged);
         }
         let others = usage::other_clusters(configs, config, &checkout, cluster, &files).await;
         let others: Vec<String> = others.into_iter().filter(|name| visible.contains(name)).collect();
@@ -107,7 +111,7 @@ enum Edited {
     Plain,
     WithKustomize,
     /// No file has a place for them. Contains the reason.
-    Nowhere(String),
+    Nowhere(GitError),
 }
 
 /// Stages the changes of one object, in the first of its places in this repository that can take them.
@@ -116,8 +120,8 @@ async fn edit(
     config: &GitConfig,
     ObjectChanges { object, changes }: &ObjectChanges,
     places: &[Location<'_>],
-) -> Result<Edited, String> {
-    let mut missing = String::new();
+) -> Result<Edited> {
+    let mut missing = GitError::Unchanged;
     for (owner, path, values) in places {
         if *owner != config {
             continue;
@@ -125,13 +129,13 @@ async fn edit(
         let files = checkout.files(path).await?;
         let has_kustomization = files.iter().any(|file| paths::is_kustomization(&file.path));
         let changed = match manifest::edit(files.clone(), object, changes, values) {
-            Err(error @ EditError::NotSet(_)) => {
-                missing = error.to_string();
+            Err(error @ GitError::NotSet(_)) => {
+                missing = error;
                 let Some(files) = overlay::edit(checkout, &files, object, changes).await? else { continue };
                 files
             }
-            Err(EditError::Unchanged) => Vec::new(),
-            edited => edited.map_err(|error| error.to_string())?,
+            Err(GitError::Unchanged) => Vec::new(),
+            edited => edited?,
         };
         checkout.stage(changed);
         return Ok(if has_kustomization { Edited::WithKustomize } else { Edited::Plain });
@@ -168,7 +172,7 @@ fn describe(all: &[ObjectChanges], cluster: &str, link: &str) -> (String, String
 }
 
 /// Fails if the token may not read the repository's pull requests.
-pub async fn check(config: &GitConfig) -> Result<(), String> {
+pub async fn check(config: &GitConfig) -> Result<()> {
     Repository::of(config)?.find("petrel/check").await.map(drop)
 }
 
@@ -176,13 +180,14 @@ pub async fn check(config: &GitConfig) -> Result<(), String> {
 pub async fn refresh_pull_request(
     configs: &[GitConfig],
     pull: &PullRequest,
-) -> Result<(PullRequest, Option<Timestamp>), String> {
+) -> Result<(PullRequest, Option<Timestamp>)> {
     // Match the branch too, because a repository can have a separate `[[git]]` for each branch.
     let config = configs.iter().find(|config| {
         config.repository == pull.repository && pull.base.as_ref().is_none_or(|base| *base == config.branch)
     });
-    let config =
-        config.ok_or_else(|| format!("petrel.toml no longer has a [[git]] for {}", pull.repository))?;
+    let config = config.ok_or_else(|| {
+        GitError::Config(format!("petrel.toml no longer has a [[git]] for {}", pull.repository))
+    })?;
     Repository::of(config)?.read_pull_request(pull.number).await
 }
 
@@ -222,7 +227,7 @@ async fn find<'c>(
     configs: &'c [GitConfig],
     cluster: &Cluster,
     object: &ObjectRef,
-) -> Result<Vec<Location<'c>>, String> {
+) -> Result<Vec<Location<'c>>> {
     let is_its = |path: &GitPath| {
         path.cluster == cluster.name()
             && path.namespace.as_ref().is_none_or(|name| object.namespace.as_ref() == Some(name))

@@ -3,7 +3,8 @@
 
 use super::changes::ManifestChange;
 use super::checkout::Checkout;
-use super::manifest::{self, EditError, ManifestFile, NAMED_LISTS};
+use super::error::{GitError, Result};
+use super::manifest::{self, ManifestFile, NAMED_LISTS};
 use super::paths::{folder_of, is_below, is_kustomization, resolve};
 use super::usage::{references, used_files};
 use cluster::objects::yaml;
@@ -20,7 +21,7 @@ pub async fn edit(
     files: &[ManifestFile],
     object: &ObjectRef,
     changes: &[ManifestChange],
-) -> Result<Option<Vec<ManifestFile>>, String> {
+) -> Result<Option<Vec<ManifestFile>>> {
     let mut overlays = Vec::new();
     for overlay in files {
         let Some(original) = before_overlay(overlay, object) else { continue };
@@ -73,25 +74,26 @@ fn set_in_overlay(
     overlay: &ManifestFile,
     object: &ObjectRef,
     changes: &[ManifestChange],
-) -> Result<Vec<ManifestFile>, String> {
+) -> Result<Vec<ManifestFile>> {
     let edit = |changes: &[ManifestChange]| manifest::edit(files.to_vec(), object, changes, &BTreeMap::new());
     let (mut present, mut missing) = (Vec::new(), Vec::new());
     for change in changes {
         match edit(slice::from_ref(change)) {
-            Err(EditError::NotSet(_)) => missing.push(change),
+            Err(GitError::NotSet(_)) => missing.push(change),
             // The overlay lacks the field to remove, but the base may have it.
-            Err(EditError::Unchanged) if change.new.is_null() => missing.push(change),
+            Err(GitError::Unchanged) if change.new.is_null() => missing.push(change),
             _ => present.push(change.clone()),
         }
     }
     let mut changed = match edit(&present) {
-        Err(EditError::Unchanged) if !missing.is_empty() => Vec::new(),
-        edited => edited.map_err(|error| error.to_string())?,
+        Err(GitError::Unchanged) if !missing.is_empty() => Vec::new(),
+        edited => edited?,
     };
     if missing.is_empty() {
         return Ok(changed);
     }
-    let by_hand = || format!("only a base has this value; add a patch to {} by hand", overlay.path);
+    let by_hand =
+        || GitError::Refused(format!("only a base has this value; add a patch to {} by hand", overlay.path));
     let path_of = |name: &str| resolve(folder_of(&overlay.path), name).unwrap_or_default();
     let mut name = format!("{}-patch.yaml", object.name);
     for number in 2.. {

@@ -2,6 +2,7 @@
 
 use super::checkout::{AT_ONCE, Checkout, MAX_MANIFESTS};
 use super::config::{GitConfig, for_revision};
+use super::error::{GitError, Result};
 use super::manifest::ManifestFile;
 use super::paths::{folder_of, is_kustomization, is_yaml, resolve};
 use cluster::{Cluster, gitops};
@@ -58,13 +59,13 @@ pub async fn other_clusters(
 }
 
 /// Returns the YAML files that a file or folder deploys, including those of its Kustomize bases.
-pub async fn used_files(checkout: &Checkout<'_>, path: &str) -> Result<BTreeSet<String>, String> {
+pub async fn used_files(checkout: &Checkout<'_>, path: &str) -> Result<BTreeSet<String>> {
     let (mut used, mut seen) = (BTreeSet::new(), BTreeSet::new());
     let mut next = Vec::from_iter(resolve("", path));
     while !next.is_empty() {
         next.retain(|path| seen.insert(path.clone()));
         if seen.len() > MAX_MANIFESTS {
-            return Err(format!("{path} refers to too many manifests; edit them by hand"));
+            return Err(GitError::Refused(format!("{path} refers to too many manifests; edit them by hand")));
         }
         let reads: Vec<_> =
             std::mem::take(&mut next).into_iter().map(|path| contents(checkout, path)).collect();
@@ -78,7 +79,7 @@ pub async fn used_files(checkout: &Checkout<'_>, path: &str) -> Result<BTreeSet<
 }
 
 /// Returns the files that a path deploys itself, and the paths to which it refers.
-async fn contents(checkout: &Checkout<'_>, path: String) -> Result<(Vec<String>, Vec<String>), String> {
+async fn contents(checkout: &Checkout<'_>, path: String) -> Result<(Vec<String>, Vec<String>)> {
     if is_yaml(&path) && !is_kustomization(&path) {
         return Ok((vec![path], Vec::new()));
     }

@@ -75,9 +75,11 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
     for git in &config.git {
         match actions::git::check(git).await {
             Ok(()) => report.ok("git", &format!("{} can be read", git.repository)),
-            Err(error) => {
-                report.error("git", &error, "check the token and its rights; see docs/use/GITOPS.md")
-            }
+            Err(error) => report.error(
+                "git",
+                &error.to_string(),
+                "check the token and its rights; see docs/use/GITOPS.md",
+            ),
         }
     }
     if let Some(model) = &config.investigate {

@@ -51,7 +51,9 @@ async fn open_and_store(
 ) -> Result<Reply, LedgerError> {
     let link = app.config.address(&format!("/requests/{}", request.id));
     let opened = match app.clusters.get(&request.plan.target.cluster) {
-        Ok(cluster) => git::open(&app.config.git, &cluster, &request, &link, &visible).await,
+        Ok(cluster) => git::open(&app.config.git, &cluster, &request, &link, &visible)
+            .await
+            .map_err(|error| error.to_string()),
         Err(error) => Err(error.to_string()),
     };
     if let Ok(OpenedPullRequest { pull, .. }) = &opened {

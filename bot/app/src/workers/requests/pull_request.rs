@@ -46,7 +46,7 @@ async fn poll_one(app: &App, merge: &Actor, id: RequestId, known: PullRequest) -
         Ok((pull, _)) if pull.state == PullState::Open => return Ok(()),
         Ok(found) => found,
         Err(error) => {
-            tracing::warn!(error, request.id = %id, "cannot read a pull request; trying again");
+            tracing::warn!(%error, request.id = %id, "cannot read a pull request; trying again");
             return Ok(());
         }
     };
