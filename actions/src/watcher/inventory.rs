@@ -3,6 +3,7 @@
 use super::facts;
 use cluster::memory_of;
 use cluster::objects::{STEP_ANNOTATION, annotation, configuration};
+use cluster::views::Replicas;
 use jiff::Timestamp;
 use ledger::KnownDigest;
 use model::{Keys, SeenConfiguration, SeenObject, SeenObjects};
@@ -26,6 +27,8 @@ pub(super) struct Inventory {
     unlisted: HashMap<String, Digests>,
     /// The annotation [`STEP_ANNOTATION`] of each object that has one.
     steps: HashMap<Uuid, String>,
+    /// The replicas of each workload when it was last seen.
+    replicas: HashMap<Uuid, u32>,
     /// Kinds that were listed completely.
     pub complete: BTreeSet<&'static str>,
     pending: HashMap<Uuid, SeenObject>,
@@ -46,6 +49,7 @@ impl Inventory {
             stored,
             unlisted: HashMap::new(),
             steps: HashMap::new(),
+            replicas: HashMap::new(),
             complete: BTreeSet::new(),
             pending: HashMap::new(),
             pending_bytes: 0,
@@ -74,6 +78,9 @@ impl Inventory {
             Some(stored) => stored.insert(known.uid, digest),
             None => self.stored.entry(kind.into()).or_default().insert(known.uid, digest),
         };
+        let replicas = plain.as_ref().and_then(|plain| Replicas::of(plain).count());
+        let has_new_replicas =
+            replicas.is_some_and(|new| self.replicas.insert(known.uid, new).is_some_and(|old| old != new));
         if unlisted.or(stored) == Some(digest) {
             return;
         }
@@ -91,6 +98,9 @@ impl Inventory {
             if is_new_step && configuration.request.is_none() && self.unlisted.contains_key(kind) {
                 configuration.request = configuration::missed_request(object);
             }
+            if has_new_replicas && let Some(manager) = configuration::scaled_by(object) {
+                (configuration.at, configuration.manager, configuration.request) = (now, manager, None);
+            }
             self.pending_bytes += memory_of(&configuration.doc) * (1 + configuration.other_docs.len());
             configurations.push(configuration);
         }
@@ -102,6 +112,7 @@ impl Inventory {
         self.stored.get_mut(kind).and_then(|digests| digests.remove(&uid));
         self.pending.remove(&uid);
         self.steps.remove(&uid);
+        self.replicas.remove(&uid);
         self.gone.push(uid);
     }
 
@@ -203,6 +214,28 @@ mod tests {
         let configurations = inventory.take().seen.remove(0).configurations;
         let authors: Vec<_> = configurations.iter().map(|one| (one.manager.as_str(), one.request)).collect();
         assert_eq!(authors, [("petrel", Some(request)), ("kubectl", None)]);
+    }
+
+    #[test]
+    fn a_write_to_the_scale_subresource_has_its_own_author() {
+        let mut inventory = Inventory::resume("prod-eu", test_keys(), Vec::new());
+        let helm = json!({"manager": "helm", "time": "2026-12-24T12:00:00Z"});
+        // The API server gives this entry no time.
+        let scale =
+            json!({"manager": "kubectl", "subresource": "scale", "fieldsV1": {"f:spec": {"f:replicas": {}}}});
+        for (replicas, level, managers) in [
+            (2, "info", json!([helm])),
+            (5, "info", json!([scale, helm])),
+            (5, "debug", json!([scale, helm])),
+        ] {
+            let metadata = json!({"name": "a", "uid": Uuid::nil(), "managedFields": managers});
+            let object = json!({"metadata": metadata, "spec": {"replicas": replicas, "level": level}});
+            inventory.see("Deployment", &object, Timestamp::MAX);
+        }
+        let configurations = inventory.take().seen.remove(0).configurations;
+        let authors: Vec<_> = configurations.iter().map(|one| one.manager.as_str()).collect();
+        assert_eq!(authors, ["helm", "kubectl", "helm"]);
+        assert_eq!(configurations[1].at, Timestamp::MAX);
     }
 
     #[test]

@@ -98,7 +98,7 @@ pub fn seen(
 ) -> SeenConfiguration {
     let changes = items(&object["metadata"]["managedFields"]);
     let is_ours = |entry: &Value| entry["manager"] == FIELD_MANAGER;
-    let configured = changes.clone().filter(|entry| configures(entry) && (is_new_step || !is_ours(entry)));
+    let configured = changes.filter(|entry| configures(entry) && (is_new_step || !is_ours(entry)));
     // An entry from the future would count as the author of every later change.
     let configured = configured
         .filter(|entry| is_ours(entry) || time(entry).is_none_or(|at| now.duration_until(at).as_mins() < 1));
@@ -109,16 +109,27 @@ pub fn seen(
     let may_be_step = manager == FIELD_MANAGER || manager == HELM_MANAGER && is_new_step;
     let step = object["metadata"]["annotations"][STEP_ANNOTATION].as_str().filter(|_| may_be_step);
     let request = step.and_then(request_of_key);
-    let mut scaled = changes.filter(|entry| entry["fieldsV1"]["f:spec"]["f:replicas"].is_object());
     let doc = configuration(cluster, object, keys);
     SeenConfiguration {
         other_docs: other_docs(cluster, object, keys, &doc),
         doc,
-        is_scaled: scaled.any(|entry| entry["manager"] == AUTOSCALER),
+        is_scaled: owners_of_replicas(object).any(|entry| entry["manager"] == AUTOSCALER),
         at: last.and_then(time).unwrap_or(now),
         manager,
         request,
     }
+}
+
+/// Returns who has set the replicas through the subresource `scale`, as `kubectl scale` does. Such an
+/// entry has no time, so only a caller that sees new replicas knows that it is the last one.
+pub fn scaled_by(object: &Value) -> Option<String> {
+    let is_scale = |entry: &&Value| entry["subresource"] == "scale" && configures(entry);
+    owners_of_replicas(object).find(is_scale).map(|entry| text(entry, "/manager"))
+}
+
+fn owners_of_replicas(object: &Value) -> impl Iterator<Item = &Value> {
+    items(&object["metadata"]["managedFields"])
+        .filter(|entry| entry["fieldsV1"]["f:spec"]["f:replicas"].is_object())
 }
 
 /// Returns the request in the object's annotation, unless somebody may have written the object
