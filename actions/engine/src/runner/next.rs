@@ -3,10 +3,11 @@
 
 use super::attempt::StepResult;
 use super::records::{History, recorded_result};
+use super::steps::effect::StepOutcome;
 use super::steps::for_each::{item_failed, may_fail};
 use super::steps::question::DECISION_TIMEOUT;
 use super::summary;
-use super::verify::WatchEnd;
+use super::verify::{Interference, WatchEnd};
 use cluster::readiness::{Readiness, Unready};
 use jiff::Timestamp;
 use model::outcome::{Advice, Decided, Ending, Reason, Remark, UndoObstacle, plain};
@@ -206,8 +207,13 @@ impl Run<'_> {
         }
         let (is_unknown, is_denied) =
             (matches!(result, StepResult::Unknown(_)), matches!(result, StepResult::Denied(_)));
+        let record = self.history().record(Phase::Act, index);
         if undoes {
-            return Some(Break(Stop::Undo(Reason::StepFailed { index, why: plain(&why), is_unknown })));
+            let found = record.and_then(StepOutcome::of).and_then(|outcome| outcome.interference);
+            return Some(Break(match found.filter(|_| !plan.is_short_lived()) {
+                Some(found) => self.after_interference(&found),
+                None => Stop::Undo(Reason::StepFailed { index, why: plain(&why), is_unknown }),
+            }));
         }
         let question = match is_denied {
             // A denial is final. Otherwise, the requester could ask until somebody approves.
@@ -215,7 +221,7 @@ impl Run<'_> {
             // Without a change, people can simply make a new request.
             false => self.history().has_changed().then(|| QuestionKind::Failure { why: redact(&why) }),
         };
-        let failed_at = self.history().record(Phase::Act, index).and_then(|record| record.ended_at);
+        let failed_at = record.and_then(|record| record.ended_at);
         if let Some((question, since)) =
             question.zip(failed_at.filter(|at| self.now < *at + DECISION_TIMEOUT))
         {
@@ -249,6 +255,15 @@ impl Run<'_> {
         Stop::end(summary::step_failed(plan, records, index, why, Advice::RequestAgain, is_incomplete))
     }
 
+    /// A lasting change stays if somebody else has halted or overwritten its rollout (G7).
+    fn after_interference(&self, found: &Interference) -> Stop {
+        let why = Reason::Unverified {
+            why: plain("verification stopped"),
+            was_failing: self.plan.blast.was_failing,
+        };
+        Stop::end(summary::interfered(self.seen.request, self.plan, self.records, why, found))
+    }
+
     fn after_verification(&self, verification: &WatchEnd) -> Move {
         let (plan, records) = (self.plan, self.records);
         let is_temporary = plan.is_temporary();
@@ -264,10 +279,7 @@ impl Run<'_> {
                 Stop::Undo(Reason::TimeIsOver)
             }
             WatchEnd::Checked(Readiness::Current) => return Continue(Command::Confirm),
-            WatchEnd::Interfered(found) if !plan.is_short_lived() => {
-                let why = unverified("verification stopped");
-                Stop::end(summary::interfered(self.seen.request, plan, records, why, found))
-            }
+            WatchEnd::Interfered(found) if !plan.is_short_lived() => self.after_interference(found),
             // An undo would start the removed pods again, possibly with empty volumes.
             WatchEnd::Checked(Readiness::InProgress(Unready::SurplusPods(_))) if !is_temporary => {
                 leave(why, UndoObstacle::PodsWouldReturn, Advice::CheckSurplusPods)

@@ -155,7 +155,7 @@ async fn a_new_value_does_not_restart_a_reader_that_is_being_deleted() {
 }
 
 #[tokio::test]
-async fn a_new_value_does_not_succeed_if_somebody_pauses_a_reader_before_its_turn() {
+async fn a_new_value_neither_succeeds_nor_is_undone_if_somebody_pauses_a_reader_before_its_turn() {
     let env = Environment::new("runner_config_set_paused").await;
     let mut map = settings(json!({"LOG_LEVEL": "info"}));
     map["metadata"]["namespace"] = NAMESPACE.into();
@@ -174,9 +174,10 @@ async fn a_new_value_does_not_succeed_if_somebody_pauses_a_reader_before_its_tur
     let pause = Patch::Merge(json!({"spec": {"paused": true}}));
     deployments.patch("b", &PatchParams::default(), &pause).await.expect("paused");
     cordon_all(&env, false).await;
-    let (state, note) = env.end(id).await;
-    assert_ne!(state, RequestState::Succeeded, "{note}");
-    assert!(note.contains("has changed Deployment b: spec.paused"), "{note}");
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(["Deployment b", "spec.paused", "type `undo "].iter().all(|part| note.contains(part)), "{note}");
+    assert_eq!(env.get("ConfigMap", "settings").expect("it")["data"]["LOG_LEVEL"], "debug");
+    assert!(env.view(id).await.steps.iter().all(|step| step.phase != model::Phase::Undo), "{note}");
 }
 
 #[tokio::test]

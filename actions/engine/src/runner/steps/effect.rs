@@ -8,6 +8,7 @@
 //! The plan fixes the names of created objects and the uids of deleted ones.
 //! The runner keeps a created object as long as another copy of its creation can arrive.
 
+use crate::runner::verify::Interference;
 use cluster::footprint::{Footprint, changed_by};
 use cluster::objects::spec::{time_to_live_s, unversioned_spec};
 use cluster::objects::{STEP_ANNOTATION, annotation, controlled_by, revision_number};
@@ -144,6 +145,9 @@ pub(crate) struct StepOutcome {
     /// Set only for drains. A drain succeeds without an eviction if its pods leave by themselves.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evictions: Option<Evictions>,
+    /// The change by somebody else that has ended the check of a rollout.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub interference: Option<Interference>,
     /// True if people denied an approval.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_denied: bool,

@@ -15,7 +15,7 @@ use cluster::readiness::Readiness;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{PolledConditions, RunWait};
 use model::outcome::{Reason, Veto};
-use model::{Condition, ObjectRef, Phase, ProgressLine, RunQuestion, Step, approval_ends};
+use model::{Condition, ObjectRef, Phase, ProgressLine, RunQuestion, Step, StepState, approval_ends};
 use std::time::Duration;
 use text::mask::redact;
 use tokio::time::Instant;
@@ -35,8 +35,12 @@ pub(crate) async fn resume(attempt: &mut Attempt<'_>, index: u32, step: &Step) -
         Step::Wait { conditions, within_s } => match attempt.plan().temporary_until(&attempt.records) {
             Some(until) => (Box::pin(temporary::keep_until(attempt, until)).await?, None),
             None => {
-                let until = since + SignedDuration::from_secs((*within_s).into());
-                (Box::pin(wait(attempt, index, conditions, since, until)).await?, None)
+                let planned_end = since + SignedDuration::from_secs((*within_s).into());
+                let until = end_of_wait(attempt, conditions, since, planned_end).await?;
+                if !conditions.iter().all(|condition| matches!(condition, Condition::Live { .. })) {
+                    return Box::pin(check(attempt, index, conditions, until)).await;
+                }
+                (Box::pin(wait(attempt, index, conditions, since, until, planned_end)).await?, None)
             }
         },
         Step::Approve { groups, show, within_s } => {
@@ -83,28 +87,41 @@ pub(crate) async fn resume(attempt: &mut Attempt<'_>, index: u32, step: &Step) -
     Ok(result)
 }
 
-/// Waits until the conditions hold or fail.
-/// If all conditions are about live objects, this worker waits only a few seconds.
+/// Verifies the earlier steps, and stores the outcome.
+async fn check(
+    attempt: &mut Attempt<'_>,
+    index: u32,
+    conditions: &[Condition],
+    until: Timestamp,
+) -> Result<StepResult> {
+    let end = watch(attempt, conditions, until, OnCancel::Stop).await?;
+    let why = end.to_string();
+    let result = match end {
+        WatchEnd::Checked(Readiness::Current) => StepResult::Done,
+        WatchEnd::Reverted(tool) => StepResult::Failed(Reason::Reverted { tool: tool.into() }.to_string()),
+        WatchEnd::Cancelled(by) => StepResult::Cancelled(by),
+        WatchEnd::Interfered(found) => {
+            let outcome = StepOutcome { interference: Some(found), ..StepOutcome::because(&why) };
+            attempt.finish(Phase::Act, index, StepState::Failed, &outcome).await?;
+            return Ok(StepResult::Failed(why));
+        }
+        end if end.is_unknowable() => StepResult::Unknown(why),
+        _ => StepResult::Failed(why),
+    };
+    attempt.store_result(Phase::Act, index, &result, StepOutcome::default()).await?;
+    Ok(result)
+}
+
+/// Waits until the conditions about live objects hold or fail. This worker waits only a few seconds.
 /// It then returns the run to the queue, and the poller resumes the run later.
 async fn wait(
     attempt: &Attempt<'_>,
     index: u32,
     conditions: &[Condition],
     since: Timestamp,
+    until: Timestamp,
     planned_end: Timestamp,
 ) -> Result<StepResult> {
-    let until = end_of_wait(attempt, conditions, since, planned_end).await?;
-    if !conditions.iter().all(|condition| matches!(condition, Condition::Live { .. })) {
-        return Ok(match watch(attempt, conditions, until, OnCancel::Stop).await? {
-            WatchEnd::Checked(Readiness::Current) => StepResult::Done,
-            WatchEnd::Reverted(tool) => {
-                StepResult::Failed(Reason::Reverted { tool: tool.into() }.to_string())
-            }
-            WatchEnd::Cancelled(by) => StepResult::Cancelled(by),
-            end if end.is_unknowable() => StepResult::Unknown(end.to_string()),
-            end => StepResult::Failed(end.to_string()),
-        });
-    }
     // Use the requester's permissions, so that they do not learn what only Petrel may read.
     let cluster = &match attempt.cluster_as_requester() {
         Ok(cluster) => cluster,

@@ -3,6 +3,7 @@
 use cluster::footprint::Foreign;
 use cluster::readiness::{Readiness, Unready};
 use model::{Actor, ObjectRef};
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use text::mask::redact;
 
@@ -19,7 +20,8 @@ pub enum WatchEnd {
 
 /// A change by somebody else, after which the conditions can hold without proving that this run's
 /// change helped.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Interference {
     pub object: Box<ObjectRef>,
     /// Names the fields and their authors, or what else has happened to the object.
