@@ -24,17 +24,11 @@ const LONGEST_NAME: usize = 63;
 /// Plans the check of a workload that already has the wanted pod template. An earlier run may have
 /// set it, and the next steps must not run while its pods crash.
 async fn wait_for_rollout(context: &PlanContext<'_>) -> Result<Vec<PlannedStep>> {
-    let workload = LiveTarget::read(context).await?;
-    let conditions = workload.rollout_conditions(Vec::new());
-    if conditions.is_empty() {
-        return Ok(Vec::new());
-    }
-    let within_s = workload.rollout_within_s(workload.replicas());
-    Ok(vec![PlannedStep::new(Step::Wait { conditions, within_s })])
+    Ok(Vec::from_iter(LiveTarget::read(context).await?.rollout_check().map(PlannedStep::new)))
 }
 
 /// Whether one of two fields contains the other.
-fn overlap(one: &str, other: &str) -> bool {
+pub(super) fn overlap(one: &str, other: &str) -> bool {
     // Actions find a container by its name in both lists.
     let [one, other] = [one, other].map(|field| field.replace(".initContainers", ".containers"));
     one.split('.').zip(other.split('.')).all(|(one, other)| one == other || one == "*" || other == "*")
@@ -124,7 +118,7 @@ impl Planner<'_> {
             return invalid("the command of exec(…) must be a list of texts");
         };
         if object.kind == "Node" && container.is_none() {
-            host::check(self.scope.context.cluster, &object.name, &command).map_err(PlanError::Invalid)?;
+            host::check(self.scope.context.cluster, &object.name, &command)?;
             let step = Step::OnHost { node: object, command, at_once: 1 };
             return Ok(PlannedStep { diff, ..PlannedStep::new(step) });
         }

@@ -3,6 +3,7 @@
 mod diff;
 
 use crate::catalogue::change::{MAPS, is_plain_parent};
+use crate::catalogue::{PlanError, Result};
 use model::{ObjectRef, PatchKind, Step};
 use serde_json::{Map, Value, json};
 use text::json::{IF_EMPTY, escape};
@@ -256,21 +257,17 @@ fn removals(mut pointer: String, missing: &[PathSegment]) -> Vec<Value> {
 }
 
 /// Converts the field changes of one object to patch steps.
-pub fn steps(object: &ObjectRef, changes: &[FieldChange]) -> Result<Vec<Step>, String> {
+pub fn steps(object: &ObjectRef, changes: &[FieldChange]) -> Result<Vec<Step>> {
     patch_steps(object, &changes.iter().collect::<Vec<_>>(), Direction::Apply)
 }
 
 /// Returns the steps that undo the changes of one object, the last change first.
-pub fn undo_steps(object: &ObjectRef, changes: &[FieldChange]) -> Result<Vec<Step>, String> {
+pub fn undo_steps(object: &ObjectRef, changes: &[FieldChange]) -> Result<Vec<Step>> {
     patch_steps(object, &changes.iter().rev().collect::<Vec<_>>(), Direction::Undo)
 }
 
 /// Returns one step for the object itself, and one for each changed subresource.
-fn patch_steps(
-    object: &ObjectRef,
-    changes: &[&FieldChange],
-    direction: Direction,
-) -> Result<Vec<Step>, String> {
+fn patch_steps(object: &ObjectRef, changes: &[&FieldChange], direction: Direction) -> Result<Vec<Step>> {
     let mut steps = Vec::new();
     for endpoint in [PatchEndpoint::Object, PatchEndpoint::Status, PatchEndpoint::Resize] {
         let mut here: Vec<&FieldChange> =
@@ -301,7 +298,10 @@ fn patch_steps(
         steps.push(match endpoint {
             PatchEndpoint::Object => Step::Patch { object, kind: PatchKind::Merge, body },
             PatchEndpoint::Status if is_in_list => {
-                return Err(format!("{} {}: lists in the status cannot be set", object.kind, object.name));
+                return Err(PlanError::Invalid(format!(
+                    "{} {}: lists in the status cannot be set",
+                    object.kind, object.name
+                )));
             }
             PatchEndpoint::Status => {
                 Step::Subresource { object, name: "status".into(), kind: PatchKind::Merge, body }

@@ -16,7 +16,8 @@ struct RunbookAction {
     definition: &'static Definition,
 }
 
-/// All runbooks that this process has loaded.
+/// All runbooks that this process has loaded. This is no registry: each `Catalogue` has its own list.
+/// Their memory outlives every catalogue, so only the process can keep reloads from repeating it.
 static KNOWN: Mutex<Vec<&'static RunbookAction>> = Mutex::new(Vec::new());
 
 impl Runbook {

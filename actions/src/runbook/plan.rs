@@ -49,7 +49,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         return Err(PlanError::Nothing("the runbook would change nothing".into()));
     }
     if let Some(time) = &runbook.lasts {
-        loss::check_temporary(&planner.impact.blast).map_err(PlanError::Invalid)?;
+        loss::check_temporary(&planner.impact.blast)?;
         let condition = Condition::Live { until: None, fails: None, show: None };
         planned.push(PlannedStep::new(wait_step(condition, planner.seconds(time).await?)));
     }
@@ -58,7 +58,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         (None, true) => UndoWhen::AfterFailure,
         (None, false) => UndoWhen::Asked,
     };
-    let assembled = assemble(planned, &target).map_err(PlanError::Invalid)?;
+    let assembled = assemble(planned, &target)?;
     let blast = &mut planner.impact.blast;
     // The runbook's own warnings come first, because chats shorten long lists.
     blast.approval_reason = planner.warnings.first().cloned().or(blast.approval_reason.take());
@@ -220,6 +220,7 @@ impl Planner<'_> {
     pub async fn plan_statements(&mut self, statements: &[Statement]) -> Result<Vec<PlannedStep>> {
         let mut planned = Vec::new();
         self.add_statements(statements, &mut planned).await?;
+        planned.extend(self.rollout_checks(&planned));
         Ok(planned)
     }
 

@@ -2,6 +2,7 @@
 
 use super::change;
 use super::change::FieldChange;
+use crate::catalogue::Result;
 use crate::catalogue::effect::Diff;
 use crate::words::whole_step;
 use cluster::objects::can_adopt;
@@ -102,7 +103,7 @@ pub fn insert_on_stop(planned: &mut Vec<PlannedStep>, on_stop: PlannedStep) {
     planned.insert(planned.len() - last.map_or(0, |last| last.rest_of_command), on_stop);
 }
 
-pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<PlanParts, String> {
+pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<PlanParts> {
     let undo = undo(&planned)?;
     let (mut diff, mut prior) = (Diff::default(), Map::new());
     let mut items: Vec<Item> = Vec::new();
@@ -151,7 +152,7 @@ fn longest(steps: &[Step]) -> i64 {
 
 /// Returns the undo steps, with the last change first. Each object has one undo step for all its
 /// fields. Changes after a `no_undo` step get a separate undo step.
-fn undo(planned: &[PlannedStep]) -> Result<Vec<Step>, String> {
+fn undo(planned: &[PlannedStep]) -> Result<Vec<Step>> {
     let mut steps = Vec::new();
     let segments: Vec<&[PlannedStep]> = planned.split(|one| matches!(one.step, Step::NoUndo)).collect();
     for (index, segment) in segments.into_iter().rev().enumerate() {

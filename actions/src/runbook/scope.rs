@@ -272,9 +272,9 @@ impl<'a> VariableScope<'a> {
         let fill = |values: template::ValueLookup<'_>| {
             let parts =
                 template.split(connect::metric::CLUSTER_LABELS).map(|part| template::promql(part, values));
-            Ok::<_, String>(parts.collect::<Result<Vec<_>, _>>()?.join(&format!("{{{labels}")))
+            Ok::<_, PlanError>(parts.collect::<Result<Vec<_>>>()?.join(&format!("{{{labels}")))
         };
-        let query = fill(&|name| Some(self.meaning(name)?.value)).map_err(PlanError::Invalid)?;
+        let query = fill(&|name| Some(self.meaning(name)?.value))?;
         match fill(&|name| Some(self.masked_meaning(name)?.value)) {
             Ok(redacted) if redacted == query => Ok(query),
             _ => Err(PlanError::Invalid(format!("\"{template}\" would contain a secret"))),
@@ -284,9 +284,9 @@ impl<'a> VariableScope<'a> {
     /// Fills the variables into a service address. Fails if the address would contain a secret,
     /// or if the service is unknown or not meant for the target's namespace.
     pub async fn address(&mut self, template: &str) -> Result<Formula> {
-        let (service, _) = self.context.cluster.service(template).map_err(PlanError::Invalid)?;
+        let (service, _) = self.context.cluster.service(template)?;
         if let Some(namespace) = &self.context.target.namespace {
-            service.check_namespace(namespace).map_err(PlanError::Invalid)?;
+            service.check_namespace(namespace)?;
         }
         let resolved = self.resolve(&template::address(template)).await?;
         let address = resolved.fold(&|name| self.meaning(name)).map_err(PlanError::Invalid)?;
@@ -303,7 +303,7 @@ impl<'a> VariableScope<'a> {
         }
         // Check the address again, because a parameter can be `..`.
         if let Formula::Value(Value::String(known)) = &address {
-            self.context.cluster.service(known).map_err(PlanError::Invalid)?;
+            self.context.cluster.service(known)?;
         }
         Ok(address)
     }

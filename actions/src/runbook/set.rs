@@ -1,15 +1,16 @@
 //! Plans the `set` steps of a runbook, which change fields of one object.
 
+use super::call::overlap;
 use super::change;
 use super::change::FieldChange;
 use super::plan::{ExpectedObject, Planner};
 use super::planned::{PlannedStep, Undo};
 use super::value::RESERVED_KEY_ERROR;
 use crate::catalogue::effect::{Diff, Effect};
-use crate::catalogue::{PlanError, Result};
+use crate::catalogue::{LiveTarget, PlanError, Result};
 use cluster::footprint::with_missing_maps;
-use cluster::objects::{SideEffect, side_effects};
-use model::{Formula, ObjectRef, PatchKind, Step, Target, has_placeholder};
+use cluster::objects::{SideEffect, WORKLOADS, side_effects};
+use model::{Condition, Formula, ObjectRef, PatchKind, Step, Target, has_placeholder};
 use serde_json::{Value, json};
 
 impl Planner<'_> {
@@ -51,7 +52,7 @@ impl Planner<'_> {
             let is_ours = change.is_ours || self.is_written_by_action(&change.prior().0, &target);
             change.needs_old_value = is_computed_from_field && !is_ours && !self.is_cleanup;
         }
-        let steps = change::steps(&object, &changes).map_err(PlanError::Invalid)?;
+        let steps = change::steps(&object, &changes)?;
         let is_json = matches!(steps[0], Step::Patch { kind: PatchKind::Json, .. });
         let is_unchanged = |one: &&FieldChange| !one.changes_something() || is_json && one.removes_nothing();
         // This would restore a value, but approvers would see no change.
@@ -90,6 +91,49 @@ impl Planner<'_> {
             planned[0].undo = Undo::Fields(object, changes);
         }
         Ok(planned)
+    }
+
+    /// Returns a check of each rollout that the `set` steps of a block start, unless a later step
+    /// checks it. The checks end the block, because new pods can need its later steps.
+    pub fn rollout_checks(&self, block: &[PlannedStep]) -> Vec<PlannedStep> {
+        let mut unchecked: Vec<&ObjectRef> = Vec::new();
+        for one in block.iter().filter(|_| !self.is_cleanup) {
+            unchecked.retain(|&workload| match &one.step {
+                Step::Delete { object, .. } => !object.is_same(workload),
+                Step::Wait { conditions, .. } => !conditions.iter().any(
+                    |condition| matches!(condition, Condition::RolloutComplete { object } if object.is_same(workload)),
+                ),
+                _ => true,
+            });
+            if let Undo::Fields(object, changes) = &one.undo
+                && WORKLOADS.contains(&object.kind.as_str())
+                && changes
+                    .iter()
+                    .any(|change| change.changes_something() && overlap(&change.prior().0, "spec.template"))
+                && !unchecked.contains(&object)
+            {
+                unchecked.push(object);
+            }
+        }
+        unchecked.into_iter().filter_map(|object| self.rollout_check(object)).collect()
+    }
+
+    /// Returns `None` if the runbook leaves the workload paused, or with `OnDelete` updates.
+    fn rollout_check(&self, object: &ObjectRef) -> Option<PlannedStep> {
+        let (expected, cluster) =
+            (self.expected.get(&ObjectRef { uid: None, ..object.clone() })?, self.scope.context.cluster);
+        let target = Target::new(
+            &self.scope.context.target.cluster,
+            object.namespace.as_deref(),
+            &object.kind,
+            &object.name,
+        );
+        if self.is_written_by_action("spec.paused", &target) {
+            return None;
+        }
+        LiveTarget::new(cluster, object.clone(), expected.value.clone(), target)
+            .rollout_check()
+            .map(PlannedStep::new)
     }
 
     /// Evaluates the paths and the values of a `set` step.

@@ -1,6 +1,7 @@
 //! Replaces `$name` in PromQL queries and service addresses by values.
 //! Values are escaped, so they cannot change the surrounding query or address (G12).
 
+use crate::catalogue::{PlanError, Result};
 use model::{Formula, FormulaOperation, no_value};
 use serde_json::Value;
 
@@ -9,7 +10,7 @@ pub type ValueLookup<'a> = &'a dyn Fn(&str) -> Option<Value>;
 /// Fills values into a PromQL query that contains variables such as `$name`.
 /// Escapes values in quotes. After `=~` and `!~`, also escapes them as regular expressions.
 /// Variables outside of quotes must be numbers.
-pub fn promql(template: &str, values: ValueLookup<'_>) -> Result<String, String> {
+pub fn promql(template: &str, values: ValueLookup<'_>) -> Result<String> {
     let mut query = String::with_capacity(template.len() + 32);
     let (mut quote, mut is_pattern) = (None, false);
     let mut rest = template;
@@ -17,13 +18,21 @@ pub fn promql(template: &str, values: ValueLookup<'_>) -> Result<String, String>
         if let Some((name, behind)) = name(rest) {
             let value = value(name, values)?;
             match quote {
-                Some('`') => return Err(format!("${name} cannot stand between backticks; use \"${name}\"")),
+                Some('`') => {
+                    return Err(PlanError::Invalid(format!(
+                        "${name} cannot stand between backticks; use \"${name}\""
+                    )));
+                }
                 Some(quote) => {
                     let value = if is_pattern { escaped_pattern(&text(&value)) } else { text(&value) };
                     escape(&value, quote, &mut query);
                 }
                 None if value.is_number() => query.push_str(&value.to_string()),
-                None => return Err(format!("${name} is not a number, so it needs quotes: \"${name}\"")),
+                None => {
+                    return Err(PlanError::Invalid(format!(
+                        "${name} is not a number, so it needs quotes: \"${name}\""
+                    )));
+                }
             }
             rest = behind;
             continue;
@@ -83,11 +92,13 @@ fn name(text: &str) -> Option<(&str, &str)> {
         .then(|| behind.split_at(end))
 }
 
-fn value(name: &str, values: ValueLookup<'_>) -> Result<Value, String> {
+fn value(name: &str, values: ValueLookup<'_>) -> Result<Value> {
     match values(name) {
-        None => Err(format!("${name} is not defined")),
-        Some(Value::Null) => Err(no_value(name)),
-        Some(Value::Array(_) | Value::Object(_)) => Err(format!("${name} must be a text or a number")),
+        None => Err(PlanError::Invalid(format!("${name} is not defined"))),
+        Some(Value::Null) => Err(PlanError::Invalid(no_value(name))),
+        Some(Value::Array(_) | Value::Object(_)) => {
+            Err(PlanError::Invalid(format!("${name} must be a text or a number")))
+        }
         Some(value) => Ok(value),
     }
 }
@@ -149,12 +160,12 @@ mod tests {
             ),
             ("up # it's $x\n> $x", json!(5), "up # it's $x\n> 5"),
         ] {
-            assert_eq!(promql(template, &with(value)).as_deref(), Ok(filled));
+            assert_eq!(promql(template, &with(value)).unwrap(), filled);
         }
-        let found = promql("up > $x", &with("5 or up")).unwrap_err();
+        let found = promql("up > $x", &with("5 or up")).unwrap_err().to_string();
         assert_eq!(found, "$x is not a number, so it needs quotes: \"$x\"");
-        assert_eq!(promql("up{a='$y'}", &with(1)).unwrap_err(), "$y is not defined");
-        assert_eq!(promql("up{a='$x'}", &with(Value::Null)).unwrap_err(), no_value("x"));
+        assert_eq!(promql("up{a='$y'}", &with(1)).unwrap_err().to_string(), "$y is not defined");
+        assert_eq!(promql("up{a='$x'}", &with(Value::Null)).unwrap_err().to_string(), no_value("x"));
         assert!(promql("up{a=`$x`}", &with("a")).is_err());
     }
 

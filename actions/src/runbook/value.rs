@@ -12,21 +12,21 @@ pub fn require_value(folded: Formula, formula: &Formula) -> Result<Value> {
     if folded == Formula::Value(Value::Null) && folded != *formula {
         return Err(PlanError::Invalid(no_value(formula)));
     }
-    with_placeholders(folded).map_err(PlanError::Invalid)
+    with_placeholders(folded)
 }
 
 /// Converts a formula to the JSON body of a step, with placeholders for live values. Refuses data
 /// with the placeholder key `$`, so that no object in the cluster can inject a formula.
-fn with_placeholders(formula: Formula) -> Result<Value, String> {
+fn with_placeholders(formula: Formula) -> Result<Value> {
     match formula {
         Formula::Value(value) | Formula::Secret(value) if has_placeholder(&value) => {
-            Err(RESERVED_KEY_ERROR.into())
+            Err(PlanError::Invalid(RESERVED_KEY_ERROR.into()))
         }
         Formula::Value(value) => Ok(value),
         Formula::List(items) => items.into_iter().map(with_placeholders).collect(),
         Formula::Object(fields) => {
             let field = |(key, item): (String, Formula)| match key.as_str() {
-                "$" => Err(RESERVED_KEY_ERROR.into()),
+                "$" => Err(PlanError::Invalid(RESERVED_KEY_ERROR.into())),
                 _ => Ok((key, with_placeholders(item)?)),
             };
             fields.into_iter().map(field).collect()

@@ -144,7 +144,7 @@ impl Environment {
                     let done = self.cluster.exec(object, Some(container), command, bounds).await.unwrap();
                     drop(cluster::output_of(done).unwrap())
                 }
-                Step::Unblock { .. } => {}
+                Step::Unblock { .. } | Step::Wait { .. } => {}
                 step => panic!("only the runner can take {step:?}"),
             }
         }

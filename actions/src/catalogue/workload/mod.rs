@@ -280,6 +280,13 @@ impl LiveTarget {
         ]
     }
 
+    /// Returns a step that waits for the rollout, or `None` if the workload holds its rollouts back.
+    pub fn rollout_check(&self) -> Option<model::Step> {
+        let (conditions, within_s) =
+            (self.rollout_conditions(Vec::new()), self.rollout_within_s(self.replicas()));
+        (!conditions.is_empty()).then_some(model::Step::Wait { conditions, within_s })
+    }
+
     /// Returns how many seconds a rollout of this many pods may go without progress.
     pub fn rollout_within_s(&self, pods: u32) -> u32 {
         rollout_limit_s(&self.workload, pods)

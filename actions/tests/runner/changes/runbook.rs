@@ -102,6 +102,27 @@ async fn defaults_of_the_api_server_and_earlier_actions_are_no_changes_by_others
 }
 
 #[tokio::test]
+async fn a_set_whose_new_pods_crash_fails_before_the_next_item() {
+    let crash = set("web.spec.template.spec.containers.app.image", value("crash"));
+    let steps = vec![Statement::Each {
+        name: "web".into(),
+        items: at("it"),
+        at_once: 1,
+        may_fail: 0,
+        steps: vec![crash],
+    }];
+    let runbook = Runbook { many: true, undo_on_failure: true, ..runbook("break-it", "Deployment", steps) };
+    let (env, _file) = environment("runbook_crash", runbook).await;
+    env.deployment("cart", 1).await;
+    env.deployment("checkout", 1).await;
+    let id = env.ask("break-it deploy/cart,checkout").await;
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(env.image("cart"), "shop/app:1");
+    assert!(env.effects().iter().all(|call| call.name != "checkout"));
+}
+
+#[tokio::test]
 async fn an_undo_keeps_a_new_namespace_and_deletes_a_new_workload() {
     let namespace = json!({"metadata": {"name": "new"}});
     let steps = vec![
