@@ -109,7 +109,7 @@ pub async fn run_on_host(
     let body = json!({"command": hide_typed(line), "cluster": cluster.name(), "node": node});
     ledger.audit().record(STARTED, actor.as_str(), None, &body, now).await?;
     let run = async {
-        host::check(cluster, node, &words).map_err(CallError::Failed)?;
+        host::check(cluster, node, &words)?;
         // An alert can name any machine, and SSH may also reach those of other clusters.
         let machine = host::machine(cluster, &ObjectRef::new("v1", "Node", None, node)).await;
         machine.map_err(|error| CallError::NotSent(error.to_string()))?;

@@ -6,9 +6,10 @@
 
 use super::names::{HOOK_ANNOTATION, RESOURCE_POLICY_ANNOTATION};
 use super::release::{ChartInfo, Hook, Release, STEP};
+use super::run::HelmError;
 use super::stored::check_stored;
 use base64::{Engine, prelude::BASE64_STANDARD};
-use cluster::objects::configured;
+use cluster::objects::{annotation, configured};
 use flate2::{Compression, write::GzEncoder};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -89,7 +90,7 @@ pub fn reader(template: &str) -> std::io::Result<Vec<u8>> {
 
 /// Returns the manifests that [`MANIFESTS`] has printed, as JSON. Fails if one is not valid, or if
 /// they exceed [`LARGEST_MANIFESTS`] together.
-pub fn manifests(printed: &[u8]) -> Result<Vec<String>, String> {
+pub fn manifests(printed: &[u8]) -> Result<Vec<String>, HelmError> {
     #[derive(Deserialize)]
     struct Printed {
         texts: Vec<Vec<Value>>,
@@ -97,7 +98,7 @@ pub fn manifests(printed: &[u8]) -> Result<Vec<String>, String> {
     let printed: Printed =
         text::json::read(printed).map_err(|error| format!("helm did not print manifests: {error}"))?;
     let mut bytes_left = LARGEST_MANIFESTS;
-    let manifest = |documents: Vec<Value>| -> Result<String, String> {
+    let manifest = |documents: Vec<Value>| -> Result<String, HelmError> {
         let mut manifest = String::new();
         for document in documents.iter().filter(|document| **document != json!({})) {
             check(document)?;
@@ -111,13 +112,15 @@ pub fn manifests(printed: &[u8]) -> Result<Vec<String>, String> {
 }
 
 /// Fails if `helm` would do something else with a manifest than its diff shows.
-fn check(document: &Value) -> Result<(), String> {
+fn check(document: &Value) -> Result<(), HelmError> {
     let text = |field: &str| document[field].as_str().unwrap_or_default();
     let (items, kind, api_version) = (document["items"].as_array(), text("kind"), text("apiVersion"));
     // Require a kind. `helm` would derive a list item's missing kind from the list, and so create
     // an object that no approver has seen.
     if kind.is_empty() || items.is_none() && api_version.is_empty() {
-        return Err("a manifest of the release is not valid YAML, or has no apiVersion or kind".into());
+        return Err(HelmError::Failed(
+            "a manifest of the release is not valid YAML, or has no apiVersion or kind".into(),
+        ));
     }
     // Refuse spellings such as `Metadata` or `Annotations`. `helm` accepts them when it looks for
     // hooks, but the API server does not.
@@ -128,12 +131,16 @@ fn check(document: &Value) -> Result<(), String> {
             .any(|field| name != field && name.to_uppercase() == field.to_uppercase())
     };
     if let Some(name) = fields.map(|(name, _)| name).find(|name| is_variant(name)) {
-        return Err(format!("a manifest of the release has the field {name}; write it in small letters"));
+        return Err(HelmError::Failed(format!(
+            "a manifest of the release has the field {name}; write it in small letters"
+        )));
     }
     // If `items` is not a list, `helm` would treat the manifest as an empty list, but Petrel would
     // treat it as an object.
     if items.is_none() && document.get("items").is_some() {
-        return Err(format!("a {kind} of the release has a field items that is not a list; remove it"));
+        return Err(HelmError::Failed(format!(
+            "a {kind} of the release has a field items that is not a list; remove it"
+        )));
     }
     if let Some(items) = items {
         return items.iter().try_for_each(check);
@@ -142,30 +149,32 @@ fn check(document: &Value) -> Result<(), String> {
     // merge patches, which execute the directives.
     let is_custom = api_version.contains('.') && !api_version.contains(".k8s.io/");
     match directive(document).filter(|_| !is_custom) {
-        Some(name) => {
-            Err(format!("a manifest of the release contains {name}, whose effect no diff shows; remove it"))
-        }
+        Some(name) => Err(HelmError::Failed(format!(
+            "a manifest of the release contains {name}, whose effect no diff shows; remove it"
+        ))),
         None => Ok(()),
     }
 }
 
 /// Fails if `helm` would treat a document of a normalized release differently than the plan.
-pub fn check_places(release: &Release) -> Result<(), String> {
+pub fn check_places(release: &Release) -> Result<(), HelmError> {
     // A crafted name of a template file can inject a hook into the ordinary manifests, after `helm`
     // has separated the hooks from them.
     if parsed(&release.manifest)
         .any(|document| document["metadata"]["annotations"].get(HOOK_ANNOTATION).is_some())
     {
-        return Err("the chart has a hook among its ordinary manifests; check the names of its files".into());
+        return Err(HelmError::Failed(
+            "the chart has a hook among its ordinary manifests; check the names of its files".into(),
+        ));
     }
     // `helm` reads the events of a hook before Petrel normalizes the manifest. So text after `---`
     // can supply other events than the normalized manifest has.
     let agrees = |hook: &Hook| parsed(&hook.manifest).all(|document| events_of(&document) == hook.events);
     if !release.hooks.iter().all(agrees) {
-        return Err(format!(
+        return Err(HelmError::Failed(format!(
             "the events of a hook differ from its annotation {HOOK_ANNOTATION}; \
              check the chart's templates for text after ---"
-        ));
+        )));
     }
     // Allow only CustomResourceDefinitions in the folder `crds/`, because `helm` does not check who
     // owns the objects there.
@@ -173,19 +182,19 @@ pub fn check_places(release: &Release) -> Result<(), String> {
         document["kind"] == "CustomResourceDefinition" && document["apiVersion"] == "apiextensions.k8s.io/v1"
     };
     if !without_lists(parsed(&release.definitions).collect()).into_iter().all(is_definition) {
-        return Err(
+        return Err(HelmError::Failed(
             "the chart's folder crds may contain only CustomResourceDefinitions; move the rest to templates"
                 .into(),
-        );
+        ));
     }
     Ok(())
 }
 
 /// Returns the events in the annotation of a hook, as `helm` spells them in a release.
 fn events_of(document: &Value) -> Vec<String> {
-    let annotation = document["metadata"]["annotations"][HOOK_ANNOTATION].as_str().unwrap_or_default();
+    let events = annotation(document, HOOK_ANNOTATION).unwrap_or_default();
     // `test-success` is the name that Helm 2 had for `test`.
-    annotation.split(',').map(|event| event.trim().to_lowercase().replace("test-success", "test")).collect()
+    events.split(',').map(|event| event.trim().to_lowercase().replace("test-success", "test")).collect()
 }
 
 /// Returns the documents that `helm uninstall` deletes: all without any resource policy.
@@ -233,21 +242,21 @@ pub fn unambiguous_json(value: &Value, limit: usize) -> Option<String> {
 }
 
 /// Fails if `helm` could not load the result of [`archive`], or store its revision.
-pub fn check_sizes(chart: &Value) -> Result<(), String> {
+pub fn check_sizes(chart: &Value) -> Result<(), HelmError> {
     let is_too_large = |field: &&str| chart[field].as_str().is_some_and(|text| text.len() > LARGEST_FILE);
     if let Some(field) = ["manifests", "definitions"].into_iter().find(is_too_large) {
-        return Err(format!(
+        return Err(HelmError::Failed(format!(
             "the release has more than 5 MB of {field}, which Helm cannot load from one file"
-        ));
+        )));
     }
     // Estimate the size of the revision, which Helm compresses and then encodes in base64.
     let stored = ["manifests", "defaults", "values", "notes"].map(|field| chart[field].to_string()).concat();
     let compressed =
         run_cpu_bound(stored.len(), || gzip(stored.as_bytes())).map_err(|error| error.to_string())?;
     if compressed.len() * 4 / 3 > LARGEST_SECRET {
-        return Err(
+        return Err(HelmError::Failed(
             "the release is too large for the Secret in which Helm stores it (1 MiB); split the chart".into(),
-        );
+        ));
     }
     Ok(())
 }
@@ -393,7 +402,7 @@ mod tests {
     fn a_manifest_cannot_contain_directives_for_patches() {
         let with = |api_version: &str, key: &str| json!({"apiVersion": api_version, "kind": "Any", "spec": {"containers": [{key: "evil/root"}]}});
         for key in ["$deleteFromPrimitiveList/image", "$retainKeys", "$patch", "$setElementOrder/env"] {
-            assert!(check(&with("apps/v1", key)).unwrap_err().contains("no diff shows"), "{key}");
+            assert!(check(&with("apps/v1", key)).unwrap_err().to_string().contains("no diff shows"), "{key}");
             let list = json!({"apiVersion": "example.org/v1", "kind": "List", "items": [with("v1", key)]});
             assert!(check(&list).is_err(), "{key}");
         }
@@ -405,9 +414,19 @@ mod tests {
     fn hooks_and_definitions_are_only_in_their_own_places() {
         let hook = json!({"kind": "List", "metadata": {"annotations": {"helm.sh/hook": "pre-install"}}, "items": []});
         let manifest = format!("---\n{hook:#}\n");
-        assert!(check_places(&Release { manifest, ..Release::default() }).unwrap_err().contains("a hook"));
+        assert!(
+            check_places(&Release { manifest, ..Release::default() })
+                .unwrap_err()
+                .to_string()
+                .contains("a hook")
+        );
         let definitions = format!("---\n{}\n", json!({"apiVersion": "v1", "kind": "Secret"}));
-        assert!(check_places(&Release { definitions, ..Release::default() }).unwrap_err().contains("crds"));
+        assert!(
+            check_places(&Release { definitions, ..Release::default() })
+                .unwrap_err()
+                .to_string()
+                .contains("crds")
+        );
         assert!(
             check(&json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"Annotationſ": {}}})).is_err()
         );
@@ -498,7 +517,7 @@ mod tests {
         let read =
             |count: usize| manifests(json!({"texts": vec![[&document]; count]}).to_string().as_bytes());
         assert!(read(1) == Ok(vec![format!("---\n{document:#}\n")]));
-        assert_eq!(read(2).err(), Some(too_large()));
+        assert_eq!(read(2).err(), Some(too_large().into()));
     }
 
     #[test]

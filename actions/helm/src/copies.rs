@@ -5,7 +5,7 @@ use super::names::{RELEASE_NAME_ANNOTATION, RELEASE_NAMESPACE_ANNOTATION};
 use super::release::{Release, revisions};
 use super::secret_values::SecretValues;
 use super::shown::secret_texts;
-use cluster::objects::{annotation, controller, text};
+use cluster::objects::{annotation, controller, namespace, text};
 use cluster::{Cluster, ClusterError, Result};
 use model::{MIN_COPY_BYTES, ObjectRef};
 use serde_json::{Value, json};
@@ -65,8 +65,7 @@ impl Copies {
 
 /// Returns the namespace and the name of the release that has created an object.
 fn release_of(object: &Value) -> Option<(&str, &str)> {
-    let namespace =
-        annotation(object, RELEASE_NAMESPACE_ANNOTATION).or(object["metadata"]["namespace"].as_str());
+    let namespace = annotation(object, RELEASE_NAMESPACE_ANNOTATION).or(namespace(object));
     // The name becomes a part of a label selector.
     let is_name =
         |name: &&str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
@@ -80,7 +79,7 @@ async fn secret_values(cluster: &Cluster, object: &Value) -> Result<Vec<Value>> 
         let current = owner.as_ref().unwrap_or(object);
         let Some(reference) = controller(current).filter(|_| release_of(current).is_none()) else { break };
         let [version, kind, name] = ["/apiVersion", "/kind", "/name"].map(|field| text(reference, field));
-        let reference = ObjectRef::new(version, kind, object["metadata"]["namespace"].as_str(), name);
+        let reference = ObjectRef::new(version, kind, namespace(object), name);
         owner = Some(unless_refused(own.get(&reference).await)?.unwrap_or_default());
     }
     let Some((namespace, name)) = release_of(owner.as_ref().unwrap_or(object)) else { return Ok(Vec::new()) };

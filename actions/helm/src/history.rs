@@ -3,7 +3,7 @@
 
 use super::names::DEPLOYED;
 use super::release::{Release, Revision, decode, list_secrets, newest_first, secret_name};
-use cluster::objects::text;
+use cluster::objects::{self, label, text};
 use cluster::{Cluster, ClusterError, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use model::ObjectRef;
@@ -110,7 +110,7 @@ fn check_labels(secret: &Value, content: &Release) -> std::result::Result<(), St
         (revision.number, &revision.status) == (content.version, &content.info.status)
             && (&revision.namespace, &revision.release) == (&content.namespace, &content.name)
     };
-    let is_of_helm = secret["metadata"]["labels"]["owner"] == "helm";
+    let is_of_helm = label(secret, "owner") == Some("helm");
     if is_of_helm && revision_with_name(secret).is_some_and(agrees) {
         Ok(())
     } else {
@@ -120,7 +120,7 @@ fn check_labels(secret: &Value, content: &Release) -> std::result::Result<(), St
 
 /// Returns the revision in the labels of a Secret, or `None` if the Secret has another name.
 fn revision_with_name(secret: &Value) -> Option<Revision> {
-    Revision::of(secret).filter(|one| secret["metadata"]["name"] == secret_name(&one.release, one.number))
+    Revision::of(secret).filter(|one| objects::name(secret) == Some(&secret_name(&one.release, one.number)))
 }
 
 fn wrong_labels(secret: &Value) -> String {

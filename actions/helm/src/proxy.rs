@@ -6,7 +6,7 @@ use super::lookup::Lookups;
 use super::release::Release;
 use super::replicas::keeping_replicas;
 use super::snapshots::{LastContent, ReleaseSnapshots, WriteTarget};
-use cluster::objects::STEP_ANNOTATION;
+use cluster::objects::{self, STEP_ANNOTATION};
 use cluster::{Cluster, ClusterError, DataConsent, is_denied_by_webhook, may_be_stored};
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use http::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
@@ -320,7 +320,7 @@ fn with_step_key(object: &[u8], key: &str) -> Option<Vec<u8>> {
 /// Returns `None` unless the response is a list.
 fn without_item(list: &[u8], name: &str) -> Option<Vec<u8>> {
     let mut list: Value = serde_json::from_slice(list).ok()?;
-    list.get_mut("items")?.as_array_mut()?.retain(|item| item["metadata"]["name"] != name);
+    list.get_mut("items")?.as_array_mut()?.retain(|item| objects::name(item) != Some(name));
     Some(list.to_string().into_bytes())
 }
 

@@ -3,7 +3,7 @@
 use super::names::SUPERSEDED;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use cluster::objects::text;
+use cluster::objects::{label, text};
 use cluster::{Cluster, ClusterError, Result, memory_of};
 use flate2::read::GzDecoder;
 use jiff::Timestamp;
@@ -179,7 +179,7 @@ pub async fn newest(cluster: &Cluster, release: &ObjectRef) -> Result<Option<Rev
 impl Revision {
     /// Returns `None` if the Secret lacks the labels of a revision.
     pub(super) fn of(secret: &Value) -> Option<Revision> {
-        let label = |name: &str| secret["metadata"]["labels"][name].as_str();
+        let label = |name: &str| label(secret, name);
         Some(Revision {
             namespace: text(secret, "/metadata/namespace"),
             release: label("name")?.into(),

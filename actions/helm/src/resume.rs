@@ -5,6 +5,7 @@
 
 use super::release::{Hook, MAX_RELEASE_MEMORY, Revision, objects, unpack};
 use cluster::objects::text;
+use cluster::views::Pod;
 use cluster::{Cluster, Result};
 use jiff::Timestamp;
 use model::ObjectRef;
@@ -112,15 +113,17 @@ impl HookRun {
             _ if self.runs_before && has_written_objects => HookState::Succeeded,
             (Some("Succeeded"), _) => HookState::Succeeded,
             (_, None) => HookState::FailedOrUnknown,
-            (_, Some((object, live))) => match (object.kind.as_str(), live["status"]["phase"].as_str()) {
-                ("Job", _) if has_condition(live, "Complete") => HookState::Succeeded,
-                ("Job", _) if has_condition(live, "Failed") => HookState::FailedOrUnknown,
-                ("Pod", Some("Succeeded")) => HookState::Succeeded,
-                ("Pod", Some("Failed")) => HookState::FailedOrUnknown,
-                ("Job" | "Pod", _) => HookState::Running,
-                // `helm` waits only for Jobs and pods.
-                _ => HookState::Succeeded,
-            },
+            (_, Some((object, live))) => {
+                match (object.kind.as_str(), Pod::from(live).status.phase.as_deref()) {
+                    ("Job", _) if has_condition(live, "Complete") => HookState::Succeeded,
+                    ("Job", _) if has_condition(live, "Failed") => HookState::FailedOrUnknown,
+                    ("Pod", Some("Succeeded")) => HookState::Succeeded,
+                    ("Pod", Some("Failed")) => HookState::FailedOrUnknown,
+                    ("Job" | "Pod", _) => HookState::Running,
+                    // `helm` waits only for Jobs and pods.
+                    _ => HookState::Succeeded,
+                }
+            }
         }
     }
 }

@@ -183,7 +183,7 @@ impl ReleaseSnapshots {
         let history =
             format!("/api/v1/namespaces/{namespace}/secrets/sh.helm.release.v1.{}.v", self.release.name);
         let own = format!("{history}{}", self.revision);
-        let path = match body["metadata"]["name"].as_str() {
+        let path = match cluster::objects::name(body) {
             _ if method != Method::POST => path.to_string(),
             Some(name) => format!("{path}/{name}"),
             // Helm sends only revisions as Protobuf, and creates only one.

@@ -45,9 +45,9 @@ pub fn values_for_helm(
     stored: &Value,
     given: &Value,
     set: &BTreeMap<String, String>,
-) -> Result<(Vec<String>, String), String> {
+) -> Result<(Vec<String>, String), HelmError> {
     let file = unambiguous_json(&merged(stored, given), LARGEST_VALUES)
-        .ok_or("the values are too large or too deeply nested")?;
+        .ok_or_else(|| HelmError::Failed("the values are too large or too deeply nested".into()))?;
     // Repeat `--set`, because `helm` reads the numbers in a file as floats, and prints 20270104 as
     // `2.0270104e+07`. A repeated `null` would also remove the chart's default.
     Ok((set_options(set, |value| !is_null(value)), file))

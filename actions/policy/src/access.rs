@@ -93,7 +93,7 @@ impl Policy {
     /// with the same groups and on-call schedules.
     pub fn readers(&self, groups: Option<&BTreeSet<String>>) -> Vec<Principal> {
         let about_person =
-            |rule: &PolicyRule| rule.when.as_ref().is_some_and(|when| when.text.contains("person"));
+            |rule: &PolicyRule| rule.when.as_ref().is_some_and(|when| when.uses.reads("actor.person"));
         let by_name = self.rules.iter().any(|rule| rule.actions.contains(QUERY) && about_person(rule));
         let (mut readers, mut seen) = (Vec::new(), BTreeSet::new());
         for member in self.members.iter().filter(|member| member.human) {
@@ -153,7 +153,7 @@ impl Policy {
         match matched {
             Some(PolicyRule { then: Then::Refuse { message }, name, when, .. }) => {
                 let reason = message.clone().unwrap_or_else(|| format!("The rule \"{name}\" refuses this."));
-                let by_namespace = when.as_ref().is_some_and(|when| when.text.contains("target.namespace"));
+                let by_namespace = when.as_ref().is_some_and(|when| when.uses.reads("target.namespace"));
                 let way_out = match scope {
                     Scope::AllNamespaces if by_namespace => {
                         " Some namespaces may be allowed: name one with -n."

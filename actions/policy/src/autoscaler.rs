@@ -3,9 +3,10 @@
 
 use super::compiled::Policy;
 use super::decide::RuleMatch;
-use super::effects::{is_autoscaler, new_bounds};
+use super::effects::is_autoscaler;
 use super::rule::{NeedsPerson, PolicyRule, policy_action};
 use super::types::{ExplainedDecision, Facts, RequestFacts};
+use cluster::views::{Replicas, Scaler};
 use model::{Ask, Target, action_name};
 use serde_json::json;
 
@@ -28,7 +29,7 @@ fn equivalents(Facts { asked: RequestFacts { ask, .. }, plan }: Facts<'_>) -> Ve
             ..ask.clone()
         };
         all.push(Equivalent { ask: on(&object.kind, &object.name), unlike: on("", "") });
-        for replicas in new_bounds(effect).filter(|_| sets_bounds) {
+        for replicas in Scaler::bounds_in(&effect.new).filter_map(Replicas::count).filter(|_| sets_bounds) {
             let parameters = json!({ "replicas": replicas });
             let scale = Ask { action: action_name::SCALE.into(), parameters, ..ask.clone() };
             all.push(Equivalent { ask: scale, unlike: ask.clone() });

@@ -114,6 +114,15 @@ pub(super) struct ConditionUses {
     pub shipped_rules: BTreeSet<String>,
     /// True if the condition can be true because a person lacks a group.
     pub missing_group: bool,
+    /// The variables that the condition reads, each with its field if it names one: `actor.person`.
+    paths: BTreeSet<String>,
+}
+
+impl ConditionUses {
+    /// Returns true if the condition reads a variable or its field, also as in `actor["person"]`.
+    pub fn reads(&self, path: &str) -> bool {
+        self.paths.contains(path) || path.split_once('.').is_some_and(|(root, _)| self.paths.contains(root))
+    }
 }
 
 type Result<T, E = ConditionError> = std::result::Result<T, E>;
@@ -231,7 +240,7 @@ impl<'a> ConditionChecker<'a> {
     }
 
     /// Checks that a path such as `plan.risk` exists.
-    fn check_path(&self, node: &IdedExpr, names: &[&str]) -> Result<UntypedInputs> {
+    fn check_path(&mut self, node: &IdedExpr, names: &[&str]) -> Result<UntypedInputs> {
         let [root, fields @ ..] = names else { return Ok(UntypedInputs::default()) };
         let Some((_, known)) = VARIABLES.iter().find(|(name, _)| name == root) else {
             let all = VARIABLES.iter().map(|(name, _)| *name).collect::<Vec<_>>();
@@ -252,6 +261,7 @@ impl<'a> ConditionChecker<'a> {
         if self.names.without_plan {
             self.check_available_without_plan(node, root, fields)?;
         }
+        self.uses.paths.insert(names[..names.len().min(2)].join("."));
         Ok(UntypedInputs { params: *root == "params", loop_variable: false })
     }
 

@@ -1,7 +1,7 @@
 //! What conditions learn from the effects of a plan: the variable `effects`, and a pod's workload.
 
 use super::vocabulary::{Boxed, list, number, owned, record, text};
-use cluster::views::{Scaler, WorkloadKind};
+use cluster::views::{Replicas, Scaler, WorkloadKind};
 use model::{EffectVerb, MaskedEffect, MaskedPlan, ObjectRef, Target, action_name};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -11,9 +11,6 @@ pub(super) const EFFECT_FIELDS: [&str; 8] =
     ["verb", "kind", "namespace", "name", "workload", "fields", "replicas", "images"];
 /// The value of `replicas` in an effect that does not set them.
 const NO_REPLICAS: i64 = -1;
-const BOUNDS: [&str; 4] = ["minReplicas", "maxReplicas", "minReplicaCount", "maxReplicaCount"];
-/// KEDA holds the workload of a ScaledObject at this number of replicas.
-const PAUSED_REPLICAS: &str = "autoscaling.keda.sh/paused-replicas";
 
 /// Returns the variable `effects`. The target of the command has all effects of the plan. Any other
 /// object that the policy decides about has its own.
@@ -85,31 +82,16 @@ pub(super) fn is_autoscaler(object: &ObjectRef) -> bool {
     Scaler::KINDS.contains(&object.kind.as_str())
 }
 
-/// Returns the bounds that an effect gives an autoscaler. A minimum of 0 stops no pod that has work.
-pub(super) fn new_bounds(effect: &MaskedEffect) -> impl Iterator<Item = &Value> {
-    BOUNDS.iter().map(|name| &effect.new["spec"][name]).filter(|bound| !bound.is_null() && **bound != 0)
-}
-
 /// Returns `None` if only the run computes the replicas. The stricter outcome then applies.
 fn replicas(effect: &MaskedEffect, object: &ObjectRef) -> Option<i64> {
     let has_replicas =
         WorkloadKind::of(&object.api_version, &object.kind).is_some_and(WorkloadKind::has_replicas);
-    let written = match &effect.new["spec"] {
-        _ if !matches!(effect.verb, EffectVerb::Create | EffectVerb::Change) => &Value::Null,
-        _ if is_autoscaler(object) => {
-            let paused = &effect.new["metadata"]["annotations"][PAUSED_REPLICAS];
-            let highest = new_bounds(effect).max_by_key(|bound| bound.as_i64().unwrap_or(i64::MAX));
-            highest.filter(|_| paused.is_null()).unwrap_or(paused)
-        }
-        _ if !has_replicas => &Value::Null,
-        Value::String(_) => return None,
-        spec => &spec["replicas"],
+    let written = match effect.verb {
+        EffectVerb::Create | EffectVerb::Change if is_autoscaler(object) => Scaler::most_in(&effect.new),
+        EffectVerb::Create | EffectVerb::Change if has_replicas => Replicas::of(&effect.new),
+        _ => Replicas::Unset,
     };
-    match written {
-        Value::Null => Some(NO_REPLICAS),
-        Value::String(count) => count.parse().ok(),
-        count => count.as_i64(),
-    }
+    if written == Replicas::Unset { Some(NO_REPLICAS) } else { written.count().map(i64::from) }
 }
 
 /// Returns the containers that get an image, with that image. An effect has a map where the object
@@ -141,10 +123,16 @@ mod tests {
             ("Deployment", json!({"spec": {"replicas": 0}}), Some(0)),
             ("Deployment", json!({"spec": {"paused": true}}), Some(NO_REPLICAS)),
             ("Deployment", json!({"spec": {"replicas": "now(it).spec.replicas"}}), None),
+            ("Deployment", json!({"spec": "now(it).spec"}), None),
+            ("ScaledObject", json!({"spec": {"minReplicaCount": 2, "maxReplicaCount": "now(it).x"}}), None),
             ("MachineDeployment", json!({"spec": {"replicas": 0}}), Some(NO_REPLICAS)),
             ("HorizontalPodAutoscaler", json!({"spec": {"minReplicas": 6, "maxReplicas": 60}}), Some(60)),
             ("ScaledObject", json!({"spec": {"minReplicaCount": 0}}), Some(NO_REPLICAS)),
-            ("ScaledObject", json!({"metadata": {"annotations": {PAUSED_REPLICAS: "0"}}}), Some(0)),
+            (
+                "ScaledObject",
+                json!({"metadata": {"annotations": {"autoscaling.keda.sh/paused-replicas": "0"}}}),
+                Some(0),
+            ),
         ] {
             let effect = MaskedEffect { new, ..MaskedEffect::default() };
             assert_eq!(replicas(&effect, &ObjectRef::new("", kind, None, "web")), expected, "{effect:?}");

@@ -257,7 +257,7 @@ impl RuleReader<'_> {
             self.warn_of_provider_groups(raw.when.as_ref());
             let (starts, lasts) = match (&raw.from, &raw.lasts) {
                 (Some(from), Some(lasts)) => (Some(self.schedule(from)?), self.duration(lasts)?),
-                (None, None) if when.as_ref().is_some_and(|when| when.text.contains("maintenance")) => {
+                (None, None) if when.as_ref().is_some_and(|when| when.uses.reads("maintenance")) => {
                     (None, TimeDelta::zero())
                 }
                 _ => {

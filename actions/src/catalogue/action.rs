@@ -6,6 +6,7 @@ use crate::runbook::Runbook;
 use cluster::argument::ArgumentError;
 use cluster::objects::KindAndName;
 use cluster::{Cluster, ClusterError, Right};
+use connect::outside::CallError;
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ledger, LedgerError, RequestView};
@@ -213,6 +214,15 @@ impl PlanError {
             PlanError::Unavailable(_) | PlanError::Database(_) => true,
             PlanError::Cluster(error) => error.is_unavailable(),
             _ => false,
+        }
+    }
+}
+
+impl From<CallError> for PlanError {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::Failed(why) => PlanError::Invalid(why),
+            CallError::NotSent(why) | CallError::Lost(why) => PlanError::Unavailable(why),
         }
     }
 }

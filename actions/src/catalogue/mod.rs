@@ -61,7 +61,6 @@ pub use overlap::{has_temporary_change, write_the_same};
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub use pod_impact::warn_of_lost_pods;
 pub use pool::provide_nodes;
-pub use previous_release::without_restart;
 pub use previous_release::{CurrentRelease, current_release};
 pub use registry::Catalogue;
 pub(crate) use room::quota::replacement_warnings;

@@ -15,6 +15,7 @@ use model::{
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use text::json::{IF_EMPTY, any_text, items};
+use text::secret::has_hidden_value;
 
 /// Maximum number of running requests that Petrel compares with a new plan.
 const MAX_RUNNING: u32 = 1_000;
@@ -248,7 +249,7 @@ fn way_back_of_both(earlier: &MaskedPlan, newer: &Plan) -> Option<Value> {
         && their_kind == kind
         && matches!(kind, PatchKind::Merge | PatchKind::Strategic);
     // The stored plan of `earlier` lacks its secrets.
-    let is_complete = !any_text(original, |text| text.contains("(hidden")) && !has_placeholder(original);
+    let is_complete = !any_text(original, has_hidden_value) && !has_placeholder(original);
     (is_one_patch && is_complete && fields(&both) == fields(body)).then_some(both)
 }
 

@@ -5,7 +5,7 @@
 
 use super::prelude::*;
 use cluster::objects::{
-    ItemIndex, PodRevision, RESTARTED_AT, STEP_ANNOTATION, annotation, canonical, is_undo_key, merge_key,
+    ItemIndex, PodRevision, STEP_ANNOTATION, annotation, canonical, is_undo_key, merge_key, without_restart,
 };
 use cluster::views::Workload;
 use cluster::{Cluster, ClusterError, owner};
@@ -154,7 +154,7 @@ fn template_change<'a>(view: &'a RequestView, uid: &'a Value) -> Option<&'a Step
 }
 
 pub(super) fn patches_template(step: &MaskedStep) -> bool {
-    matches!(step.for_display(), Step::Patch { body, .. } if body.pointer("/spec/template").is_some())
+    matches!(step.for_display(), Step::Patch { body, .. } if !cluster::objects::template(body).is_null())
 }
 
 /// Returns the revision number that a request's change gave to the Deployment with this uid.
@@ -348,18 +348,10 @@ fn revert_list(key: &str, now: &Value, tried: &Value, before: &Value) -> Value {
     list.into_iter().map(|(_, item)| item.clone()).collect()
 }
 
-/// Returns a pod template without the annotation that a restart sets.
-pub fn without_restart(template: &Value) -> Value {
-    let mut template = template.clone();
-    let mut annotations = template["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
-    annotations.remove(RESTARTED_AT);
-    template["metadata"]["annotations"] = annotations.into();
-    template
-}
-
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use cluster::objects::RESTARTED_AT;
 
     /// Makes a template from an image and the optional marks `+cpu` and `+restart`.
     pub fn template(text: &str) -> Value {

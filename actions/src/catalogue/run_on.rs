@@ -76,7 +76,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let (mut steps, mut items) = (Vec::new(), Vec::new());
     for (index, node) in (0..).zip(&nodes) {
         let node = Node::from(node).reference();
-        host::check(cluster, &node.name, &command).map_err(PlanError::Invalid)?;
+        host::check(cluster, &node.name, &command)?;
         items.push(Item { name: node.name.clone(), steps: vec![index] });
         steps.push(Step::OnHost { node, command: command.clone(), at_once: nodes.len() as u32 });
     }

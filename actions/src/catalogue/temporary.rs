@@ -46,7 +46,7 @@ pub async fn apply_time_limit(context: PlanContext<'_>, plan: Plan) -> Result<Pl
     let Some(lasts_s) = time_limit_s(context.parameters) else {
         return Ok(plan);
     };
-    super::loss::check_temporary(&plan.blast).map_err(PlanError::Invalid)?;
+    super::loss::check_temporary(&plan.blast)?;
     let takes_over = check_overlap(&context, &plan).await?.map(Box::new);
     let paused = gitops::to_pause(context.cluster, &plan, context.request).await;
     let paused = paused.map_err(|error| match error {

@@ -17,6 +17,7 @@ use model::{
     has_placeholder,
 };
 use text::json::any_text;
+use text::secret::has_hidden_value;
 
 /// Maximum number of later requests that a plan names.
 const MAX_LATER: u32 = 3;
@@ -120,7 +121,11 @@ pub(super) fn check_repeatable(step: &Step) -> Result<(), NoUndo> {
             Err(NoUndo::Irreversible)
         }
         Step::Patch { body, .. } | Step::Create { body, .. } => {
-            if any_text(body, |text| text.contains("(hidden")) { Err(NoUndo::HasSecrets) } else { Ok(()) }
+            if any_text(body, has_hidden_value) {
+                Err(NoUndo::HasSecrets)
+            } else {
+                Ok(())
+            }
         }
         Step::Delete { .. } => Ok(()),
         step => revision_to_restore(step).map(drop).ok_or(NoUndo::Irreversible),

@@ -51,7 +51,7 @@ impl PlannedWorkload {
     pub(super) fn of(view: &Workload, pods: &[Pod]) -> Result<PlannedWorkload> {
         let containers = view.admitted_containers(pods).into_iter();
         Ok(PlannedWorkload {
-            pod: shape::replica(view, pods).map_err(PlanError::Invalid)?,
+            pod: shape::replica(view, pods)?,
             bytes: containers.filter_map(|container| Bound::Request.of(container, "memory").map(units)).sum(),
             slowest_start: pods.iter().filter_map(shape::ready_after).max(),
             declared: shape::replica(view, &[]).ok(),

@@ -1,5 +1,6 @@
 //! Translates a standing plan and its pods into the terms of `forecast::capacity::scaling`.
 
+use crate::catalogue::{PlanError, Result};
 use cluster::views::{Bound, Pod, View, Workload, units};
 use forecast::capacity::Replica;
 use forecast::capacity::scaling::{
@@ -92,7 +93,7 @@ fn served_share(percent: u32, is_cpu_target: bool) -> f64 {
 }
 
 /// Returns the size and the start-up time of a workload's pods.
-pub(super) fn replica(workload: &Workload, pods: &[Pod]) -> Result<Replica, String> {
+pub(super) fn replica(workload: &Workload, pods: &[Pod]) -> Result<Replica> {
     let (mut request, mut limit) = (0.0, Some(0.0));
     for container in workload.admitted_containers(pods) {
         let amount = |bound: Bound| bound.of(container, "cpu").map(units);
@@ -101,13 +102,15 @@ pub(super) fn replica(workload: &Workload, pods: &[Pod]) -> Result<Replica, Stri
             amount(Bound::Request).or_else(|| amount(Bound::Limit)).filter(|cores| *cores > 0.0)
         else {
             let name = &container.name;
-            return Err(format!("container {name} has no CPU request; set one with set-resources"));
+            return Err(PlanError::Invalid(format!(
+                "container {name} has no CPU request; set one with set-resources"
+            )));
         };
         request += requested;
         limit = limit.zip(amount(Bound::Limit)).map(|(sum, limit)| sum + limit);
     }
     if request <= 0.0 {
-        return Err("the workload has no containers".into());
+        return Err(PlanError::Invalid("the workload has no containers".into()));
     }
     let burst = limit.map_or(UNLIMITED, |limit: f64| (limit / request).max(1.0));
     Ok(Replica { request, idle: 0.0, burst, start_up: start_up(pods) })
@@ -143,7 +146,9 @@ mod tests {
             let object = json!({"kind": "Deployment", "spec": {"template": {"spec": {"containers": [
                 {"name": "app", "resources": {"requests": {"cpu": "250m"}, "limits": {"cpu": "1"}}},
                 {"name": "side", "resources": second}]}}}});
-            replica(&Workload::read(&object).unwrap(), &[]).map(|pod| (pod.request, pod.burst))
+            replica(&Workload::read(&object).unwrap(), &[])
+                .map(|pod| (pod.request, pod.burst))
+                .map_err(|error| error.to_string())
         };
         assert_eq!(size(json!({"limits": {"cpu": "250m"}})), Ok((0.5, 2.5)));
         assert_eq!(size(json!({"requests": {"cpu": "250m"}})), Ok((0.5, UNLIMITED)));

@@ -1,8 +1,9 @@
 //! Notices when a workload gets another pod template, or when its pods become ready or unready.
 
-use crate::catalogue::without_restart;
 use cluster::is_huge;
-use cluster::objects::{STEP_ANNOTATION, WORKLOADS, canonical, is_undo_key, revision_number};
+use cluster::objects::{
+    STEP_ANNOTATION, WORKLOADS, canonical, is_undo_key, revision_number, without_restart,
+};
 use cluster::views::{View, Workload, WorkloadKind};
 use jiff::Timestamp;
 use model::{Digest, Keys, SeenRelease};

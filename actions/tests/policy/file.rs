@@ -289,6 +289,13 @@ fn a_misspelt_kind_of_a_manifest_is_refused() {
 }
 
 #[test]
+fn a_word_in_a_text_does_not_make_a_freeze_depend_on_maintenance() {
+    let freeze = |when: &str| format!("[[freeze]]\nname = 'f'\nwhen = '{when}'");
+    policy(&freeze("maintenance"));
+    assert!(refused(&freeze("target.namespace != \"maintenance\"")).contains("a freeze needs both"));
+}
+
+#[test]
 fn a_freeze_that_never_begins_gives_a_warning() {
     for (weekday, warnings) in [("Fri", 1), ("Sat", 0)] {
         let text = format!("freeze = [{{ name = 'n', from = '0 0 0 19 12 {weekday} 2026', lasts = '1h' }}]");

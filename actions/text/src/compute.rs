@@ -21,7 +21,8 @@ const MAX_MASKED: usize = 2 << 20;
 /// Replaces a text that Petrel leaves out because of its size.
 pub const TOO_LARGE: &str = "(too large to show)";
 
-/// The queues that are in use, by owner.
+/// The queues that are in use, by owner. They divide the processors, which the whole process shares.
+/// With a second map, one owner could compute on two of them.
 static QUEUES: Mutex<BTreeMap<String, Weak<Queue>>> = Mutex::new(BTreeMap::new());
 /// The lock for the computations of tasks that have no queue.
 static SHARED_LOCK: Mutex<()> = Mutex::new(());

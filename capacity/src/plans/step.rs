@@ -2,6 +2,7 @@
 
 use actions::catalogue::change::merge_patch;
 use actions::catalogue::marked_patch;
+use cluster::objects::require_version;
 use cluster::views::{PlanMark, Replicas, Scaler, View, WithJson};
 use cluster::{Cluster, ClusterError, WriteMode};
 use ledger::StepPermit;
@@ -15,12 +16,12 @@ pub(super) enum ScalerStep {
 
 impl ScalerStep {
     pub fn to(scaler: &WithJson<Scaler>, setting: &ScalerSetting) -> ScalerStep {
-        let spec = merge_patch(&scaler.json["spec"], &scaler.spec_with(setting));
+        let spec = merge_patch(scaler.spec(), &scaler.spec_with(setting));
         ScalerStep::patch(scaler, json!({"spec": spec}))
     }
 
     fn patch(scaler: &Scaler, mut body: Value) -> ScalerStep {
-        body["metadata"]["resourceVersion"] = json!(scaler.meta().resource_version);
+        require_version(&mut body, scaler.meta().resource_version.as_deref());
         ScalerStep::Patch(scaler.reference(), body)
     }
 
@@ -52,7 +53,7 @@ pub(super) async fn way_back(
                     Some(_) => scaler.spec_with_forecast(&previous, None),
                     None => scaler.spec_with(&previous),
                 };
-                let is_done = spec == scaler.json["spec"] && PlanMark::of(scaler).is_none();
+                let is_done = spec == *scaler.spec() && PlanMark::of(scaler).is_none();
                 (!is_done).then(|| ScalerStep::patch(scaler, marked_patch(scaler, &spec, None)))
             };
             Ok(scaler.and_then(restore).into_iter().collect())

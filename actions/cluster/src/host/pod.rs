@@ -79,7 +79,7 @@ pub async fn run(
     };
     let created = tokio::spawn(create.in_current_span()).await;
     let job = created.map_err(|error| CallError::NotSent(error.to_string()))?.map_err(not_sent)?;
-    let pod = job.pod().await.map_err(CallError::NotSent)?;
+    let pod = job.pod().await?;
     // Only `chroot` runs as root. It drops all privileges before it starts the program.
     let enter = ["chroot".to_string(), format!("--userspec={user}"), FILES.to_string()];
     let command = [&enter[..], command].concat();
@@ -108,14 +108,14 @@ impl Drop for Temporary {
 
 impl Temporary {
     /// Waits until the pod runs, and returns it. The error says why the pod does not run.
-    async fn pod(&self) -> Result<ObjectRef, String> {
+    async fn pod(&self) -> Result<ObjectRef, CallError> {
         let Temporary { cluster, job } = self;
         let (namespace, labels) = (job.namespace.as_deref(), format!("job-name={}", job.name));
         let give_up = Instant::now() + STARTS;
         while Instant::now() < give_up {
             sleep(LOOK_EVERY).await;
             let pods = cluster.list("v1", "Pod", namespace, Some(&labels), None, 1).await;
-            let why = match pods.map_err(|error| error.to_string())?.first() {
+            let why = match pods.map_err(|error| CallError::NotSent(error.to_string()))?.first() {
                 Some(pod) => {
                     let state = &pod["status"]["containerStatuses"][0]["state"];
                     if state["running"].is_object() {
@@ -130,7 +130,9 @@ impl Temporary {
                 }
                 // If there is no pod, the cluster may have refused it.
                 None => {
-                    let warnings = warnings_about(cluster, job).await.map_err(|error| error.to_string())?;
+                    let warnings = warnings_about(cluster, job)
+                        .await
+                        .map_err(|error| CallError::NotSent(error.to_string()))?;
                     // Do not quote the warning: readers of a request can lack `events` (G13).
                     warnings.events.last().map(|warning| {
                         let why = redact(&text(warning, "/message"));
@@ -143,10 +145,10 @@ impl Temporary {
                 }
             };
             if let Some(why) = why {
-                return Err(format!("the command's pod cannot start: {why}"));
+                return Err(CallError::NotSent(format!("the command's pod cannot start: {why}")));
             }
         }
-        Err(format!("the command's pod did not start within {} s", STARTS.as_secs()))
+        Err(CallError::NotSent(format!("the command's pod did not start within {} s", STARTS.as_secs())))
     }
 }
 

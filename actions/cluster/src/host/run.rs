@@ -19,20 +19,20 @@ pub async fn machine(cluster: &Cluster, node: &ObjectRef) -> Result<Value, Clust
 }
 
 /// Fails if the configuration does not allow a command on a node. The error says what is missing.
-pub fn check(cluster: &Cluster, node: &str, command: &[String]) -> Result<(), String> {
+pub fn check(cluster: &Cluster, node: &str, command: &[String]) -> Result<(), CallError> {
     let host = host(cluster, node)?;
     match command.first() {
         Some(program) if host.programs.contains(program) => Ok(()),
-        program => Err(format!(
+        program => Err(CallError::Failed(format!(
             "\"{}\" may not run on {node}; allowed: {}. See `programs` in [[cluster.host]]",
             program.map_or("", String::as_str).escape_debug(),
             host.programs.join(", ")
-        )),
+        ))),
     }
 }
 
 /// Returns the folders on a node in which `rotate-logs` may work.
-pub fn log_folders<'a>(cluster: &'a Cluster, node: &str) -> Result<&'a [String], String> {
+pub fn log_folders<'a>(cluster: &'a Cluster, node: &str) -> Result<&'a [String], CallError> {
     host(cluster, node).map(|host| &host.log_folders[..])
 }
 
@@ -48,11 +48,11 @@ pub async fn run(
     bounds: ExecLimits,
     step: Option<&str>,
 ) -> Result<ExecOutput, CallError> {
-    let host = host(cluster, node).map_err(CallError::Failed)?;
+    let host = host(cluster, node)?;
     // The scripts of `rotate-logs` may run in the allowed log folders without being in `programs`.
     let rotates = rotation::folder_of(command);
     if !rotates.is_some_and(|folder| rotation::is_in(folder, &host.log_folders)) {
-        check(cluster, node, command).map_err(CallError::Failed)?;
+        check(cluster, node, command)?;
     }
     let ran = match host.way().map_err(CallError::Failed)? {
         HostTransport::Ssh(ssh) => ssh::run(&ssh, &host.user, node, command, bounds).await,
@@ -63,19 +63,19 @@ pub async fn run(
 
 /// Stops the command that a crashed worker has started for a step, if the command runs in a pod.
 pub async fn clean_up(cluster: &Cluster, node: &str, step: &str) {
-    let Ok(HostTransport::Pod(pod)) = host(cluster, node).and_then(HostConfig::way) else { return };
+    let Ok(Ok(HostTransport::Pod(pod))) = host(cluster, node).map(HostConfig::way) else { return };
     if let Err(error) = pod::clean_up(cluster, pod, step).await {
         tracing::warn!(%error, node, "cannot delete the Job of a crashed worker; the cluster deletes it later");
     }
 }
 
-fn host<'a>(cluster: &'a Cluster, node: &str) -> Result<&'a HostConfig, String> {
+fn host<'a>(cluster: &'a Cluster, node: &str) -> Result<&'a HostConfig, CallError> {
     let host = cluster.hosts().iter().find(|host| host.fits(node) && is_dns_subdomain(node));
     host.ok_or_else(|| {
-        format!(
+        CallError::Failed(format!(
             "commands cannot run on {}: no [[cluster.host]] of {} in petrel.toml matches this node",
             node.escape_debug(),
             cluster.name()
-        )
+        ))
     })
 }

@@ -23,6 +23,11 @@ pub fn resource_version(object: &Value) -> Option<&str> {
     object["metadata"]["resourceVersion"].as_str()
 }
 
+/// Makes the API server refuse a write if the object no longer has this version.
+pub fn require_version(body: &mut Value, version: Option<&str>) {
+    body["metadata"]["resourceVersion"] = version.into();
+}
+
 /// Returns true if the object has no map of annotations, not even an empty one.
 pub fn lacks_annotations(object: &Value) -> bool {
     !object["metadata"]["annotations"].is_object()

@@ -33,14 +33,18 @@ pub use diff::{
 pub(crate) use events::warnings_about;
 pub use events::{cluster_event, event_time, event_times, events_about};
 pub use metadata::{
-    annotation, controlled_by, has_owner, label, lacks_annotations, name, namespace, resource_version,
+    annotation, controlled_by, has_owner, label, lacks_annotations, name, namespace, require_version,
+    resource_version,
 };
 pub use pods::{
     MAX_PODS, amount, controller, is_live, node_access, pods_of, pods_with, quantity, service_accounts, text,
 };
 pub(crate) use pods::{NOT_ENDED, as_workload};
 pub use revisions::{PodRevision, canonical, revision_number};
-pub use rollout::{fits_fewer_nodes, moves_ordinals, starts_rollout, template, with_template};
+pub use rollout::{
+    containers, fits_fewer_nodes, moves_ordinals, starts_rollout, template, with_patched_container_only,
+    with_template, without_restart,
+};
 pub use selector::{Requirement, Selector};
 pub use side_effects::{SideEffect, side_effects};
 pub use yaml::yaml;

@@ -1,5 +1,6 @@
 //! Compares two states of a workload. Reads JSON, because a runbook can have a formula in any field.
 
+use super::RESTARTED_AT;
 use serde_json::Value;
 use text::json::items;
 
@@ -13,6 +14,30 @@ pub fn with_template(workload: &Value, template: &Value) -> Value {
     let mut workload = workload.clone();
     workload["spec"]["template"] = template.clone();
     workload
+}
+
+/// Returns a pod template without the annotation that a restart sets.
+pub fn without_restart(template: &Value) -> Value {
+    let mut template = template.clone();
+    let mut annotations = template["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
+    annotations.remove(RESTARTED_AT);
+    template["metadata"]["annotations"] = annotations.into();
+    template
+}
+
+/// Returns the containers in the pod template of a workload or of its patch.
+pub fn containers(workload: &Value) -> impl Iterator<Item = &Value> {
+    items(&template(workload)["spec"]["containers"])
+}
+
+/// Returns a copy of a workload with only the first container that a patch names, or `None` if there
+/// is no such container.
+pub fn with_patched_container_only(workload: &Value, patch: &Value) -> Option<Value> {
+    let name = containers(patch).next()?.get("name")?;
+    let patched = containers(workload).find(|one| one["name"] == *name)?;
+    let mut workload = workload.clone();
+    workload["spec"]["template"]["spec"]["containers"] = vec![patched.clone()].into();
+    Some(workload)
 }
 
 /// Returns true if a change of a workload can replace pods. Besides a new template, it can release

@@ -1,6 +1,6 @@
 //! Recognises the fault of a drill, even if a webhook or a person has rewritten it.
 
-use crate::objects::quantity;
+use crate::objects::{containers, quantity};
 use serde_json::Value;
 
 /// The command of the fault `crash-loop`. No image has this program.
@@ -23,8 +23,7 @@ pub(super) fn has_fault(seen: &Value, pointer: &str, fault: &Value) -> bool {
     let Some(field) = pointer.strip_prefix("/spec/template/spec/containers/0") else {
         return seen.pointer(pointer) == Some(fault);
     };
-    text::json::items(&seen["spec"]["template"]["spec"]["containers"])
-        .any(|one| is_fault(one.pointer(field), fault))
+    containers(seen).any(|one| is_fault(one.pointer(field), fault))
 }
 
 #[cfg(test)]

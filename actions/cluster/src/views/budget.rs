@@ -1,7 +1,7 @@
 //! The view of a PodDisruptionBudget.
 
 use super::lenient::typed;
-use super::{ObjectMeta, OfKind, Pod, Unreadable, View};
+use super::{ObjectMeta, OfKind, Pod, Share, Unreadable, View};
 use crate::objects::Selector;
 use serde_json::Value;
 
@@ -10,6 +10,7 @@ pub struct Budget {
     pub metadata: ObjectMeta,
     /// `None` if the budget selects no pods.
     pub selector: Option<Selector>,
+    min_available: Option<Share>,
     /// How many more pods may be evicted now.
     pub allowed: u32,
     /// The number of selected pods.
@@ -26,6 +27,7 @@ impl From<&Value> for Budget {
         Budget {
             metadata: typed(&object["metadata"]),
             selector: Selector::of(&object["spec"]["selector"]),
+            min_available: Share::read(&object["spec"]["minAvailable"]),
             allowed: count("disruptionsAllowed"),
             expected: count("expectedPods"),
             healthy: count("currentHealthy"),
@@ -55,6 +57,16 @@ impl Budget {
         self.expected > 0 && self.desired >= self.expected
     }
 
+    /// Returns the fewest pods with which the budget allows an eviction. Returns 0 if the number of
+    /// pods makes no difference.
+    pub fn least_with_eviction(&self) -> u32 {
+        match self.min_available {
+            Some(Share::Pods(count)) => count.saturating_add(1),
+            Some(Share::Percent(percent @ ..100)) => 100_u32.div_ceil(100 - percent as u32),
+            _ => 0,
+        }
+    }
+
     pub fn selects(&self, pod: &Pod) -> bool {
         pod.namespace() == self.namespace()
             && self.selector.as_ref().is_some_and(|selector| selector.selects(&pod.metadata))
@@ -78,6 +90,21 @@ mod tests {
         ] {
             let budget = json!({"metadata": {"namespace": namespace}, "spec": {"selector": selector}});
             assert_eq!(Budget::from(&budget).selects(&pod), expected, "{budget}");
+        }
+    }
+
+    #[test]
+    fn the_lowest_minimum_leaves_room_for_one_eviction() {
+        for (min_available, least) in [
+            (json!(3), 4),
+            (json!("50%"), 2),
+            (json!("80%"), 5),
+            (json!("70%"), 4),
+            (json!("100%"), 0),
+            (Value::Null, 0),
+        ] {
+            let budget = Budget::from(&json!({"spec": {"minAvailable": min_available}}));
+            assert_eq!(budget.least_with_eviction(), least, "{min_available}");
         }
     }
 }

@@ -1,13 +1,19 @@
 //! The object in which people set the bounds of a workload's replicas: an HPA, or the ScaledObject
 //! from which KEDA writes one.
 
-use super::{Hpa, Listing, ObjectMeta, OfKind, ReplicaOwner, Unreadable, View, WithJson, number, typed};
+use super::{
+    Hpa, Listing, ObjectMeta, OfKind, ReplicaOwner, Replicas, Unreadable, View, WithJson, number, typed,
+};
 use crate::{Cluster, PartialList, Result};
 use model::ObjectRef;
 use serde_json::{Value, json};
 use text::json::items;
 
 pub(super) const KEDA: (&str, &str) = ("keda.sh/v1alpha1", "ScaledObject");
+const HPA_RANGE: [&str; 2] = ["minReplicas", "maxReplicas"];
+const KEDA_RANGE: [&str; 2] = ["minReplicaCount", "maxReplicaCount"];
+/// KEDA holds the workload of a ScaledObject at this number of replicas.
+const PAUSED_REPLICAS: &str = "autoscaling.keda.sh/paused-replicas";
 /// The default of `maxReplicaCount`.
 const KEDA_MAX: u32 = 100;
 /// The fields of KEDA's scalers that hold the value per pod. The first one that a trigger has counts.
@@ -79,7 +85,7 @@ impl View for Scaler {
             },
             idle: number(&spec["idleReplicaCount"]),
             is_paused: annotations["autoscaling.keda.sh/paused"] == "true"
-                || annotations["autoscaling.keda.sh/paused-replicas"].is_string(),
+                || annotations[PAUSED_REPLICAS].is_string(),
             metadata,
         })
     }
@@ -115,14 +121,38 @@ impl Scaler {
         format!("{} {}", if self.is_keda { KEDA.1 } else { "HPA" }, self.name())
     }
 
+    /// Returns the names of the minimum and the maximum in the `spec`.
+    pub fn range_fields(&self) -> [&'static str; 2] {
+        if self.is_keda { KEDA_RANGE } else { HPA_RANGE }
+    }
+
+    /// Returns the bounds among the written fields of an autoscaler. Leaves out a minimum of 0, which
+    /// stops no pod that has work.
+    pub fn bounds_in(written: &Value) -> impl Iterator<Item = Replicas> {
+        let bounds =
+            HPA_RANGE.into_iter().chain(KEDA_RANGE).map(|name| Replicas::read(&written["spec"][name]));
+        bounds.filter(|bound| !matches!(bound, Replicas::Unset | Replicas::Count(0)))
+    }
+
+    /// Returns the most replicas that the written fields of an autoscaler allow.
+    pub fn most_in(written: &Value) -> Replicas {
+        match &written["metadata"]["annotations"][PAUSED_REPLICAS] {
+            Value::Null => {
+                let highest =
+                    Scaler::bounds_in(written).max_by_key(|bound| bound.count().unwrap_or(u32::MAX));
+                highest.unwrap_or(Replicas::Unset)
+            }
+            paused => paused
+                .as_str()
+                .and_then(|count| count.parse().ok())
+                .map_or(Replicas::Computed, Replicas::Count),
+        }
+    }
+
     /// Returns the merge patch for the bounds that differ. A higher minimum also removes KEDA's
     /// `idleReplicaCount`, which would overrule it.
     pub fn range_patch(&self, wanted: ReplicaRange) -> Value {
-        let (min, max) = if self.is_keda {
-            ("minReplicaCount", "maxReplicaCount")
-        } else {
-            ("minReplicas", "maxReplicas")
-        };
+        let [min, max] = self.range_fields();
         let mut spec = json!({});
         if wanted.min != self.range.min {
             spec[min] = wanted.min.into();

@@ -31,8 +31,13 @@ impl PlanMark {
 }
 
 impl WithJson<Scaler> {
+    /// Returns the whole `spec`, for patches and comparisons.
+    pub fn spec(&self) -> &Value {
+        &self.json["spec"]
+    }
+
     pub fn setting(&self) -> ScalerSetting {
-        let spec = &self.json["spec"];
+        let spec = self.spec();
         let percent = |value: &Value| number(value).or_else(|| value.as_str()?.parse().ok());
         let target = self.cpu_target().and_then(|pointer| percent(spec.pointer(&pointer)?));
         let behavior = self.behavior_path().iter().fold(spec, |parent, name| &parent[*name]);
@@ -48,12 +53,8 @@ impl WithJson<Scaler> {
 
     /// Returns the `spec` with this setting. Adds no CPU target, and removes none.
     pub fn spec_with(&self, wanted: &ScalerSetting) -> Value {
-        let (mut spec, now) = (self.json["spec"].clone(), self.setting());
-        let (min, max) = if self.is_keda {
-            ("minReplicaCount", "maxReplicaCount")
-        } else {
-            ("minReplicas", "maxReplicas")
-        };
+        let (mut spec, now) = (self.spec().clone(), self.setting());
+        let [min, max] = self.range_fields();
         for (field, now, wanted) in [(min, now.min, wanted.min), (max, now.max, wanted.max)] {
             if now != wanted {
                 spec[field] = wanted.into();
@@ -85,7 +86,7 @@ impl WithJson<Scaler> {
     }
 
     fn metrics(&self) -> &Value {
-        &self.json["spec"][if self.is_keda { "triggers" } else { "metrics" }]
+        &self.spec()[if self.is_keda { "triggers" } else { "metrics" }]
     }
 
     fn behavior_path(&self) -> &'static [&'static str] {

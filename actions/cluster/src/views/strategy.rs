@@ -54,7 +54,7 @@ pub enum Share {
 }
 
 impl Share {
-    fn read(share: &Value) -> Option<Share> {
+    pub(super) fn read(share: &Value) -> Option<Share> {
         match share.as_str() {
             Some(text) => text.trim_end_matches('%').parse().ok().map(Share::Percent),
             None => super::number(share).map(Share::Pods),

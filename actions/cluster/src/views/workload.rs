@@ -79,7 +79,16 @@ impl Replicas {
     pub const POINTER: &str = "/spec/replicas";
 
     pub fn of(object: &Value) -> Replicas {
-        match &object["spec"]["replicas"] {
+        // In an effect, a text stands for a value that the run computes.
+        if object["spec"].is_string() {
+            Replicas::Computed
+        } else {
+            Replicas::read(&object["spec"]["replicas"])
+        }
+    }
+
+    pub(super) fn read(count: &Value) -> Replicas {
+        match count {
             Value::Null => Replicas::Unset,
             value => number(value).map_or(Replicas::Computed, Replicas::Count),
         }

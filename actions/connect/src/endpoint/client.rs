@@ -67,13 +67,15 @@ impl Endpoint {
 
     /// Fails if a runbook whose target is in this namespace may not call the service. The policy
     /// sees only the target, so any object could otherwise serve as a decoy.
-    pub fn check_namespace(&self, namespace: &str) -> Result<(), String> {
+    pub fn check_namespace(&self, namespace: &str) -> Result<(), CallError> {
         match self.namespaces() {
-            Some(allowed) if !allowed.iter().any(|one| one == "*" || one == namespace) => Err(format!(
-                "the service {} is not for targets in the namespace {namespace}; \
+            Some(allowed) if !allowed.iter().any(|one| one == "*" || one == namespace) => {
+                Err(CallError::Failed(format!(
+                    "the service {} is not for targets in the namespace {namespace}; \
                  see `namespaces` of its [[cluster.endpoint]] in petrel.toml",
-                self.name()
-            )),
+                    self.name()
+                )))
+            }
             _ => Ok(()),
         }
     }

@@ -13,12 +13,11 @@ mod staged;
 
 use super::delete_pod;
 use super::prelude::*;
-use cluster::objects::accept;
+use cluster::objects::{accept, containers};
 use cluster::readiness::{MISSING_COMMAND, MISSING_IMAGE, is_fault};
 use cluster::views::{Bound, core::Container};
 use cluster::{JOBS, NAMESPACES, SERVICES, VIRTUAL_SERVICES, WEBHOOKS};
 use model::Target;
-use text::json::items;
 
 /// The error text for a drill on a StatefulSet or DaemonSet. A StatefulSet stays stuck in a broken
 /// rollout even after its template is restored. A faulty DaemonSet would affect every node.
@@ -219,10 +218,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 /// Returns `None` if the value is missing, or if a container had it before the drill.
 fn stored_fault(before: &Value, after: &Value, container: &str, field: &str) -> Option<Value> {
     let field = format!("/{field}");
-    let mut changed = items(&after["spec"]["template"]["spec"]["containers"]);
-    let value = changed.find(|one| one["name"] == container)?.pointer(&field)?;
-    let mut earlier = items(&before["spec"]["template"]["spec"]["containers"]);
-    earlier.all(|one| !is_fault(one.pointer(&field), value)).then(|| value.clone())
+    let value = containers(after).find(|one| one["name"] == container)?.pointer(&field)?;
+    containers(before).all(|one| !is_fault(one.pointer(&field), value)).then(|| value.clone())
 }
 
 /// Delays requests by two seconds, like `inject-delay`.

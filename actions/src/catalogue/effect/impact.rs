@@ -7,6 +7,7 @@ use crate::catalogue::pod_impact::{displacement, effect_on_rollout, starts_rollo
 use crate::catalogue::prelude::*;
 use crate::catalogue::room::{growth, quota};
 use cluster::Cluster;
+use cluster::objects::spec::has_same_spec;
 use cluster::views::{Listing, Pod, Workload, WorkloadKind};
 use model::Target;
 use std::collections::BTreeMap;
@@ -93,7 +94,7 @@ impl<'a> Impact<'a> {
             _ => {}
         }
         let kind = WorkloadKind::of(&object.api_version, &object.kind);
-        let Some(kind) = kind.filter(|_| before["spec"] != after["spec"]) else { return Ok(no_rollout) };
+        let Some(kind) = kind.filter(|_| !has_same_spec(before, after)) else { return Ok(no_rollout) };
         // A workload is unreadable if a runbook computes its replicas during the run.
         let [old, new] = [before, after].map(|state| Workload::read_as(kind, state).ok());
         let replicas = |workload: &Option<Workload>, is_absent: bool| match is_absent || !kind.has_replicas()

@@ -2,6 +2,7 @@
 
 use super::{Effect, Severity, Warning, label};
 use crate::catalogue::workload::pods;
+use crate::catalogue::{PlanError, Result};
 use cluster::deleted_data;
 use cluster::objects::harm::{IrreversibleChange, Loss, changes_retention, deletes_claims_when_scaled};
 use model::{BlastRadius, ObjectRef, Plan};
@@ -74,11 +75,11 @@ pub fn demand_approval(warning: String, blast: &mut BlastRadius) {
 }
 
 /// Fails if a change or its undo deletes volume claims, or if Kubernetes cannot undo the change.
-pub fn check_temporary(blast: &BlastRadius) -> Result<(), String> {
+pub fn check_temporary(blast: &BlastRadius) -> Result<()> {
     match &blast.data_loss {
-        Some(warning) => Err(format!("this change cannot be temporary: {warning}")),
+        Some(warning) => Err(PlanError::Invalid(format!("this change cannot be temporary: {warning}"))),
         None if blast.is_irreversible => {
-            Err("this change cannot be temporary: Kubernetes cannot undo it".into())
+            Err(PlanError::Invalid("this change cannot be temporary: Kubernetes cannot undo it".into()))
         }
         None => Ok(()),
     }
@@ -141,7 +142,7 @@ mod tests {
             (Value::Null, set(3, 0, deleted), "after an undo", false),
         ] {
             let blast = blast("StatefulSet", &before, &after);
-            assert!(check_temporary(&blast).unwrap_err().contains(warning), "{blast:?}");
+            assert!(check_temporary(&blast).unwrap_err().to_string().contains(warning), "{blast:?}");
             assert_eq!(blast.approval_reason.is_some(), needs_person, "{blast:?}");
         }
         assert_eq!(blast("StatefulSet", &set(3, 0, deleted), &set(1, 0, deleted)), BlastRadius::default());

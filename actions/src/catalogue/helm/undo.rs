@@ -208,11 +208,7 @@ pub fn is_refusal(error: &ClusterError) -> bool {
         | ClusterError::Terminating { .. }
         | ClusterError::Conflict { .. }
         | ClusterError::NotFound { .. } => true,
-        // Server-side apply answers with status 500 if a manifest does not match its schema.
-        ClusterError::Other { status: Some(500), message, .. } => {
-            message.contains("failed to create typed patch object")
-        }
-        ClusterError::Other { status: Some(status @ 400..=499), .. } => !matches!(*status, 408 | 429 | 499),
+        ClusterError::Other { status: Some(400..), .. } => !error.is_unavailable(),
         _ => false,
     }
 }

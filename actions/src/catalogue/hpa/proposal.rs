@@ -69,14 +69,13 @@ impl ProposalSubject {
             None => None,
         };
         let listing = Listing::of(subject.reference.namespace.as_deref());
-        let budgets =
-            subject.cluster.readable_views::<WithJson<Budget>>("disruption budgets", listing).await?;
+        let budgets = subject.cluster.readable_views::<Budget>("disruption budgets", listing).await?;
         let own = budgets.items.iter().filter(|budget| pods.iter().any(|pod| budget.selects(pod)));
-        let least = own.map(|budget| least_with_eviction(&budget.json["spec"]["minAvailable"])).max();
+        let least = own.map(Budget::least_with_eviction).max();
         let mut is_synced = false;
         if let Some(scaler) = &scaler {
             // Every manifest has a maximum.
-            let max = if is_keda { "maxReplicaCount" } else { "maxReplicas" };
+            let [_, max] = scaler.range_fields();
             let probe =
                 reverts(context, scaler.reference(), json!({max: scaler.range.max.saturating_add(1)})).await;
             is_synced = probe.reverted_in_s.is_some();
@@ -283,17 +282,6 @@ async fn reverts(context: &PlanContext<'_>, object: ObjectRef, spec: Value) -> B
     plan.blast
 }
 
-/// Returns the fewest pods with which a budget with this `minAvailable` allows an eviction. Returns
-/// 0 if the number of pods makes no difference.
-fn least_with_eviction(min_available: &Value) -> u32 {
-    let percent = min_available.as_str().and_then(|text| text.strip_suffix('%')?.parse::<u32>().ok());
-    match (min_available.as_u64(), percent) {
-        (Some(count), _) => u32::try_from(count).map_or(0, |count| count.saturating_add(1)),
-        (None, Some(percent @ ..100)) => 100_u32.div_ceil(100 - percent),
-        _ => 0,
-    }
-}
-
 /// Returns the HPA metric that reads Petrel's forecast of the workload's load.
 fn by_forecast(name: &str, terms: &StandingTerms, load_per_pod: f64) -> Value {
     let load = terms.load.as_ref().map_or("cpu", |load| load.name.as_str());
@@ -338,25 +326,6 @@ async fn has_metrics_api(subject: &LiveTarget, notes: &mut Vec<String>) -> Resul
             let metrics = metrics?;
             notes.extend(metrics.unknown.map(cannot_verify));
             Ok(!metrics.items.is_empty())
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_lowest_minimum_leaves_room_for_one_eviction() {
-        for (min_available, least) in [
-            (json!(3), 4),
-            (json!("50%"), 2),
-            (json!("80%"), 5),
-            (json!("70%"), 4),
-            (json!("100%"), 0),
-            (Value::Null, 0),
-        ] {
-            assert_eq!(least_with_eviction(&min_available), least, "{min_available}");
         }
     }
 }

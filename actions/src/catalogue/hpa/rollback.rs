@@ -55,7 +55,7 @@ async fn with_replicas(context: PlanContext<'_>, subject: &LiveTarget, replicas:
 /// Deletes the autoscaler first, so that it cannot overrule the replicas.
 fn without_scaler(mut plan: Plan, scaler: &WithJson<Scaler>) -> Plan {
     let object = scaler.reference();
-    let key_fields = json!({"kind": object.kind, "name": object.name, "spec": scaler.json["spec"]});
+    let key_fields = json!({"kind": object.kind, "name": object.name, "spec": scaler.spec()});
     plan.steps.insert(0, Step::Delete { object: object.clone(), grace_period_seconds: None });
     plan.verify.conditions.insert(0, Condition::Gone { object: object.clone() });
     Diff::of_deletion(&object, &key_fields).added_to(plan)

@@ -59,7 +59,7 @@ pub fn marked_patch(scaler: &WithJson<Scaler>, spec: &Value, mark: Option<PlanMa
     if let Some(mark) = mark {
         annotations[PlanMark::ANNOTATION] = mark.text().into();
     }
-    json!({"metadata": {"annotations": annotations}, "spec": merge_patch(&scaler.json["spec"], spec)})
+    json!({"metadata": {"annotations": annotations}, "spec": merge_patch(scaler.spec(), spec)})
 }
 
 /// Returns a text such as `2 to 20 pods at 70 % CPU`.

@@ -2,6 +2,7 @@
 //! The warnings are notes, which the digest of a plan ignores. So usage can change after approval.
 
 use super::limit_range::{self, container_bounds, containers};
+use cluster::objects::spec::has_same_spec;
 use cluster::views::core::{LimitRange, LimitRangeItem, PodSpec, ResourceQuota};
 use cluster::views::{Bound, Listing, OfKind, Pod, View, Workload, WorkloadKind};
 use cluster::views::{amount_of, limits, millis, requests};
@@ -79,7 +80,7 @@ fn added_pods(object: &ObjectRef, before: &Value, after: &Value) -> Option<(PodS
     let added = match new.kind {
         WorkloadKind::DaemonSet => old.is_none().into(),
         WorkloadKind::Job => new.replicas().saturating_sub(old.map_or(0, |old| old.replicas())),
-        WorkloadKind::CronJob if before["spec"] != after["spec"] => new.replicas(),
+        WorkloadKind::CronJob if !has_same_spec(before, after) => new.replicas(),
         _ => 0,
     };
     (added > 0).then_some((new.pod_spec, added))

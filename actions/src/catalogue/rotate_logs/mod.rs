@@ -94,7 +94,7 @@ impl Action for RotateLogs {
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let RotateLogsParameters { files, keep, container } = read_parameters(context.parameters)?;
     let glob = Glob::parse(&files).map_err(PlanError::Invalid)?;
-    allowed(&glob.folder, &context).map_err(PlanError::Invalid)?;
+    allowed(&glob.folder, &context)?;
     let subject = LiveTarget::read(&context).await?;
     let places = places(&subject, container.as_deref()).await?;
     let has_ready_place = places.iter().any(|place| place.is_ready);
@@ -257,7 +257,7 @@ async fn places(subject: &LiveTarget, wanted: Option<&str>) -> Result<Vec<LogLoc
     };
     let mut places = Vec::new();
     for pod in pods.iter().filter(|pod| !pod.is_terminating()) {
-        let container = container(pod, wanted).map_err(PlanError::Invalid)?;
+        let container = container(pod, wanted)?;
         if pod.containers().any(|one| one.name() == container && one.is_running()) {
             let is_ready = pod.is_ready();
             places.push(LogLocation { object: pod.reference(), container: Some(container), is_ready });
@@ -275,20 +275,25 @@ async fn places(subject: &LiveTarget, wanted: Option<&str>) -> Result<Vec<LogLoc
 }
 
 /// Returns the container `wanted`, or the pod's default container, or its only container.
-fn container(pod: &Pod, wanted: Option<&str>) -> Result<String, String> {
+fn container(pod: &Pod, wanted: Option<&str>) -> Result<String> {
     let names: Vec<&str> = pod.spec.containers.iter().map(|container| container.name.as_str()).collect();
     let usual = pod.annotation("kubectl.kubernetes.io/default-container");
     let pod = pod.name();
     match (wanted.or(usual), &names[..]) {
         (Some(name), _) if names.contains(&name) => Ok(name.to_string()),
-        (Some(name), _) => Err(format!("pod {pod} has no container {name}; it has {}", names.join(", "))),
+        (Some(name), _) => {
+            Err(PlanError::Invalid(format!("pod {pod} has no container {name}; it has {}", names.join(", "))))
+        }
         (None, [only]) => Ok((*only).to_string()),
-        (None, _) => Err(format!("say which container of pod {pod} with --container: {}", names.join(", "))),
+        (None, _) => Err(PlanError::Invalid(format!(
+            "say which container of pod {pod} with --container: {}",
+            names.join(", ")
+        ))),
     }
 }
 
 /// Fails if the configuration does not allow log rotation in this folder.
-fn allowed(folder: &str, context: &PlanContext<'_>) -> Result<(), String> {
+fn allowed(folder: &str, context: &PlanContext<'_>) -> Result<()> {
     let (cluster, target) = (context.cluster, context.target);
     let (folders, at, table) = match by_word(&target.kind) {
         Some(kind) if kind.kind == "Node" => {
@@ -300,10 +305,10 @@ fn allowed(folder: &str, context: &PlanContext<'_>) -> Result<(), String> {
         return Ok(());
     }
     let known = if folders.is_empty() { "none".to_string() } else { folders.join(", ") };
-    Err(format!(
+    Err(PlanError::Invalid(format!(
         "{folder} is outside the allowed log folders {at} ({known}); if it contains only logs, add it to \
          log_folders of that {table} in petrel.toml"
-    ))
+    )))
 }
 
 /// The files to change in one place.

@@ -7,11 +7,11 @@ use crate::catalogue::overlap::running_on_target;
 use crate::catalogue::prelude::*;
 use crate::catalogue::previous_release::{
     OwnChanges, RollbackTarget, is_uncertain, own_changes, patches_template, previous_release,
-    previous_release_where, without_restart,
+    previous_release_where,
 };
 use crate::policy::Access;
 use crate::watcher::release_digest;
-use cluster::objects::{PodRevision, canonical};
+use cluster::objects::{PodRevision, canonical, without_restart};
 use cluster::views::{Workload, WorkloadKind, core::PodTemplateSpec, typed};
 use jiff::Timestamp;
 use ledger::IncidentFilter;

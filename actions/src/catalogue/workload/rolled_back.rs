@@ -4,8 +4,7 @@
 //! restart, a temporary change or a later setting. So this module compares single fields.
 
 use crate::catalogue::drill::adds_fault;
-use crate::catalogue::previous_release::without_restart;
-use cluster::objects::{PodRevision, merge_key};
+use cluster::objects::{PodRevision, merge_key, without_restart};
 use serde_json::Value;
 use std::collections::BTreeMap;
 

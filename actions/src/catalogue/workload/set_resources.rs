@@ -137,7 +137,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     let change =
         json!({"spec": {"template": {"spec": {list: [{"name": container, "resources": resources}]}}}});
-    check_limits(now, &wanted).map_err(PlanError::Invalid)?;
+    check_limits(now, &wanted)?;
     let mut draft = Draft::rollout(&subject, PatchKind::Strategic, change).await?;
     let (new, running) = (Workload::of(subject.workload.kind, &draft.after), subject.pods().await?);
     let risk = Box::pin(resized::warn(&subject, &new, &container, &running, &mut draft.blast)).await?;
@@ -176,7 +176,7 @@ fn only_container(subject: &LiveTarget) -> Result<String> {
 }
 
 /// Fails if a request is above its limit, with a clearer message than the API server's.
-fn check_limits(now: &Container, wanted: &SetResourcesParameters) -> Result<(), String> {
+fn check_limits(now: &Container, wanted: &SetResourcesParameters) -> Result<()> {
     let container = &now.name;
     let amount = |bound: Bound, resource: &str| -> Option<(String, Quantity)> {
         let text = wanted.of(bound).get(resource).or_else(|| Some(&bound.of(now, resource)?.0))?;
@@ -187,9 +187,9 @@ fn check_limits(now: &Container, wanted: &SetResourcesParameters) -> Result<(), 
             (amount(Bound::Request, resource), amount(Bound::Limit, resource))
             && promised > most
         {
-            return Err(format!(
+            return Err(PlanError::Invalid(format!(
                 "container {container} would request more {resource} ({request}) than its limit allows ({limit}); set both"
-            ));
+            )));
         }
     }
     Ok(())
@@ -214,7 +214,7 @@ mod tests {
     fn a_request_above_the_existing_limit_is_refused() {
         let now = cluster::views::typed(&json!({"resources": {"limits": {"memory": "256Mi"}}}));
         let wanted = |text: &str| read_parameters(&json!({"requests": {"memory": text}})).unwrap();
-        assert!(check_limits(&now, &wanted("512Mi")).unwrap_err().contains("set both"));
-        assert_eq!(check_limits(&now, &wanted("0.25Gi")), Ok(()));
+        assert!(check_limits(&now, &wanted("512Mi")).unwrap_err().to_string().contains("set both"));
+        check_limits(&now, &wanted("0.25Gi")).unwrap();
     }
 }

@@ -12,6 +12,7 @@ const SMALL_LIST: usize = 8 << 20;
 /// The budget in bytes if the container has no memory limit, or a very large one.
 const MAX_BUDGET: u64 = 2 << 30;
 
+/// One budget for the whole process, because all its clusters share the container's memory limit.
 static BUDGET: LazyLock<ListBudget> = LazyLock::new(|| ListBudget {
     limit: (container_limit() / 3).min(MAX_BUDGET) as usize,
     used: AtomicUsize::new(0),

@@ -13,19 +13,22 @@ use text::mask::Secrets;
 
 impl Cluster {
     /// Splits `elasticsearch/_cluster/health` into the service and the path.
-    pub fn service<'p>(&self, address: &'p str) -> Result<(&Endpoint, &'p str), String> {
+    pub fn service<'p>(&self, address: &'p str) -> Result<(&Endpoint, &'p str), CallError> {
         let (name, path) = address.split_at(address.find(['/', '?']).unwrap_or(address.len()));
         let mut segments = path.split('?').next().unwrap_or_default().split('/');
         if segments.any(|segment| matches!(segment, "." | "..")) {
-            return Err(format!("'{}' must not have '.' or '..' as a path segment", address.escape_debug()));
+            return Err(CallError::Failed(format!(
+                "'{}' must not have '.' or '..' as a path segment",
+                address.escape_debug()
+            )));
         }
         let found = self.endpoints().iter().find(|endpoint| endpoint.name() == name);
         found.map(|endpoint| (endpoint, path)).ok_or_else(|| {
-            format!(
+            CallError::Failed(format!(
                 "cluster {} has no service {}; add a [[cluster.endpoint]] with this name to petrel.toml",
                 self.name(),
                 name.escape_debug()
-            )
+            ))
         })
     }
 
@@ -37,7 +40,7 @@ impl Cluster {
         body: &Value,
         in_body: &Secrets,
     ) -> Result<EndpointResponse, CallError> {
-        let (service, path) = self.service(address).map_err(CallError::Failed)?;
+        let (service, path) = self.service(address)?;
         let secret = match service.secret() {
             Some(key) => Some(self.secret(key).await.map_err(|error| error.of(service.name()))?),
             None => None,

@@ -1,9 +1,9 @@
 //! Checks whether a rollback without `--to` may get a new plan after its target has changed.
 //! If another rollback has run first, going back once more would restore the broken release.
 
-use actions::catalogue::{PlanContext, PlanError, has_temporary_change, without_restart};
+use actions::catalogue::{PlanContext, PlanError, has_temporary_change};
 use cluster::footprint::changed_by;
-use cluster::objects::RESTARTED_AT;
+use cluster::objects::{RESTARTED_AT, template, without_restart};
 use model::{Plan, Step, Target};
 use serde_json::Value;
 
@@ -41,7 +41,7 @@ pub(crate) fn are_same_rollback<S: AsRef<Step>>(one: &Plan<S>, other: &Plan<S>) 
     let comparable = |step: &Step| {
         let mut step = step.clone();
         if let Step::Patch { body, .. } = &mut step {
-            *body = template_without_restart(body);
+            *body = without_restart(template(body));
         }
         step
     };
@@ -55,9 +55,4 @@ pub(crate) fn are_same_rollback<S: AsRef<Step>>(one: &Plan<S>, other: &Plan<S>) 
 fn is_restored(approved: &Plan, seen: Option<&Value>) -> bool {
     let (Some(step @ Step::Patch { .. }), Some(seen)) = (approved.steps.first(), seen) else { return false };
     changed_by(step, seen).iter().all(|path| !path.is_in("/spec/template") || path.has_name(RESTARTED_AT))
-}
-
-/// Returns the pod template of a workload or of its patch, without the time of the last restart.
-fn template_without_restart(workload: &Value) -> Value {
-    without_restart(&workload["spec"]["template"])
 }

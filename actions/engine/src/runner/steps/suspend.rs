@@ -6,6 +6,7 @@ use crate::runner::attempt::{Attempt, StepResult};
 use crate::runner::checks::permit::{self, Permit, Sending};
 use crate::runner::queue::lease::Result;
 use crate::runner::retry::{Retry, Setback};
+use cluster::objects::{require_version, resource_version};
 use cluster::{Cluster, ClusterError, WriteMode, gitops};
 use jiff::Timestamp;
 use model::{ObjectRef, PatchKind, Phase};
@@ -52,7 +53,7 @@ pub(crate) async fn suspend(
                     Ok(None) => return Ok(StepResult::Done),
                     Err(why) => return Ok(StepResult::Failed(why)),
                 };
-                body["metadata"]["resourceVersion"] = seen["metadata"]["resourceVersion"].clone();
+                require_version(&mut body, resource_version(&seen));
                 let Err(error) = send(&permit, attempt, phase, &home, owner, &body).await else {
                     return Ok(StepResult::Done);
                 };
