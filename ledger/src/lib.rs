@@ -46,6 +46,7 @@ pub use chat::picture::StoredPicture;
 pub use chat::room::RoomMessage;
 pub use convert::{Conversion, Converter, PREPARED_FOR};
 pub use database::address::ServerTrust;
+pub use database::agenda::Queue;
 pub(crate) use database::error::sql;
 pub use database::error::{LedgerError, QUIET_POOL, Result, disk_full_errors};
 pub use database::listen::WakeListener;

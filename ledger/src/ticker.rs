@@ -1,7 +1,8 @@
-//! The loop of background workers. They look for work when something wakes them, and also
-//! regularly, because wake-ups can be lost.
+//! The loop of background workers. They look for work when something wakes them, and when the
+//! agenda says that their queue has work, because wake-ups can be lost.
 
-use crate::Wake;
+use crate::database::agenda::{self, Agenda};
+use crate::{Ledger, Queue, Wake};
 use futures::FutureExt;
 use std::any::type_name_of_val;
 use std::panic::AssertUnwindSafe;
@@ -12,6 +13,10 @@ use tokio_util::sync::CancellationToken;
 
 /// Pause before a worker that panicked starts again.
 const AGAIN: Duration = Duration::from_secs(1);
+/// How often a worker polls although the agenda shows no work for it.
+const SAFETY_POLL: Duration = Duration::from_mins(5);
+/// Workers poll on their own if no agenda has arrived for this long.
+const AGENDA_LASTS: Duration = agenda::READ_EVERY.saturating_mul(3);
 
 /// Runs a background worker. If it panics, starts it again after a pause. Otherwise its work would
 /// stop until the process ends.
@@ -29,6 +34,7 @@ pub async fn supervise<S: Clone, F: Future<Output = ()>>(state: S, work: impl Fn
 ///
 /// ```ignore
 /// let mut ticker = Ticker::new(POLL, &stop)
+///     .only_when_due(&ledger, Queue::Cards)
 ///     .woken_by(ledger.subscribe(), |wake| *wake == Wake::Card, GATHER);
 /// while ticker.next().await {
 ///     let done = do_one_batch().await;
@@ -47,6 +53,11 @@ pub struct Ticker {
     gather: Duration,
     wakes: Option<Receiver<Wake>>,
     wanted: fn(&Wake) -> bool,
+    agenda: Option<(Receiver<Agenda>, Queue)>,
+    /// The earliest time of the next poll.
+    polls_at: Instant,
+    /// Until when the last agenda shows that polls are needless.
+    agenda_lasts_until: Instant,
 }
 
 impl Ticker {
@@ -60,7 +71,16 @@ impl Ticker {
             gather: Duration::ZERO,
             wakes: None,
             wanted: |_| false,
+            agenda: None,
+            polls_at: now,
+            agenda_lasts_until: now + AGENDA_LASTS,
         }
+    }
+
+    /// Skips the polls while a queue has no work. The tick comes when the work is due, or within a
+    /// second after it has appeared.
+    pub fn only_when_due(self, ledger: &Ledger, queue: Queue) -> Ticker {
+        Ticker { agenda: Some((ledger.agenda.subscribe(), queue)), ..self }
     }
 
     /// Also ticks after a wake-up for which `wanted` is true, but at most once every `gather`.
@@ -78,11 +98,19 @@ impl Ticker {
     pub async fn next(&mut self) -> bool {
         loop {
             let is_due = self.due <= self.rests_until;
+            let due = match self.agenda {
+                Some(_) => self.due.min(self.polls_at.max(self.agenda_lasts_until)),
+                None => self.due,
+            };
             tokio::select! {
                 biased;
                 () = self.stop.cancelled() => return false,
                 () = woken(&mut self.wakes, self.wanted), if !is_due => self.due = self.rests_until,
-                () = sleep_until(self.due.max(self.rests_until)) => break,
+                work_at = next_agenda(&mut self.agenda) => {
+                    self.agenda_lasts_until = Instant::now() + AGENDA_LASTS;
+                    self.due = work_at.map_or(self.due, |at| self.due.min(at.max(self.polls_at)));
+                }
+                () = sleep_until(due.max(self.rests_until)) => break,
             }
         }
         // This tick covers all wake-ups that have arrived so far.
@@ -90,7 +118,8 @@ impl Ticker {
             *wakes = wakes.resubscribe();
         }
         let now = Instant::now();
-        (self.due, self.rests_until) = (now + self.poll, now + self.gather);
+        (self.polls_at, self.rests_until) = (now + self.poll, now + self.gather);
+        self.due = if self.agenda.is_some() { now + SAFETY_POLL } else { self.polls_at };
         true
     }
 }
@@ -104,6 +133,16 @@ async fn woken(wakes: &mut Option<Receiver<Wake>>, wanted: fn(&Wake) -> bool) {
             Err(RecvError::Lagged(_)) => return,
             Err(RecvError::Closed) => return pending().await,
         }
+    }
+}
+
+/// Waits for the next agenda. Returns when the queue has work, if it has any.
+async fn next_agenda(agenda: &mut Option<(Receiver<Agenda>, Queue)>) -> Option<Instant> {
+    let Some((agendas, wanted)) = agenda else { return pending().await };
+    match agendas.recv().await {
+        Ok(agenda) => agenda.iter().find(|(queue, _)| queue == wanted).map(|(_, at)| *at),
+        Err(RecvError::Lagged(_)) => Some(Instant::now()),
+        Err(RecvError::Closed) => pending().await,
     }
 }
 
@@ -141,6 +180,22 @@ mod tests {
         wake.send(Wake::Card).unwrap();
         assert_eq!(ticker.next().now_or_never(), None, "the last tick was just now");
         assert!(ticker.next().await);
+    }
+
+    #[tokio::test]
+    async fn a_worker_polls_only_if_its_queue_has_work_or_the_agenda_is_missing() {
+        let (send, agendas) = broadcast::channel::<Agenda>(8);
+        let mut ticker = Ticker::new(Duration::ZERO, &CancellationToken::new());
+        (ticker.agenda, ticker.agenda_lasts_until) = (Some((agendas, Queue::Cards)), Instant::now() + NEVER);
+        assert!(ticker.next().await, "the first tick comes at once");
+        for (queue, has_work) in [(Queue::Runs, false), (Queue::Cards, true)] {
+            let far = Instant::now() + Duration::from_mins(4);
+            send.send([(queue, far)].into()).unwrap();
+            assert_eq!(ticker.next().now_or_never(), None);
+            assert_eq!(ticker.due == far, has_work);
+        }
+        ticker.agenda_lasts_until = Instant::now();
+        assert!(tokio::time::timeout(Duration::from_mins(1), ticker.next()).await.expect("a poll"));
     }
 
     #[tokio::test]

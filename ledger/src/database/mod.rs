@@ -1,6 +1,8 @@
 //! What the statements of all subjects share: connections, transactions, errors and wake-ups.
 
 pub(crate) mod address;
+pub(crate) mod agenda;
+pub(crate) mod background;
 pub(crate) mod error;
 pub(crate) mod filter;
 pub(crate) mod health;

@@ -1,4 +1,4 @@
-//! Wakes workers after changes. Workers also poll, so a lost wake-up only causes a delay.
+//! Wakes workers after changes. A lost wake-up only causes a delay, because of `agenda.rs`.
 //!
 //! Workers of the same process are woken directly, others through `LISTEN/NOTIFY`. A transaction
 //! that calls `NOTIFY` holds a global lock until its commit is on disk, so such transactions would
@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::sync::{broadcast, mpsc};
 use uuid::Uuid;
 
-/// Minimum time between two batches of notifications.
-const GATHER: Duration = Duration::from_millis(5);
+/// Minimum time between two batches of notifications. All changes of a short run fit into two.
+const GATHER: Duration = Duration::from_millis(50);
 /// Number of wake-ups that are buffered for a slow receiver.
 const MAX_BUFFERED_WAKEUPS: usize = 4096;
 
@@ -22,6 +22,10 @@ const MAX_BUFFERED_WAKEUPS: usize = 4096;
 pub enum Wake {
     Run,
     Card,
+    /// A request may have a new notice.
+    Notice,
+    /// A standing plan has begun.
+    Plan,
     /// A message in a chat room is new or has changed.
     Room {
         room: RoomId,
@@ -44,6 +48,8 @@ impl Wake {
         match self {
             Wake::Run => "run".into(),
             Wake::Card => "card".into(),
+            Wake::Notice => "notice".into(),
+            Wake::Plan => "plan".into(),
             Wake::Room { room, message } => format!("room {message} {room}"),
             Wake::Asked(id) => format!("asked {id}"),
             Wake::Request(id) => format!("request {id}"),
@@ -64,6 +70,8 @@ impl Wake {
         match word {
             "run" => Some(Wake::Run),
             "card" => Some(Wake::Card),
+            "notice" => Some(Wake::Notice),
+            "plan" => Some(Wake::Plan),
             "event" => Some(Wake::Event),
             "incident" => Some(Wake::Incident),
             "cancelled" => rest.parse().ok().map(Wake::Cancelled),
@@ -95,7 +103,7 @@ impl Waker {
                 batch.sort_unstable();
                 batch.dedup();
                 let query = sqlx::query!(
-                    "select pg_notify('petrel', payload)
+                    "/* notify */ select pg_notify('petrel', payload)
                      from unnest($1::text[]) payload, set_config('synchronous_commit', 'off', true)",
                     &batch
                 );
@@ -132,6 +140,8 @@ mod tests {
         for wake in [
             Wake::Run,
             Wake::Card,
+            Wake::Notice,
+            Wake::Plan,
             Wake::Asked(id),
             Wake::Request(id),
             Wake::Cancelled(id),

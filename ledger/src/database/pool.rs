@@ -1,7 +1,9 @@
 //! The handle to the database, and its pool of connections.
 
 use super::address::parse_url;
-use super::{health, keepalive, notify};
+use super::background::{BackgroundConnection, SharedPoll};
+use super::{agenda, health, keepalive, notify};
+use crate::replicas::renewal::Renewals;
 use crate::requests::outline_cache;
 use crate::{Conversion, Converter, LedgerError, Rates, Result, schema, sql};
 use model::Keys;
@@ -10,7 +12,7 @@ use sqlx::{Connection, PgConnection, PgPool};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use uuid::Uuid;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,6 +27,11 @@ pub struct Ledger {
     /// Counts refused messages of unknown identities.
     pub(crate) unknown_identities: Arc<Rates>,
     pub(crate) waker: notify::Waker,
+    pub(crate) background: BackgroundConnection,
+    pub(crate) agenda: SharedPoll<agenda::Agenda>,
+    pub(crate) renewals: Renewals,
+    /// Notified when a connection returns to the pool, and so after each write of this process.
+    pub(crate) pool_used: Arc<Notify>,
     /// Limits how many callers wait for the lock of a cluster, because each waiting caller occupies
     /// a connection of the pool.
     pub(crate) cluster_lock_permits: Arc<Semaphore>,
@@ -46,10 +53,16 @@ pub struct ConnectSettings {
 impl Ledger {
     /// Connects, and checks that the schema has the right version. Does not migrate it.
     pub async fn connect(settings: &ConnectSettings) -> Result<Ledger> {
-        let pool = open_pool(settings).await.map_err(sql("connect to the database"))?;
+        let pool_used = Arc::<Notify>::default();
+        let pool = open_pool(settings, pool_used.clone()).await.map_err(sql("connect to the database"))?;
         schema::check(&pool).await?;
         let quarter_of_pool = (settings.connections as usize / 4).max(1);
+        let background = BackgroundConnection::beside(&pool);
         Ok(Ledger {
+            agenda: agenda::start(background.clone()),
+            renewals: Renewals::start(background.clone()),
+            background,
+            pool_used,
             waker: notify::Waker::start(pool.clone()),
             pool,
             keys: settings.keys.clone(),
@@ -86,6 +99,7 @@ impl Ledger {
     /// Closes all connections, including those of clones.
     pub async fn close(self) {
         self.pool.close().await;
+        self.background.close().await;
     }
 
     /// Returns the server's version. Fails if the database does not answer, is read-only, or does
@@ -114,7 +128,7 @@ impl Ledger {
 const GENERIC_PLANS: &str = "force_generic_plan";
 
 /// Creates a pool whose connections pass the relay of [`keepalive`], if they use TCP.
-async fn open_pool(settings: &ConnectSettings) -> sqlx::Result<PgPool> {
+async fn open_pool(settings: &ConnectSettings, used: Arc<Notify>) -> sqlx::Result<PgPool> {
     let mut options = with_session_settings(parse_url(&settings.url)?);
     check_connection(&options).await?;
     let relay = keepalive::Relay::open(&mut options)?;
@@ -124,6 +138,10 @@ async fn open_pool(settings: &ConnectSettings) -> sqlx::Result<PgPool> {
         .after_connect(|connection, _| Box::pin(prepare_session(connection)))
         .test_before_acquire(false)
         .before_acquire(|connection, meta| Box::pin(health::is_reusable(connection, meta.age, meta.idle_for)))
+        .after_release(move |_, _| {
+            used.notify_one();
+            Box::pin(async { Ok(true) })
+        })
         .connect_lazy_with(options);
     if let Some(relay) = relay {
         let mut closed = pool.close_event();
@@ -237,7 +255,7 @@ mod tests {
         };
         alter("set synchronous_commit = local").await;
         let settings = ConnectSettings { url, connections: 1, keys: model::examples::test_keys() };
-        let pool = open_pool(&settings).await.unwrap();
+        let pool = open_pool(&settings, Arc::default()).await.unwrap();
         let setting: String = sqlx::query_scalar("show synchronous_commit").fetch_one(&pool).await.unwrap();
         alter("reset all").await;
         assert_eq!(setting, "on");

@@ -7,6 +7,7 @@
 //! A replica can also lose its route to the service that a task needs. Such a task measures the
 //! [`Outage`], and returns to let another replica try.
 
+use super::renewal::{LASTS, RENEW_EVERY};
 use crate::Replicas;
 use crate::{LedgerError, Result, sql};
 use futures::FutureExt;
@@ -14,13 +15,10 @@ use sqlx::PgConnection;
 use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
-/// How long a lease lasts after its last renewal.
-const LASTS: Duration = Duration::from_secs(10);
+/// A task asks the database itself if no round of renewals has named its lease for this long.
 const HEARTBEAT: Duration = Duration::from_secs(3);
-/// How often other replicas try to take the lease.
-const PROBE: Duration = Duration::from_secs(2);
 /// After giving up a lease, a replica waits this long, so that the others try first.
 const AFTER_GIVING_UP: Duration = Duration::from_secs(4);
 /// How long a task may fail before its replica gives up the lease.
@@ -73,8 +71,7 @@ impl Replicas<'_> {
     {
         let mut stop = pin!(stop);
         loop {
-            // Add jitter, so that replicas that started together do not poll together.
-            let mut pause = PROBE.mul_f64(0.75 + rand::random::<f64>() / 2.0);
+            let (mut pause, mut is_taken) = (RENEW_EVERY, false);
             match self.take_or_inherit_lease(name, holder, LASTS).await {
                 Ok(Some(lease)) => {
                     let has_returned = tokio::select! {
@@ -91,13 +88,14 @@ impl Replicas<'_> {
                         tracing::warn!(lease = name, "another replica took the lease and continues the work");
                     }
                 }
-                Ok(None) => {}
+                Ok(None) => is_taken = true,
                 Err(error) => tracing::warn!(%error, lease = name, "cannot take a lease; trying again"),
             }
             tokio::select! {
                 biased;
                 () = &mut stop => return,
-                () = sleep(pause) => {}
+                () = sleep(pause), if !is_taken => {}
+                () = self.until_maybe_free(name), if is_taken => {}
             }
         }
     }
@@ -127,10 +125,23 @@ impl Replicas<'_> {
         }
     }
 
+    /// Waits while a process that is connected holds the lease.
+    async fn until_maybe_free(self, name: &str) {
+        let mut rounds = self.renewals.subscribe();
+        while let Ok(Ok(round)) = timeout(HEARTBEAT, rounds.recv()).await
+            && round.alive.iter().any(|lease| lease.name == name)
+        {}
+    }
+
     /// Renews the lease until another replica takes it.
     async fn keep_lease(self, lease: &Lease) {
+        let (_held, mut rounds) = (self.renewals.add(lease), self.renewals.subscribe());
         loop {
-            sleep(HEARTBEAT).await;
+            let renewed =
+                async { while !rounds.recv().await.is_ok_and(|round| round.renewed.contains(lease)) {} };
+            if timeout(HEARTBEAT, renewed).await.is_ok() {
+                continue;
+            }
             match self.take_lease(&lease.name, &lease.holder, LASTS).await {
                 Ok(Some(held)) if held.epoch == lease.epoch => {}
                 Ok(_) => return,

@@ -3,3 +3,4 @@
 pub(crate) mod heartbeat;
 pub(crate) mod hold;
 pub(crate) mod lease;
+pub(crate) mod renewal;

@@ -58,7 +58,7 @@ async fn append(server: &PrivatePostgres) -> Result<()> {
     .execute(&plain)
     .await?;
     let writers = connect(&url, CLIENTS).await?;
-    let sealer = connect(&url, 2).await?;
+    let sealer = writers.clone();
     let sealing = tokio::spawn(async move { sealer.audit().keep_sealed(std::future::pending()).await });
 
     let (mut plains, mut records, mut delays) = (Vec::new(), Vec::new(), Vec::new());

@@ -7,7 +7,7 @@ use super::queue::lease::{Exit, Result, RunLease};
 use super::queue::worker::Runner;
 use super::steps::effect::StepOutcome;
 use jiff::Timestamp;
-use ledger::{GIVE_BACK_WITHIN, LeftToSweep, StepEnding, SweepScope, Ticker};
+use ledger::{GIVE_BACK_WITHIN, LeftToSweep, Queue, StepEnding, SweepScope, Ticker};
 use model::outcome::Reason;
 use model::{Claim, Phase, Step, StepRecord, StepState};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ const ALL_EVERY: Duration = Duration::from_secs(60);
 
 /// Gives back the temporary changes whose time is over. All replicas share this work.
 pub(super) async fn sweep(runner: Arc<Runner>, stop: CancellationToken) {
-    let mut ticker = Ticker::new(SWEEP_EVERY, &stop);
+    let mut ticker = Ticker::new(SWEEP_EVERY, &stop).only_when_due(&runner.ledger, Queue::TemporaryChanges);
     let mut all_due_at = Instant::now();
     while ticker.next().await {
         let scope = if Instant::now() >= all_due_at { SweepScope::All } else { SweepScope::Due };

@@ -19,7 +19,7 @@ use crate::{App, access, cards, shown};
 use engine::gate::Ballot;
 use heal::react::people::Intervention;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Arrival, ChatEvent, ClaimedEvent, KeptAnswer, LedgerError, Ticker};
+use ledger::{Arrival, ChatEvent, ClaimedEvent, KeptAnswer, LedgerError, Queue, Ticker};
 use model::{Actor, Refusal, Request, RequestId, RequestState, RunChoice, SubjectId, Verdict};
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -134,7 +134,7 @@ async fn put_back(app: &App, inbound: &ClaimedEvent, error: &LedgerError) {
 
 /// Takes over events whose process died, until Petrel stops.
 pub async fn work(app: App) {
-    let mut ticker = Ticker::new(RESCUE_EVERY, &app.stop);
+    let mut ticker = Ticker::new(RESCUE_EVERY, &app.stop).only_when_due(&app.ledger, Queue::Inbox);
     while ticker.next().await {
         let claimed = app.ledger.chat().claim_inbox(&app.worker, LEASE, 16).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot fetch unhandled commands and clicks; trying again");

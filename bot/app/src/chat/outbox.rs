@@ -14,7 +14,7 @@ use crate::shown::{Audience, card_for};
 use connect::trace;
 use futures::FutureExt;
 use jiff::Timestamp;
-use ledger::{CARD_EDIT_DELAY, CardSubject, Delivery, DeliveryLimits, LedgerError, Ticker, Wake};
+use ledger::{CARD_EDIT_DELAY, CardSubject, Delivery, DeliveryLimits, LedgerError, Queue, Ticker, Wake};
 use model::{Actor, RequestId, RoomId, RunMessage};
 use serde_json::Value;
 use std::collections::HashMap;
@@ -49,8 +49,11 @@ pub const NEWS: &str = "news:";
 /// Delivers cards to one platform until Petrel stops.
 pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
     let wakes = app.ledger.subscribe();
-    let mut ticker =
-        Ticker::new(POLL, &app.stop).woken_by(wakes, |wake| *wake == Wake::Card, COLLECT_NOTIFICATIONS);
+    let mut ticker = Ticker::new(POLL, &app.stop).only_when_due(&app.ledger, Queue::Cards).woken_by(
+        wakes,
+        |wake| *wake == Wake::Card,
+        COLLECT_NOTIFICATIONS,
+    );
     let mut rooms = BusyRooms::default();
     let last_drawn = Arc::<LastDrawn>::default();
     let mut tasks: JoinSet<FinishedDelivery> = JoinSet::new();
@@ -81,7 +84,9 @@ pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
                 FinishedDelivery { room, pause: pause.unwrap_or_default() }
             });
         }
-        ticker.wait(rooms.until_next_due(Instant::now()).map_or(POLL, |wait| wait.min(POLL)));
+        if let Some(pause) = rooms.until_next_due(Instant::now()) {
+            ticker.wait(pause.min(POLL));
+        }
     }
     // Wait for deliveries in progress, so that Petrel stores their outcome.
     while tasks.join_next().await.is_some() {}

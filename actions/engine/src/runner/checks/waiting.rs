@@ -8,7 +8,7 @@ use crate::runner::queue::lease::{Exit, Result};
 use crate::runner::queue::worker::Runner;
 use actions::policy::Policy;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{LedgerError, LimitReached, RunWait, Start, Ticker};
+use ledger::{LedgerError, LimitReached, Queue, RunWait, Start, Ticker};
 use model::outcome::Reason;
 use model::{CATCH_UP_TIME, Decision, Outcome, Recovery, Request, Run, Wait, approval_ends};
 use std::sync::Arc;
@@ -83,7 +83,7 @@ fn until_it_may_start(attempt: &Attempt<'_>, wait: Wait, now: Timestamp) -> RunW
 /// Releases waiting runs that may start now, and updates the reason for those that must still wait.
 /// Checks all runs after a policy change, because it may have removed a freeze.
 pub(crate) async fn release(runner: Arc<Runner>, stop: CancellationToken) {
-    let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &stop).only_when_due(&runner.ledger, Queue::DelayedRuns);
     // The version of the policy, and the time when all waiting runs were last checked.
     let mut checked: Option<(String, Instant)> = None;
     while ticker.next().await {

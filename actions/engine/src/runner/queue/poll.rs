@@ -7,7 +7,7 @@ use crate::identity;
 use crate::runner::steps::live;
 use cluster::readiness::Readiness;
 use jiff::Timestamp;
-use ledger::{DueRun, LedgerError, Ticker};
+use ledger::{DueRun, LedgerError, Queue, Ticker};
 use model::RunId;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const AT_ONCE: usize = 16;
 /// Interrupts waiting runs whose targets a break-glass request needs.
 /// This loop is separate, because emergencies must not wait for slow clusters.
 pub(crate) async fn preempt_waiting_runs(runner: Arc<Runner>, stop: CancellationToken) {
-    let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &stop).only_when_due(&runner.ledger, Queue::Emergencies);
     while ticker.next().await {
         if let Err(error) = runner.ledger.runs().preempt_waiting_runs(Timestamp::now()).await {
             tracing::warn!(%error, "cannot interrupt waiting runs for break-glass requests; trying again");
@@ -35,7 +35,7 @@ pub(crate) async fn preempt_waiting_runs(runner: Arc<Runner>, stop: Cancellation
 /// Wakes waiting runs that can continue. All replicas share this work.
 /// A slow cluster delays only the runs that wait for it.
 pub(crate) async fn wake(runner: Arc<Runner>, stop: CancellationToken) {
-    let mut ticker = Ticker::new(POLL_INTERVAL, &stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &stop).only_when_due(&runner.ledger, Queue::DueRuns);
     let mut places: HashMap<String, Arc<Semaphore>> = HashMap::new();
     // Each check needs its own task. A future in this task would keep its database connection
     // without making progress, while `due_runs` waits for a connection.

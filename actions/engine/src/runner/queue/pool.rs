@@ -10,7 +10,7 @@ use crate::runner::driver::execute;
 use crate::runner::temporary;
 use connect::trace;
 use futures::future::BoxFuture;
-use ledger::{Ticker, Wake, supervise};
+use ledger::{Queue, Ticker, Wake, supervise};
 use model::{Claim, RequestId};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -54,7 +54,11 @@ impl Runner {
         beside.spawn(supervise(state.clone(), |(runner, stop)| temporary::sweep(runner, stop)));
         beside.spawn(supervise(state, |(runner, stop)| keys::report_missing(runner.ledger.clone(), stop)));
         let wakes = runner.ledger.subscribe();
-        let mut ticker = Ticker::new(POLL, &stop).woken_by(wakes, |wake| *wake == Wake::Run, Duration::ZERO);
+        let mut ticker = Ticker::new(POLL, &stop).only_when_due(&runner.ledger, Queue::Runs).woken_by(
+            wakes,
+            |wake| *wake == Wake::Run,
+            Duration::ZERO,
+        );
         let places = Arc::new(Semaphore::new(runner.config.concurrency));
         let pause = Arc::new(ClaimPause::default());
         let mut runs = JoinSet::new();

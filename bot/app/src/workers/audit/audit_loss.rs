@@ -5,7 +5,7 @@ use super::hold;
 use crate::App;
 use crate::metrics::Metrics;
 use jiff::Timestamp;
-use ledger::{Head, Ledger, LedgerError, LossEvidence, Ticker};
+use ledger::{Head, Ledger, LedgerError, LossEvidence, Queue, Ticker};
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -13,11 +13,15 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Follows the end of the log until Petrel stops. Every replica does this, because a failover can
 /// move the audit stream to a replica that does not know what the receiver has got.
 pub async fn work(app: App) {
-    let (mut ticker, mut known) = (Ticker::new(CHECK_INTERVAL, &app.stop), None);
+    let (mut ticker, mut known) =
+        (Ticker::new(CHECK_INTERVAL, &app.stop).only_when_due(&app.ledger, Queue::LogEnd), None);
     while ticker.next().await {
         match check(&app, known.as_ref()).await {
             Ok(head) => known = head,
-            Err(error) => tracing::debug!(%error, "cannot check the end of the audit log; trying again"),
+            Err(error) => {
+                tracing::debug!(%error, "cannot check the end of the audit log; trying again");
+                ticker.wait(CHECK_INTERVAL);
+            }
         }
     }
 }

@@ -11,7 +11,7 @@ pub(super) use on_call::tell_on_call;
 
 use crate::App;
 use jiff::Timestamp;
-use ledger::Ticker;
+use ledger::{Queue, Ticker};
 use pager::Pager;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -42,7 +42,7 @@ async fn call_approvers(app: &App, stop: &CancellationToken) {
 /// Cancels `stop` after a long outage of the paging service, which gives up the lease.
 async fn call_about_incidents(app: &App, stop: &CancellationToken) {
     let pager = Pager::new(app);
-    let mut ticker = Ticker::new(POLL_INTERVAL, stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, stop).only_when_due(&app.ledger, Queue::Calls);
     while ticker.next().await {
         if let Err(error) = incidents::call(app, pager.as_ref(), Timestamp::now()).await {
             tracing::warn!(%error, "cannot read incidents that need people; trying again");

@@ -11,7 +11,7 @@ use crate::access::Guard;
 use crate::cards::{Card, Tone, draw};
 use actions::policy::{Access, Principal};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{DrillRow, LedgerError, RequestFilter, RequestView, Ticker};
+use ledger::{DrillRow, LedgerError, Queue, RequestFilter, RequestView, Ticker};
 use model::incident::Incident;
 use model::{Request, RequestId, action_name};
 use std::time::Duration;
@@ -25,7 +25,7 @@ const INCIDENTS: u32 = 500;
 const BEFORE: SignedDuration = SignedDuration::from_secs(5);
 
 pub async fn work(app: App) {
-    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop).only_when_due(&app.ledger, Queue::Drills);
     let mut waiting = 0;
     while ticker.next().await {
         // Read past the drills that still wait. A forged run can make a drill wait forever (G10).

@@ -13,7 +13,7 @@ use crate::shown::answer_for_asker;
 use client::ModelClient;
 use conversation::{Conclusion, investigate};
 use jiff::Timestamp;
-use ledger::{Investigation, LedgerError, ModelUsage, Ticker, Wake};
+use ledger::{Investigation, LedgerError, ModelUsage, Queue, Ticker, Wake};
 use serde_json::json;
 use std::{pin::pin, time::Duration};
 use tokio::{task::JoinSet, time::sleep};
@@ -38,8 +38,9 @@ pub async fn work(app: App) {
         return;
     }
     let wakes = app.ledger.subscribe();
-    let mut ticker =
-        Ticker::new(POLL_INTERVAL, &app.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop)
+        .only_when_due(&app.ledger, Queue::Investigations)
+        .woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
     let mut tasks = JoinSet::new();
     while ticker.next().await {
         while tasks.try_join_next().is_some() {}

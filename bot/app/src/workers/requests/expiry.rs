@@ -3,14 +3,14 @@
 
 use crate::App;
 use jiff::Timestamp;
-use ledger::Ticker;
+use ledger::{Queue, Ticker};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BATCH: u32 = 100;
 
 pub async fn work(app: App) {
-    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop).only_when_due(&app.ledger, Queue::Expiries);
     while ticker.next().await {
         match app.ledger.requests().expire(Timestamp::now(), BATCH).await {
             Ok(0) => {}

@@ -2,7 +2,7 @@
 
 use crate::App;
 use jiff::Timestamp;
-use ledger::{Ticker, Wake};
+use ledger::{Queue, Ticker, Wake};
 use std::time::Duration;
 
 /// Interval between queries, in case a database notification was lost.
@@ -12,7 +12,11 @@ const GATHER: Duration = Duration::from_millis(200);
 
 pub async fn work(app: App) {
     let wakes = app.ledger.subscribe();
-    let mut ticker = Ticker::new(POLL, &app.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
+    let mut ticker = Ticker::new(POLL, &app.stop).only_when_due(&app.ledger, Queue::Silences).woken_by(
+        wakes,
+        |wake| *wake == Wake::Incident,
+        GATHER,
+    );
     while ticker.next().await {
         if let Err(error) = app.refresh_maintenance(Timestamp::now()).await {
             tracing::warn!(%error, "cannot read the announced maintenance; trying again");

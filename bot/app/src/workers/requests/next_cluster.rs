@@ -9,7 +9,7 @@ use actions::catalogue;
 use actions::policy::Access;
 use engine::gate::{Rejection, SubmitOutcome};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{EntryFilter, LedgerError, RequestFilter, RequestOrigin, Ticker};
+use ledger::{EntryFilter, LedgerError, Queue, RequestFilter, RequestOrigin, Ticker};
 use model::{Ask, Decision, ObjectRef, Request, RequestId, RequestState, Target, action_name};
 use serde_json::json;
 use std::collections::{BTreeSet, HashSet};
@@ -17,6 +17,7 @@ use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time after the end of a change in which Petrel still requests it on the next cluster.
+/// [`Queue::NextClusters`] has the same limit.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 /// The kind of the audit log entry for a change that does not continue on the next cluster.
 const STOPPED: &str = "then.stopped";
@@ -36,7 +37,7 @@ pub async fn work(app: App) {
 }
 
 async fn ask_regularly(app: &App) {
-    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop).only_when_due(&app.ledger, Queue::NextClusters);
     let mut done = HashSet::new();
     while ticker.next().await {
         if let Err(error) = ask_all(app, &mut done, Timestamp::now()).await {

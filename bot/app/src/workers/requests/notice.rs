@@ -11,7 +11,7 @@ use crate::workers::call::tell_on_call;
 use engine::runner::is_known_only_elsewhere;
 use heal::react::{escalation, incident_of};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{CardDestination, DueNotice, LedgerError, RequestView, Ticker, Wake};
+use ledger::{CardDestination, DueNotice, LedgerError, Queue, RequestView, Ticker, Wake};
 use model::incident::Incident;
 use model::{Actor, Phase, Request, RequestState, RoomId, Run, action_name};
 use serde_json::Value;
@@ -29,8 +29,12 @@ const BATCH: u32 = 32;
 const FRESH: SignedDuration = SignedDuration::from_secs(60);
 
 pub async fn work(app: App) {
-    let wakes = |wake: &Wake| matches!(wake, Wake::Asked(_) | Wake::Request(_));
-    let mut ticker = Ticker::new(POLL, &app.stop).woken_by(app.ledger.subscribe(), wakes, GATHER);
+    let wakes = |wake: &Wake| *wake == Wake::Notice;
+    let mut ticker = Ticker::new(POLL, &app.stop).only_when_due(&app.ledger, Queue::Notices).woken_by(
+        app.ledger.subscribe(),
+        wakes,
+        GATHER,
+    );
     while ticker.next().await {
         let due = app.ledger.chat().claim_notices(LEASE, BATCH).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot claim notices; trying again");
@@ -41,8 +45,9 @@ pub async fn work(app: App) {
                 tracing::warn!(request.id = %notice.request, %error, "cannot post a notice; trying again");
             }
         }
-        // Vary the pause. Otherwise this replica would always be the first to see its claim expire.
-        ticker.wait(if due.is_empty() { POLL.mul_f64(0.5 + rand::random::<f64>()) } else { Duration::ZERO });
+        if !due.is_empty() {
+            ticker.wait(Duration::ZERO);
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use cluster::Cluster;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
-use ledger::{Lease, LedgerError, Ticker, Wake};
+use ledger::{Lease, LedgerError, Queue, Ticker, Wake};
 use model::{PictureId, Request, StandingPlan};
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -63,18 +63,15 @@ pub fn follower(app: &App, lease: Lease) -> PlanFollower {
     PlanFollower::new(app.ledger.clone(), app.config.watch, lease)
 }
 
-fn ticker(app: &App) -> Ticker {
+fn ticker(app: &App, wanted: fn(&Wake) -> bool) -> Ticker {
     let poll = (app.config.watch.after / 10).clamp(GATHER, POLL);
-    Ticker::new(poll, &app.stop).woken_by(
-        app.ledger.subscribe(),
-        |wake| matches!(wake, Wake::Request(_)),
-        GATHER,
-    )
+    Ticker::new(poll, &app.stop).woken_by(app.ledger.subscribe(), wanted, GATHER)
 }
 
 /// Gives each cluster with plans its own loop, so that a slow Prometheus delays no other cluster.
 async fn follow_clusters(app: &App, lease: Lease) {
-    let (mut loops, mut followed, mut ticker) = (FuturesUnordered::new(), HashSet::new(), ticker(app));
+    let mut ticker = ticker(app, |wake| *wake == Wake::Plan).only_when_due(&app.ledger, Queue::StandingPlans);
+    let (mut loops, mut followed) = (FuturesUnordered::new(), HashSet::new());
     loop {
         tokio::select! {
             Some(name) = loops.next() => {
@@ -95,7 +92,8 @@ async fn follow_clusters(app: &App, lease: Lease) {
 
 /// Returns the cluster's name once it has no more plans.
 async fn follow_cluster(app: &App, name: String, lease: Lease) -> String {
-    let (mut follower, mut ticker) = (follower(app, lease), ticker(app));
+    let (mut follower, mut ticker) =
+        (follower(app, lease), ticker(app, |wake| matches!(wake, Wake::Request(_))));
     while ticker.next().await {
         let Ok(cluster) = app.clusters.get(&name) else { break };
         match turn(app, &mut follower, &cluster, Timestamp::now()).await {
