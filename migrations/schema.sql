@@ -1804,6 +1804,8 @@ CREATE INDEX incident_ended ON incident USING btree (group_key, ended_at) WHERE 
 
 CREATE INDEX incident_group ON incident USING btree (group_key, opened_at DESC);
 
+CREATE INDEX incident_newer ON incident USING btree (opened_at, severity) WHERE (ended_at IS NULL);
+
 CREATE UNIQUE INDEX incident_open ON incident USING btree (group_key) WHERE (ended_at IS NULL);
 
 CREATE INDEX incident_opened ON incident USING btree (opened_at);
@@ -1811,6 +1813,8 @@ CREATE INDEX incident_opened ON incident USING btree (opened_at);
 CREATE INDEX incident_request ON incident USING btree (request) WHERE (ended_at IS NULL);
 
 CREATE INDEX incident_short ON incident USING btree ("right"((id)::text, 8));
+
+CREATE INDEX incident_storm ON incident USING btree (cluster, opened_at, began_at);
 
 CREATE INDEX inspected_at ON inspected USING btree (at);
 
@@ -1899,6 +1903,8 @@ CREATE INDEX run_live ON run USING btree (request) WHERE (ended_at IS NULL);
 CREATE UNIQUE INDEX run_one_per_target ON run USING btree (target) WHERE ((started_at IS NOT NULL) AND (ended_at IS NULL) AND (NOT frees_target));
 
 CREATE INDEX run_several ON run USING btree (id) WHERE ((ended_at IS NULL) AND (targets IS NOT NULL));
+
+CREATE INDEX run_started ON run USING btree (request) WHERE ((ended_at IS NULL) AND (started_at IS NOT NULL));
 
 CREATE INDEX run_waiting ON run USING btree (queued_at) WHERE ((ended_at IS NULL) AND (waits_for IS NOT NULL) AND (started_at IS NULL));
 

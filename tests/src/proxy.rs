@@ -32,12 +32,36 @@ pub struct Trap {
     pub skip: u32,
 }
 
+/// The statements of a transaction with `BEGIN` and `COMMIT`, or a statement outside of one.
+#[derive(Clone, Debug, Default)]
+pub struct Transaction {
+    pub statements: Vec<Arc<str>>,
+}
+
+impl Transaction {
+    /// Returns the last label of its statements.
+    pub fn label(&self) -> Option<String> {
+        self.statements.iter().rev().find_map(|statement| label(statement))
+    }
+
+    /// Returns true if a statement can write, whether or not it has found a row.
+    pub fn may_write(&self) -> bool {
+        let words = ["insert into", "update", "delete from", "pg_notify", "seal_entries"];
+        let writes = |statement: &str| {
+            let statement = statement.replace("updated_at", "");
+            words.iter().any(|word| statement.contains(word))
+        };
+        self.statements.iter().any(|statement| writes(statement))
+    }
+}
+
 #[derive(Default)]
 struct Shared {
     trap: Mutex<Option<Trap>>,
     sprung: AtomicBool,
     refuse: AtomicBool,
     seen: Mutex<BTreeMap<String, u64>>,
+    recorded: Mutex<Option<Vec<Transaction>>>,
 }
 
 /// A running proxy. Dropping it closes all connections.
@@ -114,6 +138,13 @@ impl Proxy {
         }
     }
 
+    /// Returns the transactions that end while `work` runs.
+    pub async fn record(&self, work: impl Future<Output = ()>) -> Vec<Transaction> {
+        *self.shared.recorded.lock().unwrap() = Some(Vec::new());
+        work.await;
+        self.shared.recorded.lock().unwrap().take().unwrap_or_default()
+    }
+
     /// Returns the number of commits so far, by label.
     pub fn seen(&self) -> BTreeMap<String, u64> {
         self.shared.seen.lock().unwrap().clone()
@@ -131,8 +162,8 @@ fn socket_of(url: &str) -> Result<PathBuf> {
 #[derive(Default)]
 struct Conversation {
     pid: u32,
-    labels: HashMap<Vec<u8>, Option<String>>,
-    last: Option<String>,
+    prepared: HashMap<Vec<u8>, Arc<str>>,
+    current: Transaction,
     in_transaction: bool,
     committing: Option<String>,
 }
@@ -182,8 +213,11 @@ async fn forward(client: TcpStream, socket: PathBuf, shared: Arc<Shared>) -> Res
                     let (committed, pid) = {
                         let mut talk = talk.lock().unwrap();
                         talk.in_transaction = body != b"I";
-                        if !talk.in_transaction {
-                            talk.last = None;
+                        if !talk.in_transaction && !talk.current.statements.is_empty() {
+                            let ended = std::mem::take(&mut talk.current);
+                            if let Some(recorded) = shared.recorded.lock().unwrap().as_mut() {
+                                recorded.push(ended);
+                            }
                         }
                         (talk.committing.take(), talk.pid)
                     };
@@ -208,31 +242,20 @@ async fn forward(client: TcpStream, socket: PathBuf, shared: Arc<Shared>) -> Res
 
 /// Returns the label of the commit that this message starts, if any.
 fn commit_begins(kind: u8, body: &[u8], talk: &mut Conversation) -> Option<String> {
-    match kind {
-        b'P' => {
-            let (name, rest) = cstring(body)?;
-            let (query, _) = cstring(rest)?;
-            talk.labels.insert(name.to_vec(), label(query));
-            None
+    let text = |bytes| Arc::<str>::from(String::from_utf8_lossy(bytes));
+    let statement = match (kind, cstring(body)?) {
+        (b'P', (name, rest)) => {
+            talk.prepared.insert(name.to_vec(), text(cstring(rest)?.0));
+            return None;
         }
-        b'B' => {
-            let (_, rest) = cstring(body)?;
-            let (statement, _) = cstring(rest)?;
-            let label = talk.labels.get(statement)?.clone()?;
-            talk.last = Some(label.clone());
-            // Outside of a transaction, each statement is a commit.
-            (!talk.in_transaction).then_some(label)
-        }
-        b'Q' => {
-            let (query, _) = cstring(body)?;
-            if let Some(label) = label(query) {
-                talk.last = Some(label.clone());
-                return (!talk.in_transaction).then_some(label);
-            }
-            if query.eq_ignore_ascii_case(b"COMMIT") { talk.last.take() } else { None }
-        }
-        _ => None,
-    }
+        (b'B', (_, rest)) => talk.prepared.get(cstring(rest)?.0)?.clone(),
+        (b'Q', (query, _)) => text(query),
+        _ => return None,
+    };
+    // Outside of a transaction, each statement is a commit.
+    let commits = !talk.in_transaction || statement.eq_ignore_ascii_case("COMMIT");
+    talk.current.statements.push(statement);
+    if commits { talk.current.label() } else { None }
 }
 
 /// Kills the replica if a test has asked for a kill at this commit. Each requested kill happens
@@ -269,8 +292,7 @@ fn cstring(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// Returns the label of a statement, such as `run.claim` for `/* run.claim */ ...`.
-fn label(query: &[u8]) -> Option<String> {
-    let text = std::str::from_utf8(query).ok()?;
+fn label(text: &str) -> Option<String> {
     let (name, _) = text.trim_start().strip_prefix("/*")?.split_once("*/")?;
     Some(name.trim().to_string())
 }

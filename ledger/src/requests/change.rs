@@ -5,6 +5,7 @@ use crate::database::time::utc;
 use crate::runs::run_row::Approval;
 use crate::signed::Document;
 use crate::{Result, sql};
+use chrono::{DateTime, Utc};
 use jiff::Timestamp;
 use model::{
     Decision, Keys, Request, RequestId, RunFailure, RunId, Step, Target, Wait, action_name, entry_kind,
@@ -12,6 +13,7 @@ use model::{
 use serde_json::{Value, json};
 use sqlx::PgConnection;
 use std::collections::BTreeSet;
+use uuid::Uuid;
 
 /// Writes the log entry of a change (G10). The trigger `card_changed` then schedules an update of
 /// the request's card in every room.
@@ -52,42 +54,71 @@ pub(crate) async fn write_state(tx: &mut PgConnection, request: &Request) -> Res
     query.execute(tx).await.map(drop).map_err(sql("write a request"))
 }
 
-/// Queues the run of a request, if the request is approved. Workers cannot claim the run before its
-/// wait is over or its planned start has come.
+/// The columns of a new run, apart from those that it copies from its request.
+#[derive(Default)]
+pub(crate) struct NewRun {
+    /// `None` if the request is not approved, and so gets no run.
+    pub id: Option<Uuid>,
+    pub target: String,
+    pub targets: Option<Vec<String>>,
+    pub objects: Option<Vec<String>>,
+    pub queued_at: DateTime<Utc>,
+    pub approval: String,
+    pub waits_for: Option<String>,
+    pub waits_until: Option<DateTime<Utc>>,
+}
+
+impl NewRun {
+    /// Workers cannot claim the run before its wait is over or its planned start has come.
+    pub fn of(request: &Request, keys: &Keys, wait: Option<&Wait>) -> NewRun {
+        let run = RunId::new();
+        let Some(approval) = Approval::of(request, run) else { return NewRun::default() };
+        let planned = request.planned_wait(request.updated_at);
+        let wait = planned.as_ref().or(wait);
+        let targets = locked_keys(request);
+        // A request that needs no votes keeps its place in the queue when it gets a new plan. Otherwise
+        // it would run after newer requests for the same target, and overwrite their changes.
+        let needs_no_votes = matches!(request.decision, Decision::Allow { .. });
+        NewRun {
+            id: Some(run.0),
+            target: locked_target(request),
+            objects: other_objects(request, targets.as_deref().unwrap_or_default()),
+            targets,
+            queued_at: utc(if needs_no_votes { request.created_at } else { request.updated_at }),
+            approval: approval.sign(keys),
+            waits_for: wait.map(|wait| wait.until.clone()),
+            waits_until: wait.and_then(|wait| wait.at).map(utc),
+        }
+    }
+}
+
+/// Queues the run of a request, if the request is approved.
 pub(crate) async fn queue_run(
     tx: &mut PgConnection,
     keys: &Keys,
     request: &Request,
     wait: Option<&Wait>,
 ) -> Result<()> {
-    let run = RunId::new();
-    let Some(approval) = Approval::of(request, run) else { return Ok(()) };
-    let planned = request.planned_wait(request.updated_at);
-    let wait = planned.as_ref().or(wait);
-    let targets = locked_keys(request);
-    let objects = other_objects(request, targets.as_deref().unwrap_or_default());
-    // A request that needs no votes keeps its place in the queue when it gets a new plan. Otherwise
-    // it would run after newer requests for the same target, and overwrite their changes.
-    let needs_no_votes = matches!(request.decision, Decision::Allow { .. });
-    let queued_at = if needs_no_votes { request.created_at } else { request.updated_at };
+    let run = NewRun::of(request, keys, wait);
+    let Some(id) = run.id else { return Ok(()) };
     let query = sqlx::query!(
         "insert into run
              (id, request, revision, target, targets, urgent, phase, queued_at, start_by, approval, waits_for, waits_until,
               objects, digest)
          values ($1, $2, $3, $4, $5, $6, 'act', $7, $8, $9, $10, $11, $12, $13)",
-        run.0,
+        id,
         request.id.0,
         request.revision as i32,
-        locked_target(request),
-        targets.as_deref(),
+        run.target,
+        run.targets.as_deref(),
         request.ask.break_glass,
-        utc(queued_at),
+        run.queued_at,
         request.expires_at.map(utc),
-        approval.sign(keys),
-        wait.map(|wait| wait.until.as_str()),
-        wait.and_then(|wait| wait.at).map(utc),
-        objects.as_deref(),
-        approval.digest
+        run.approval,
+        run.waits_for,
+        run.waits_until,
+        run.objects.as_deref(),
+        &request.digest.0[..]
     );
     query.execute(tx).await.map(drop).map_err(sql("queue a run"))
 }

@@ -230,6 +230,7 @@ impl Requests<'_> {
     /// Wakes the workers that handle changes of this request. Call this after the commit.
     pub(crate) fn wake_for(self, request: &Request) {
         self.wake(Wake::Request(request.id));
+        self.wake(Wake::Notice);
         self.wake_runner_if_approved(request);
         if request.cancel.is_some() && !request.state.is_final() {
             self.wake(Wake::Cancelled(request.id));

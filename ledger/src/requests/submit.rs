@@ -1,8 +1,9 @@
 //! Stores a new request, together with its log entry, its card and its run.
 
-use super::change::{queue_run, record};
+use super::change::NewRun;
 use super::limit;
 use super::request_row::RequestRow;
+use crate::audit::entry_body::body_text;
 use crate::database::time::utc;
 use crate::requests::request_row::{AskColumns, PlanColumns};
 use crate::runs::encrypted_plan;
@@ -12,8 +13,8 @@ use jiff::Timestamp;
 use model::{
     Ask, CardId, IncidentId, Keys, Plan, Request, RequestId, RequestState, RoomId, RunFailure, entry_kind,
 };
-use serde_json::json;
-use sqlx::PgConnection;
+use serde_json::{Value, json};
+use sqlx::{PgConnection, PgExecutor};
 
 /// Where a new request comes from. The origin decides its id, its card and further checks.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,36 +69,60 @@ impl Requests<'_> {
         limits: &[ConcurrencyLimit],
         origin: &RequestOrigin,
     ) -> Result<StoreOutcome> {
-        let db_error = sql("submit a request");
-        let mut tx = self.begin().await.map_err(db_error)?;
         // If the request has a planned start, its limits are checked at that start, not now.
         let limits = if request.planned_wait(request.created_at).is_some() { &[] } else { limits };
-        if let Some(reached) = limit::lock_and_check(&mut tx, limits, request).await? {
-            return Ok(StoreOutcome::LimitReached(reached));
-        }
-        let is_new = insert_request(&mut tx, &self.keys, request).await?;
-        if !is_new {
-            tx.rollback().await.map_err(db_error)?;
+        let is_one_statement =
+            limits.is_empty() && !matches!(origin, RequestOrigin::Agent { .. } | RequestOrigin::Rule(_));
+        let outcome = if is_one_statement {
+            insert_request(&self.pool, &self.keys, request, plan, origin).await?.then_some(StoreOutcome::New)
+        } else {
+            Box::pin(self.insert_in_transaction(request, plan, limits, origin)).await?
+        };
+        let Some(outcome) = outcome else {
             if let Some(known) = self.request_by_key(&request.ask.key).await? {
                 return Ok(StoreOutcome::Duplicate(known));
             }
             // A forged request has taken the key, perhaps to block a scheduled request.
             let request = with_unguessable_key(request, &self.keys);
             return Box::pin(self.submit(&request, plan, limits, origin)).await;
+        };
+        if outcome == StoreOutcome::New {
+            self.wake_runner_if_approved(request);
+            self.wake(Wake::Asked(request.id));
+            if request.state == RequestState::Awaiting || request.ask.break_glass {
+                self.wake(Wake::Notice);
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Stores a request that has limits or an incident. Returns `None` if its key is taken.
+    async fn insert_in_transaction(
+        self,
+        request: &Request,
+        plan: &Plan,
+        limits: &[ConcurrencyLimit],
+        origin: &RequestOrigin,
+    ) -> Result<Option<StoreOutcome>> {
+        let db_error = sql("submit a request");
+        let mut tx = self.begin().await.map_err(db_error)?;
+        if let Some(reached) = limit::lock_and_check(&mut tx, limits, request).await? {
+            return Ok(Some(StoreOutcome::LimitReached(reached)));
+        }
+        if !insert_request(&mut *tx, &self.keys, request, plan, origin).await? {
+            return tx.rollback().await.map(|()| None).map_err(db_error);
         }
         if let RequestOrigin::Agent { requests_per_hour } = origin
             && !limit::is_in_budget(&mut tx, request, *requests_per_hour).await?
         {
-            return Ok(StoreOutcome::OverBudget(*requests_per_hour));
+            return Ok(Some(StoreOutcome::OverBudget(*requests_per_hour)));
         }
-        record_submission(&mut tx, request, plan).await?;
-        queue_run(&mut tx, &self.keys, request, None).await?;
-        encrypted_plan::store(&mut tx, &self.keys, request, plan).await?;
-        show_on_card(&mut tx, request, origin).await?;
+        if let RequestOrigin::Rule(waiting) = origin {
+            attach_to_incident(&mut tx, waiting, request).await?;
+            share_incident_card(&mut tx, waiting, request.id).await?;
+        }
         tx.commit().await.map_err(db_error)?;
-        self.wake(Wake::Asked(request.id));
-        self.wake_runner_if_approved(request);
-        Ok(StoreOutcome::New)
+        Ok(Some(StoreOutcome::New))
     }
 
     /// Finds a request by its idempotency key.
@@ -111,12 +136,24 @@ impl Requests<'_> {
     }
 }
 
-/// Inserts the signed row of a request. Returns `false` if its idempotency key is taken.
-async fn insert_request(tx: &mut PgConnection, keys: &Keys, request: &Request) -> Result<bool> {
+/// Inserts the signed row of a request, with its log entry, run, encrypted plan and card. Writes
+/// nothing and returns `false` if its idempotency key is taken.
+async fn insert_request(
+    database: impl PgExecutor<'_>,
+    keys: &Keys,
+    request: &Request,
+    plan: &Plan,
+    origin: &RequestOrigin,
+) -> Result<bool> {
+    let (entry, run) = (submission_entry(request, plan), NewRun::of(request, keys, None));
+    let encrypted = encrypted_plan::encrypt(keys, request, plan)?;
+    // Every request has a card, even without a room. That of a rule shares the card of its incident.
+    let card = (!matches!(origin, RequestOrigin::Rule(_))).then(CardId::new);
+    let renews = if let RequestOrigin::Renewal(older) = origin { Some(older.0) } else { None };
     let (ask, plan) = (AskColumns::new(request)?, PlanColumns::new(request)?);
     let changes: Vec<String> = request.plan.changed().iter().map(|key| key.replace('\0', "")).collect();
-    let query = sqlx::query!(
-        "/* request.submit */ insert into request (
+    let query = sqlx::query_scalar!(
+        "/* request.submit */ with made as (insert into request (
              id, key, actor, person, room, line, why, ticket, action, parameters, has_callback,
              cluster, namespace, kind, name, break_glass, dry_run, approval_reason, not_before, created_at, ask_signature,
              revision, plan, summary, is_temporary, digest, decision, policy, plan_signature,
@@ -126,7 +163,31 @@ async fn insert_request(tx: &mut PgConnection, keys: &Keys, request: &Request) -
              $12, $13, $14, $15, $16, $17, $18, $19, $20, $21,
              $22, $23::text::json, $24, $25, $26, $27::text::json, $28, $29,
              $30, $31, $32, $33, $34, $35, $36)
-         on conflict (key) do nothing",
+         on conflict (key) do nothing
+         returning id, actor, room, revision, digest, state, break_glass, expires_at, created_at
+         ), recorded as (
+             insert into entry (at, kind, actor, request, body)
+             select created_at, $37, actor, id, $38::text::json from made
+         ), queued as (
+             insert into run (id, target, targets, objects, queued_at, approval, waits_for, waits_until,
+                 phase, request, revision, urgent, start_by, digest)
+             select $39, $40, $41, $42, $43, $44, $45, $46, 'act', id, revision, break_glass, expires_at, digest
+             from made where $39::uuid is not null
+         ), encrypted as (
+             insert into encrypted_plan (request, revision, key, plan)
+             select id, revision, $47, $48 from made where $47::text is not null
+         ), moved_card as (
+             update card set request = made.id, version = version + 1 from made where card.request = $49
+             returning card.id
+         ), new_card as (
+             insert into card (id, request)
+             select $50, id from made where $50::uuid is not null and not exists (select from moved_card)
+             returning id, version
+         ), shown as (
+             insert into delivery (card, room, wanted)
+             select new_card.id, room, version from new_card, made where room is not null and state <> 'refused'
+         )
+         select id from made",
         ask.id,
         ask.key,
         ask.actor,
@@ -162,10 +223,23 @@ async fn insert_request(tx: &mut PgConnection, keys: &Keys, request: &Request) -
         request.failure.map(RunFailure::as_str),
         request.expires_at.map(utc),
         utc(request.updated_at),
-        &changes[..]
+        &changes[..],
+        entry_kind::REQUEST_SUBMITTED,
+        body_text(&entry),
+        run.id,
+        run.target,
+        run.targets.as_deref(),
+        run.objects.as_deref(),
+        run.queued_at,
+        run.approval,
+        run.waits_for,
+        run.waits_until,
+        encrypted.as_ref().map(|plan| plan.key.as_str()),
+        encrypted.as_ref().map(|plan| &plan.bytes[..]),
+        renews,
+        card.map(|card| card.0)
     );
-    let inserted = query.execute(tx).await.map_err(sql("submit a request"))?;
-    Ok(inserted.rows_affected() > 0)
+    Ok(query.fetch_optional(database).await.map_err(sql("submit a request"))?.is_some())
 }
 
 /// Returns a copy of a request whose idempotency key ends with a signature. An attacker without
@@ -176,8 +250,8 @@ fn with_unguessable_key(request: &Request, keys: &Keys) -> Request {
     Request { ask: Ask { key, ..request.ask.clone() }, ..request.clone() }
 }
 
-/// Adds a new request to the audit log.
-async fn record_submission(tx: &mut PgConnection, request: &Request, plan: &Plan) -> Result<()> {
+/// Returns the body of the audit log entry for a new request.
+fn submission_entry(request: &Request, plan: &Plan) -> Value {
     let ask = &request.ask;
     // Any value of `--set` or `config-set` can be a secret, and nobody can correct the log (G12).
     let mut parameters = ask.parameters.clone();
@@ -186,57 +260,13 @@ async fn record_submission(tx: &mut PgConnection, request: &Request, plan: &Plan
             values.values_mut().for_each(|value| *value = "(hidden)".into());
         }
     }
-    let body = json!({
+    json!({
         "key": ask.key, "person": ask.person, "line": ask.line, "why": ask.why, "ticket": ask.ticket,
         "break_glass": ask.break_glass, "dry_run": ask.dry_run, "approval_reason": ask.approval_reason,
         "not_before": ask.not_before, "action": ask.action, "parameters": parameters,
         "target": plan.target, "summary": request.plan.summary, "digest": request.digest,
         "decision": request.decision, "policy": request.policy, "state": request.state,
-    });
-    record(tx, request.id, entry_kind::REQUEST_SUBMITTED, ask.actor.as_str(), body, request.created_at).await
-}
-
-/// Shows a new request on a card. Its origin decides whether it gets its own card.
-async fn show_on_card(tx: &mut PgConnection, request: &Request, origin: &RequestOrigin) -> Result<()> {
-    match origin {
-        RequestOrigin::Command(_) | RequestOrigin::Agent { .. } | RequestOrigin::Other => {
-            create_card(tx, request).await
-        }
-        RequestOrigin::Renewal(older) => {
-            let is_moved = move_card(tx, *older, request.id).await?;
-            if is_moved { Ok(()) } else { create_card(tx, request).await }
-        }
-        RequestOrigin::Rule(waiting) => {
-            attach_to_incident(tx, waiting, request).await?;
-            share_incident_card(tx, waiting, request.id).await
-        }
-    }
-}
-
-/// Creates a request's card, and shows it in the request's room. Every request has a card, even
-/// without a room. A refused request is not shown in its room.
-async fn create_card(tx: &mut PgConnection, request: &Request) -> Result<()> {
-    let room = request.ask.room.as_ref().filter(|_| request.state != RequestState::Refused);
-    let query = sqlx::query!(
-        "with new_card as (
-             -- Runs even if there is no room.
-             insert into card (id, request) values ($1, $2) returning id, version
-         )
-         insert into delivery (card, room, wanted)
-         select id, $3, version from new_card where $3::text is not null",
-        CardId::new().0,
-        request.id.0,
-        room.map(|room| room.0.as_str())
-    );
-    query.execute(tx).await.map(drop).map_err(sql("create a card"))
-}
-
-/// Makes the card of an older request show the new one. Returns `false` if no such card exists.
-async fn move_card(tx: &mut PgConnection, old: RequestId, new: RequestId) -> Result<bool> {
-    let query =
-        sqlx::query!("update card set request = $2, version = version + 1 where request = $1", old.0, new.0);
-    let moved = query.execute(tx).await.map_err(sql("move a card"))?;
-    Ok(moved.rows_affected() > 0)
+    })
 }
 
 /// Records in an incident that its request now exists. An incident that is due already stays due.

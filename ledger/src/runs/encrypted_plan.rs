@@ -8,14 +8,19 @@ use model::{Encrypted, KeyError, Keys, Plan, Request, RequestId};
 use sqlx::PgConnection;
 use std::collections::HashMap;
 
+/// Encrypts the plan of a new revision. Returns `None` if the request can no longer run.
+pub(crate) fn encrypt(keys: &Keys, request: &Request, plan: &Plan) -> Result<Option<Encrypted>> {
+    if request.state.is_final() {
+        return Ok(None);
+    }
+    let text = serde_json::to_vec(plan).map_err(|error| corrupt("write a plan", error))?;
+    Ok(Some(keys.encrypt(&bound_to(request), &text)))
+}
+
 /// Stores the encrypted plan of a new revision if the request can still run. When the request ends,
 /// the database trigger `request_over` deletes it.
 pub(crate) async fn store(tx: &mut PgConnection, keys: &Keys, request: &Request, plan: &Plan) -> Result<()> {
-    if request.state.is_final() {
-        return Ok(());
-    }
-    let text = serde_json::to_vec(plan).map_err(|error| corrupt("write a plan", error))?;
-    let Encrypted { key, bytes } = keys.encrypt(&bound_to(request), &text);
+    let Some(Encrypted { key, bytes }) = encrypt(keys, request, plan)? else { return Ok(()) };
     let query = sqlx::query!(
         "insert into encrypted_plan (request, revision, key, plan) values ($1, $2, $3, $4)",
         request.id.0,

@@ -220,6 +220,7 @@ impl Runs<'_> {
         for run in runs {
             self.wake(Wake::Request(RequestId(run.request)));
         }
+        self.wake(Wake::Notice);
         self.wake(Wake::Run);
         Ok(())
     }

@@ -46,6 +46,7 @@ struct ClaimedRow {
     /// The encrypted plan. `None` if it is missing.
     plan: Option<Vec<u8>>,
     key: Option<String>,
+    has_steps: bool,
 }
 
 row! {
@@ -130,7 +131,8 @@ impl Runs<'_> {
                  redrawn as (
                     update card set version = version + 1 from claimed where card.request = (claimed.request).id)
                  select claimed.request as "request!: RequestRow", run as "run!: ClaimedRun",
-                    p.plan as "plan?", p.key as "key?"
+                    p.plan as "plan?", p.key as "key?",
+                    exists (select from step where step.run = (claimed.run).id) as "has_steps!"
                  from claimed left join encrypted_plan p on p.request = (run).request and p.revision = (run).revision"#,
                 utc(now),
                 i32::try_from(most).unwrap_or(i32::MAX),
@@ -202,9 +204,9 @@ impl Runs<'_> {
         };
         let temporary =
             if plan.is_short_lived() { temporary::read(&self.pool, &self, id).await? } else { None };
-        // Read the step records, so that the run repeats no step. Do so even on the first attempt,
-        // because the attempt number could be forged.
-        let rows = self.steps(run.id).await?;
+        // Read the step records, so that the run repeats no step. An earlier worker can have written
+        // one that the claim's statement did not see. Unlike the attempt, the token only grows.
+        let rows = if row.has_steps || token > 1 { self.steps(run.id).await? } else { Vec::new() };
         let has_forged_step = rows.iter().any(|(_, record)| record.is_none());
         let way_back = temporary.as_ref().filter(|_| has_forged_step).and_then(|row| row.way_back(&self));
         let Some(steps) = trusted_steps(rows, way_back) else {
@@ -246,6 +248,8 @@ impl Runs<'_> {
         let mut tx = self.begin().await.map_err(db_error)?;
         end_forged(&mut tx, id, because, now).await?;
         tx.commit().await.map_err(db_error)?;
+        self.wake(Wake::Request(id));
+        self.wake(Wake::Notice);
         Ok(None)
     }
 
@@ -274,6 +278,20 @@ impl Runs<'_> {
             lease.as_secs_f64()
         );
         let row = query.fetch_optional(&self.pool).await.map_err(sql("renew a lease"))?;
+        let row = row.ok_or(LedgerError::Fenced(fence.run))?;
+        let cancellation = Cancellation { id: row.id, cancel: row.cancel };
+        Ok(Cancellation::by(Signed::stored(cancellation, row.cancel_signature), &self))
+    }
+
+    /// Like [`Self::heartbeat`], but writes nothing, and so does not wait for the disk.
+    pub async fn cancellation(self, fence: &Fence) -> Result<Option<Actor>> {
+        let query = sqlx::query!(
+            "select r.id, cancel, cancel_signature from run u join request r on r.id = u.request
+             where u.id = $1 and token = $2 and worker is not null",
+            fence.run.0,
+            fence.token
+        );
+        let row = query.fetch_optional(&self.pool).await.map_err(sql("read a cancellation"))?;
         let row = row.ok_or(LedgerError::Fenced(fence.run))?;
         let cancellation = Cancellation { id: row.id, cancel: row.cancel };
         Ok(Cancellation::by(Signed::stored(cancellation, row.cancel_signature), &self))

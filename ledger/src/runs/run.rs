@@ -5,6 +5,7 @@
 //! write. Workers can safely repeat a write whose answer was lost.
 
 use super::{encrypted_plan, standing, temporary};
+use crate::audit::entry_body::body_text;
 use crate::database::error::corrupt;
 use crate::database::time::{timestamp, utc};
 use crate::requests::change::{queue_run, record, write_state};
@@ -17,7 +18,7 @@ use crate::{ConcurrencyLimit, LedgerError, LimitReached, Result, Runs, Wake, sql
 use jiff::Timestamp;
 use model::{
     Actor, Decision, Digest, Fence, Keys, MaskedPlanWithDigest, Outcome, Plan, ProgressLine, Request,
-    RequestId, RequestState, RunId, UndoCause, Vote, entry_kind,
+    RequestId, RequestState, RunFailure, RunId, UndoCause, Vote, entry_kind,
 };
 use serde_json::{Value, json};
 use sqlx::PgConnection;
@@ -56,30 +57,46 @@ enum ProgressKind {
 impl Runs<'_> {
     /// Starts verification and returns its deadline. A repeated call returns the stored deadline.
     pub async fn begin_verify(self, fence: &Fence, until: Timestamp, now: Timestamp) -> Result<Timestamp> {
-        let db_error = sql("begin to verify");
-        let mut tx = self.begin().await.map_err(db_error)?;
-        let Locked::Held { run, request, runner } = lock_run_and_request(&mut tx, &self, fence).await? else {
-            return Err(LedgerError::Fenced(fence.run));
-        };
-        if let Some(until) = run.verify_until {
-            return Ok(until);
-        }
         // Use the precision of the database, so that a repeated call returns the same deadline.
         let until = timestamp(utc(until));
-        let request = request.verify(now).map_err(|refusal| corrupt("begin to verify", refusal))?;
         let query = sqlx::query!(
-            "/* run.verify */ update run
-             set phase = 'verify', verify_until = $2, progress = null, undo_is_late = false
-             where id = $1",
-            run.id.0,
-            utc(until)
+            "/* run.verify */ with held as materialized (
+                 select u.request, u.worker, u.verify_until, r.state, r.actor
+                 from run u join request r on r.id = u.request
+                 where u.id = $1 and u.token = $2 and u.worker is not null for no key update of r, u
+             ), begun as (
+                 update run set phase = 'verify', verify_until = $3, progress = null, undo_is_late = false from held
+                 where id = $1 and held.verify_until is null and held.state = 'running'
+                 returning held.request, held.worker
+             ), verifying as (
+                 update request set state = 'verifying', updated_at = $4 from begun where id = begun.request
+             ), recorded as (
+                 insert into entry (at, kind, actor, request, body)
+                 select $4, $5, 'runner:' || worker, request, $6::text::json from begun
+             ), redrawn as (
+                 update card set version = version + 1 from begun where card.request = begun.request
+             )
+             select request, verify_until, state, actor from held",
+            fence.run.0,
+            fence.token,
+            utc(until),
+            utc(now),
+            entry_kind::RUN_VERIFYING,
+            body_text(&json!({"run": fence.run, "until": until}))
         );
-        query.execute(&mut *tx).await.map_err(db_error)?;
-        write_state(&mut tx, &request).await?;
-        let body = json!({"run": run.id, "until": until});
-        record(&mut tx, request.id, entry_kind::RUN_VERIFYING, &runner, body, now).await?;
-        tx.commit().await.map_err(db_error)?;
-        self.requests().wake_for(&request);
+        let before = query.fetch_optional(&self.pool).await.map_err(sql("begin to verify"))?;
+        let before = before.ok_or(LedgerError::Fenced(fence.run))?;
+        if let Some(stored) = before.verify_until {
+            return Ok(timestamp(stored));
+        }
+        if before.state != RequestState::Running.as_str() {
+            return Err(corrupt("begin to verify", format!("the request is {}", before.state)));
+        }
+        self.wake(Wake::Request(RequestId(before.request)));
+        // An incident may be waiting for this request.
+        if before.actor.parse().is_ok_and(|actor: Actor| actor.is_alert()) {
+            self.wake(Wake::Incident);
+        }
         Ok(until)
     }
 
@@ -294,17 +311,18 @@ impl Runs<'_> {
         if request.plan.is_short_lived() {
             temporary::close(&mut tx, request.id, now).await?;
         }
-        let is_target_awaited = write_run_end(&mut tx, run.id, now).await?;
-        if request.has_succeeded {
-            sign_success(&mut tx, &self.keys, request.id).await?;
+        let begins_plans = request.has_succeeded && !request.plan.flow.standing.is_empty();
+        if begins_plans {
             standing::begin(&mut tx, &self, &request).await?;
         }
-        write_state(&mut tx, &request).await?;
         let body =
             json!({"run": run.id, "attempt": run.attempt, "state": request.state, "note": request.note});
-        record(&mut tx, request.id, entry_kind::RUN_ENDED, &runner, body, now).await?;
+        let is_target_awaited = write_end(&mut tx, &self.keys, run.id, &request, &runner, &body).await?;
         tx.commit().await.map_err(db_error)?;
         self.requests().wake_for(&request);
+        if begins_plans {
+            self.wake(Wake::Plan);
+        }
         if is_target_awaited {
             self.wake(Wake::Run);
         }
@@ -391,11 +409,27 @@ async fn notify_approvers_of_refusal(tx: &mut PgConnection, request: &Request) -
     query.execute(tx).await.map(drop).map_err(sql("store a new plan"))
 }
 
-/// Ends a run. Returns whether a queued run waits for the same target.
-async fn write_run_end(tx: &mut PgConnection, run: RunId, now: Timestamp) -> Result<bool> {
+/// Ends a locked run and its request, and writes the log entry. Signs a success, for
+/// [`Request::has_succeeded`]. Returns whether a queued run waits for the same target.
+async fn write_end(
+    tx: &mut PgConnection,
+    keys: &Keys,
+    run: RunId,
+    ended: &Request,
+    runner: &str,
+    entry: &Value,
+) -> Result<bool> {
     let query = sqlx::query_scalar!(
-        r#"/* run.end */ update run
-           set phase = 'done', worker = null, lease_until = null, progress = null, ended_at = $2
+        r#"/* run.end */ with ended as (
+               update request set updated_at = $3, state = $4, note = $5, failure = $6, outcome = $7::text::json,
+                   success_signature = coalesce($8, success_signature)
+               where id = $2
+           ), recorded as (
+               insert into entry (at, kind, actor, request, body) values ($3, $9, $10, $2, $11::text::json)
+           ), redrawn as (
+               update card set version = version + 1 where request = $2
+           )
+           update run set phase = 'done', worker = null, lease_until = null, progress = null, ended_at = $3
            where id = $1
            returning exists (
                select from run as queued
@@ -403,14 +437,16 @@ async fn write_run_end(tx: &mut PgConnection, run: RunId, now: Timestamp) -> Res
                  and queued.started_at is null and queued.ended_at is null and queued.waits_for is null
            ) as "is_target_awaited!""#,
         run.0,
-        utc(now)
+        ended.id.0,
+        utc(ended.updated_at),
+        ended.state.as_str(),
+        ended.note,
+        ended.failure.map(RunFailure::as_str),
+        ended.outcome.as_ref().map(|outcome| json!(outcome).to_string()),
+        ended.has_succeeded.then(|| Success { id: ended.id.0 }.sign(keys)),
+        entry_kind::RUN_ENDED,
+        runner,
+        body_text(entry)
     );
     query.fetch_one(tx).await.map_err(sql("end a run"))
-}
-
-/// Stores the signature behind [`Request::has_succeeded`].
-async fn sign_success(tx: &mut PgConnection, keys: &Keys, request: RequestId) -> Result<()> {
-    let signature = Success { id: request.0 }.sign(keys);
-    let query = sqlx::query!("update request set success_signature = $2 where id = $1", request.0, signature);
-    query.execute(tx).await.map(drop).map_err(sql("end a run"))
 }

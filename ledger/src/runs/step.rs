@@ -4,15 +4,16 @@
 //! write. Workers can safely repeat a write whose answer was lost.
 
 use super::step_row::StepRow;
+use crate::audit::entry_body::body_text;
 use crate::database::error::corrupt;
 use crate::requests::change::record;
-use crate::runs::lock::{LockedRun, lock_run};
+use crate::runs::lock::lock_run;
 use crate::signed::{Document, Signed};
-use crate::{Result, Runs, Wake, sql};
+use crate::{LedgerError, Result, Runs, Wake, sql};
 use jiff::Timestamp;
-use model::{Fence, Phase, RunId, StepRecord, StepState, entry_kind};
+use model::{Fence, Phase, RequestId, RunId, StepRecord, StepState, entry_kind};
 use serde_json::{Value, json};
-use sqlx::PgConnection;
+use sqlx::{PgConnection, PgExecutor};
 
 /// How and when a step ended.
 #[derive(Clone, Copy, Debug)]
@@ -33,27 +34,33 @@ impl Runs<'_> {
         intent: &Value,
         now: Timestamp,
     ) -> Result<()> {
-        let db_error = sql("write a step's intent");
-        let mut tx = self.begin().await.map_err(db_error)?;
-        let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let row = StepRow::intended(fence.run, phase, index, intent, now);
-        self.write_intent(&mut tx, &row).await?;
         let body =
             json!({"run": fence.run, "token": fence.token, "phase": phase, "index": index, "intent": intent});
-        record(&mut tx, request, entry_kind::STEP_INTENDED, &runner, body, now).await?;
-        tx.commit().await.map_err(db_error)?;
+        let request = self.write_intent(fence, &row, Some(&body)).await?;
         self.wake(Wake::Request(request));
         Ok(())
     }
 
     /// Replaces the intent of a step that is running. Keeps its start, and writes no log entry.
     pub async fn update_intent(self, fence: &Fence, step: &StepRecord) -> Result<()> {
-        let db_error = sql("update a step's intent");
-        let mut tx = self.begin().await.map_err(db_error)?;
-        lock_run(&mut tx, fence).await?;
         let row = StepRow::intended(fence.run, step.phase, step.index, &step.intent, step.intended_at);
-        self.write_intent(&mut tx, &row).await?;
-        tx.commit().await.map_err(db_error)
+        self.write_intent(fence, &row, None).await.map(drop)
+    }
+
+    /// Like [`Self::finish_step`], with one statement if `begun` is what the database has.
+    pub async fn finish_begun_step(
+        self,
+        fence: &Fence,
+        begun: &StepRecord,
+        ending: StepEnding<'_>,
+    ) -> Result<()> {
+        let row = StepRow::intended(fence.run, begun.phase, begun.index, &begun.intent, begun.intended_at);
+        match self.write_outcome(&self.pool, fence, row, ending).await? {
+            Some(request) => self.wake(Wake::Request(request)),
+            None => Box::pin(self.finish_step(fence, begun.phase, begun.index, ending)).await?,
+        }
+        Ok(())
     }
 
     /// Stores the result of a step after the worker has read it back from the cluster.
@@ -68,9 +75,7 @@ impl Runs<'_> {
         let mut tx = self.begin().await.map_err(db_error)?;
         let run = lock_run(&mut tx, fence).await?;
         let row = match self.step_row(&mut tx, fence.run, phase, index).await? {
-            Some(row) if row.state == StepState::Intended.as_str() => {
-                row.ended(ending.state, ending.outcome, ending.at)
-            }
+            Some(row) if row.state == StepState::Intended.as_str() => row,
             // The result is already stored: the worker repeats a call whose answer was lost.
             Some(row) if row.state == ending.state.as_str() => return Ok(()),
             row => {
@@ -78,8 +83,8 @@ impl Runs<'_> {
                 return Err(corrupt("write a step's outcome", format!("the step is {stored_state}")));
             }
         };
-        self.write_outcome(&mut tx, &row).await?;
-        record_ending(&mut tx, fence, &run, &row, ending).await?;
+        let written = self.write_outcome(&mut *tx, fence, row, ending).await?;
+        written.ok_or_else(|| corrupt("write a step's outcome", "somebody has changed the step"))?;
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(run.request));
         Ok(())
@@ -98,7 +103,8 @@ impl Runs<'_> {
         let row = row.ended(ending.state, ending.outcome, ending.at);
         let is_new = self.write_untried(&mut tx, &row).await?;
         if is_new {
-            record_ending(&mut tx, fence, &run, &row, ending).await?;
+            let (kind, body) = ending_entry(fence, &row, ending);
+            record(&mut tx, run.request, &kind, &run.runner, body, ending.at).await?;
         }
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(run.request));
@@ -124,40 +130,85 @@ impl Runs<'_> {
             .transpose()
     }
 
-    async fn write_intent(self, tx: &mut PgConnection, row: &StepRow) -> Result<()> {
-        let query = sqlx::query!(
-            "/* step.intend */ insert into step (run, phase, index, state, intent, intended_at, signature)
-             values ($1, $2, $3, 'intended', $4::text::json, $5, $6)
-             on conflict (run, phase, index) do update
-             set state = 'intended', intent = excluded.intent, intended_at = excluded.intended_at,
-                 outcome = null, ended_at = null, signature = excluded.signature",
+    /// Writes a step's intent, and the log entry with the body `entry` if there is one.
+    async fn write_intent(self, fence: &Fence, row: &StepRow, entry: Option<&Value>) -> Result<RequestId> {
+        let query = sqlx::query_scalar!(
+            "/* step.intend */ with held as materialized (
+                 select request, worker from run where id = $1 and token = $2 and worker is not null
+                 for no key update
+             ), written as (
+                 insert into step (run, phase, index, state, intent, intended_at, signature)
+                 select $1, $3, $4, 'intended', $5::text::json, $6, $7 from held
+                 on conflict (run, phase, index) do update
+                 set state = 'intended', intent = excluded.intent, intended_at = excluded.intended_at,
+                     outcome = null, ended_at = null, signature = excluded.signature
+             ), recorded as (
+                 insert into entry (at, kind, actor, request, body)
+                 select $6, $8, 'runner:' || worker, request, $9::text::json from held where $9 is not null
+                 returning request
+             ), redrawn as (
+                 update card set version = version + 1 from recorded where card.request = recorded.request
+             )
+             select request from held",
             row.run,
+            fence.token,
             row.phase,
             row.index,
             row.intent.0,
             row.intended_at.0,
-            row.sign(&self.keys)
+            row.sign(&self.keys),
+            entry_kind::STEP_INTENDED,
+            entry.map(body_text)
         );
-        query.execute(tx).await.map(drop).map_err(sql("write a step's intent"))
+        let request = query.fetch_optional(&self.pool).await.map_err(sql("write a step's intent"))?;
+        request.map(RequestId).ok_or(LedgerError::Fenced(fence.run))
     }
 
-    async fn write_outcome(self, tx: &mut PgConnection, row: &StepRow) -> Result<()> {
-        let query = sqlx::query!(
-            "/* step.finish */ with cleared_progress as (
+    /// Ends a step, and writes its log entry. Writes nothing and returns `None` unless the worker
+    /// holds the run, and the stored step is `begun`.
+    async fn write_outcome(
+        self,
+        database: impl PgExecutor<'_>,
+        fence: &Fence,
+        begun: StepRow,
+        ending: StepEnding<'_>,
+    ) -> Result<Option<RequestId>> {
+        let row = begun.ended(ending.state, ending.outcome, ending.at);
+        let (kind, body) = ending_entry(fence, &row, ending);
+        let query = sqlx::query_scalar!(
+            "/* step.finish */ with held as materialized (
+                 select request, worker, progress from run where id = $1 and token = $2 and worker is not null
+                 for no key update
+             ), ended as (
+                 update step set state = $7, outcome = $8::text::json, ended_at = $9, signature = $10 from held
+                 where run = $1 and phase = $3 and index = $4
+                   and state = 'intended' and intent::text = $5 and intended_at = $6
+                 returning held.*
+             ), cleared_progress as (
                  -- The line of progress described this step, so it is out of date.
-                 update run set progress = null, undo_is_late = false where id = $1 and progress is not null
+                 update run set progress = null, undo_is_late = false from ended
+                 where id = $1 and ended.progress is not null
+             ), recorded as (
+                 insert into entry (at, kind, actor, request, body)
+                 select $9, $11, 'runner:' || worker, request, $12::text::json from ended
+             ), redrawn as (
+                 update card set version = version + 1 from ended where card.request = ended.request
              )
-             update step set state = $4, outcome = $5::text::json, ended_at = $6, signature = $7
-             where run = $1 and phase = $2 and index = $3",
+             select request from ended",
             row.run,
+            fence.token,
             row.phase,
             row.index,
+            row.intent.0,
+            row.intended_at.0,
             row.state,
             row.outcome.as_ref().map(|outcome| outcome.0.as_str()),
             row.ended_at.map(|at| at.0),
-            row.sign(&self.keys)
+            row.sign(&self.keys),
+            kind,
+            body_text(&body)
         );
-        query.execute(tx).await.map(drop).map_err(sql("write a step's outcome"))
+        Ok(query.fetch_optional(database).await.map_err(sql("write a step's outcome"))?.map(RequestId))
     }
 
     /// Returns `false` if this end is already stored: the worker repeats a call whose answer was
@@ -183,18 +234,11 @@ impl Runs<'_> {
     }
 }
 
-/// Adds the end of a step to the audit log.
-async fn record_ending(
-    tx: &mut PgConnection,
-    fence: &Fence,
-    run: &LockedRun,
-    step: &StepRow,
-    ending: StepEnding<'_>,
-) -> Result<()> {
-    let kind = format!("step.{}", ending.state.as_str());
+/// Returns the kind and the body of the audit log entry for the end of a step.
+fn ending_entry(fence: &Fence, step: &StepRow, ending: StepEnding<'_>) -> (String, Value) {
     let body = json!({
         "run": fence.run, "token": fence.token, "phase": step.phase, "index": step.index,
         "outcome": ending.outcome,
     });
-    record(tx, run.request, &kind, &run.runner, body, ending.at).await
+    (format!("step.{}", ending.state.as_str()), body)
 }

@@ -11,6 +11,7 @@ mod chart;
 mod chat;
 mod cleanup;
 mod cluster_add;
+mod cost;
 mod crash;
 mod delivery;
 mod demo;

@@ -11,13 +11,15 @@ use super::steps::effect;
 use super::steps::effect::{Intent, StepOutcome};
 use crate::identity;
 use actions::catalogue;
-use cluster::{Cluster, ClusterError, DataConsent};
+use cluster::{Cluster, ClusterError, DataConsent, KnownObject};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{RunWait, StepEnding};
 use model::outcome::Reason;
 use model::{Actor, Claim, ObjectRef, Outcome, Phase, Plan, Request, Step, StepRecord, StepState};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -49,6 +51,7 @@ pub(super) struct Attempt<'a> {
     pub has_warnings: AtomicBool,
     /// True once the ledger has the record of a temporary change or a drill.
     pub has_temporary_record: AtomicBool,
+    known_objects: Mutex<BTreeMap<ObjectRef, KnownObject>>,
 }
 
 impl<'a> Attempt<'a> {
@@ -67,7 +70,14 @@ impl<'a> Attempt<'a> {
             outages: Outages::new(runner.config.retry_refused_undo),
             has_warnings: AtomicBool::new(claim.run.warnings.is_some()),
             has_temporary_record: AtomicBool::new(claim.temporary.is_some()),
+            known_objects: Mutex::default(),
         }
+    }
+
+    /// Reads or changes what this worker has learned about an object.
+    pub fn with_known<T>(&self, object: &ObjectRef, work: impl FnOnce(&mut KnownObject) -> T) -> T {
+        let mut known = self.known_objects.lock().unwrap_or_else(PoisonError::into_inner);
+        work(known.entry(ObjectRef { uid: None, ..object.clone() }).or_default())
     }
 
     /// Returns the name of the person who owns an identity. Falls back to the identity itself.
@@ -283,7 +293,10 @@ impl<'a> Attempt<'a> {
         let (state, outcome) = self.ending(phase, index, state, outcome);
         let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
         let ending = StepEnding { state, outcome: &outcome, at: now };
-        self.lease.write(|| ledger.runs().finish_step(fence, phase, index, ending)).await?;
+        match self.record(phase, index) {
+            Some(begun) => self.lease.write(|| ledger.runs().finish_begun_step(fence, begun, ending)).await?,
+            None => self.lease.write(|| ledger.runs().finish_step(fence, phase, index, ending)).await?,
+        }
         let mut records = self.records.iter_mut();
         if let Some(record) = records.find(|record| (record.phase, record.index) == (phase, index)) {
             (record.state, record.outcome, record.ended_at) = (state, Some(outcome), Some(now));

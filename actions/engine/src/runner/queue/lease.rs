@@ -152,7 +152,7 @@ impl RunLease {
 
     /// Reads from the database who has cancelled the run. [`RunLease::cancelled`] can lag behind.
     pub async fn read_cancellation(&self) -> Result<Option<Actor>> {
-        let cancel = self.write(|| self.ledger.runs().heartbeat(&self.fence, self.lease)).await?;
+        let cancel = self.write(|| self.ledger.runs().cancellation(&self.fence)).await?;
         if cancel.is_some() {
             self.cancel.send_replace(cancel);
         }

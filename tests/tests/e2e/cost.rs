@@ -1,0 +1,50 @@
+//! Counts the statements that a request costs the database. `actions/tests/runner/course/cost.rs`
+//! counts the calls of the cluster.
+
+use standins::wait;
+use tests::environment::{Environment, POLICY};
+use tests::proxy::Transaction;
+
+/// What is left of 27 statements and 9 commits for work that all requests of a moment share:
+/// notifications, seals and the search for cards. How often that runs depends on the machine's speed.
+const SHARED: (usize, usize) = (7, 3);
+
+fn is_about_requests(transaction: &Transaction) -> bool {
+    match transaction.label() {
+        Some(label) => ["request.", "run.", "step."].iter().any(|family| label.starts_with(family)),
+        None => transaction.statements.iter().any(|statement| statement.contains("request")),
+    }
+}
+
+#[tokio::test]
+async fn an_allowed_pause_needs_at_most_27_statements_and_9_commits() {
+    let mut env = Environment::new().await.expect("an environment");
+    let policy = POLICY.replacen("[\"restart\"]", "[\"restart\", \"pause\"]", 1);
+    std::fs::write(env.folder().join("policy.toml"), policy).expect("a policy");
+    env.start().await.expect("a replica");
+    let mut rounds = Vec::new();
+    for round in 0..5 {
+        let name = format!("app-{round}");
+        env.cluster.deployment(&name, 1).await.expect("a deployment");
+        let pause = async {
+            let id = env.api("ann").request_for(&format!("pause deploy/{name}{}", env.scope_options())).await;
+            // Ask past the proxy, which would count these statements too.
+            let view = async || env.ledger.requests().view(id.parse().ok()?).await.ok()?;
+            wait::until("the success", || async { view().await.filter(|view| view.request.has_succeeded) })
+                .await;
+            // The runner logs this line after its last statement.
+            let is_end = |line: &str| line.contains("the run ended") && line.contains(&id);
+            wait::until_true("the end of the run", || env.logs().lines().any(is_end)).await;
+        };
+        let mut transactions = env.proxy.record(pause).await;
+        transactions.retain(is_about_requests);
+        rounds.push(transactions);
+    }
+    // Periodic workers and a conflict in the cluster add statements to some rounds.
+    let count = |round: &[Transaction]| round.iter().map(|one| one.statements.len()).sum::<usize>();
+    let cheapest = rounds.iter().min_by_key(|round| count(round)).expect("a round");
+    let commits: Vec<_> = cheapest.iter().filter(|one| one.may_write()).map(Transaction::label).collect();
+    assert!(count(cheapest) + SHARED.0 <= 27, "{} statements: {cheapest:#?}", count(cheapest));
+    assert!(commits.len() + SHARED.1 <= 9, "{commits:?}");
+    assert!(commits.contains(&Some("run.end".into())), "the proxy has missed statements: {commits:?}");
+}
