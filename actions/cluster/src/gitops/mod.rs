@@ -204,7 +204,7 @@ async fn predict_revert(
     until: Instant,
 ) -> Option<RevertPrediction> {
     let too_slow = || Some(unknown_revert("the cluster is too slow"));
-    let seen = match timeout_at(until, cluster.get(object)).await {
+    let seen = match timeout_at(until, cluster.get_once(object)).await {
         Ok(Ok(seen)) => seen,
         // An earlier step of the plan creates the object.
         Ok(Err(ClusterError::NotFound { .. })) => return None,

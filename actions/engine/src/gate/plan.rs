@@ -40,7 +40,8 @@ impl Submission<'_> {
     /// if the policy refuses every possible plan.
     #[tracing::instrument(level = "debug", skip_all)]
     pub async fn plan(&self) -> Result<PlannedRequest, Unplanned> {
-        in_queue_of(self.ask.actor.as_str(), Box::pin(self.check_and_plan())).await
+        let planning = cluster::remembering_reads(Box::pin(self.check_and_plan()));
+        in_queue_of(self.ask.actor.as_str(), planning).await
     }
 
     async fn check_and_plan(&self) -> Result<PlannedRequest, Unplanned> {

@@ -5,7 +5,7 @@ use super::attempt::Attempt;
 use super::checks::permit::{self, Permit};
 use super::queue::lease::Result;
 use super::retry::{Retry, Setback};
-use cluster::{Cluster, ClusterError};
+use cluster::{Cluster, ClusterError, KnownObject};
 use futures::{StreamExt, TryStreamExt, stream};
 use model::{ObjectRef, Outcome, Plan, RequestState, Step};
 use std::time::Duration;
@@ -36,10 +36,13 @@ async fn disown_one(
 ) -> Result<()> {
     let Ok(cluster) = attempt.cluster_or_own(hub) else { return Ok(()) };
     let mut retry = Retry::within(give_up.saturating_duration_since(Instant::now()));
+    let mut known =
+        if hub.is_none() { attempt.with_known(object, std::mem::take) } else { KnownObject::default() };
     loop {
-        match send(&permit::for_cleanup(attempt)?, &cluster, object, created).await {
+        match send(&permit::for_cleanup(attempt)?, &cluster, object, created, &known).await {
             Ok(()) | Err(ClusterError::NotFound { .. }) => return Ok(()),
             Err(error) if attempt.outages.is_part_of_outage(&error) && !retry.is_over() => {
+                known.seen = None;
                 retry.wait(attempt, Setback::Outdated).await?;
             }
             Err(error) => {
@@ -53,8 +56,14 @@ async fn disown_one(
     }
 }
 
-async fn send(_: &Permit, cluster: &Cluster, object: &ObjectRef, created: bool) -> Result<(), ClusterError> {
-    cluster.disown(object, created).await
+async fn send(
+    _: &Permit,
+    cluster: &Cluster,
+    object: &ObjectRef,
+    created: bool,
+    known: &KnownObject,
+) -> Result<(), ClusterError> {
+    cluster.disown_known(object, created, known).await
 }
 
 /// Returns each changed object once, whether `apply` has created it, and its cluster if that is not

@@ -77,7 +77,7 @@ async fn plan_pause(context: PlanContext<'_>) -> Result<Plan> {
         return Err(PlanError::Nothing(format!("{} is already paused", subject.kind_and_name())));
     }
     let mut draft = Draft::new(&subject, PatchKind::Merge, paused(true.into())).await?;
-    draft.blast.total_pods = subject.pods().await?.len() as u32;
+    draft.blast.total_pods = subject.workload.status.replicas;
     if !is_rolled_out(&subject.workload) {
         draft.blast.notes.push("a rollout is under way: it stops half-way until it is resumed".into());
     }

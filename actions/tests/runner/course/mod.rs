@@ -5,6 +5,7 @@ pub mod approvals;
 pub mod cancel;
 pub mod cleanup;
 pub mod compute;
+pub mod cost;
 pub mod crash;
 pub mod data;
 pub mod fault;

@@ -16,7 +16,7 @@ const AT_ONCE: &str = "[[rule]]\nname = 'images at once'\naction = ['set-image']
 const TYPO: &str = "shop/app:11";
 
 /// Sends a request through the gate, as a typed command.
-async fn send(env: &Environment, ask: Ask) -> RequestId {
+pub async fn send(env: &Environment, ask: Ask) -> RequestId {
     let origin = RequestOrigin::Command(RequestId::new());
     match env.gate().submit(ask, &origin, Timestamp::now()).await.expect("an answer") {
         SubmitOutcome::Request { request, .. } => request.id,

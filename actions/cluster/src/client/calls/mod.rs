@@ -7,5 +7,6 @@ pub(super) mod forward;
 pub(super) mod list;
 pub(super) mod list_memory;
 pub(super) mod object;
+pub(super) mod reads;
 pub(super) mod service;
 pub(super) mod tunnel;

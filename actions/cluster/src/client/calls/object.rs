@@ -25,6 +25,15 @@ pub enum WriteMode {
     DryRun,
 }
 
+/// What a run knows about an object that it has changed. Saves calls in [`Cluster::disown_known`].
+#[derive(Clone, Debug, Default)]
+pub struct KnownObject {
+    /// The object at the last read. It may be out of date.
+    pub seen: Option<Value>,
+    /// True if the last write has stored the pod template as sent, so that no webhook changes it.
+    pub keeps_template: bool,
+}
+
 /// All that the API server says if a JSON patch fails a `test`, or names a missing field.
 const PATCH_MISMATCH: &str = "the server rejected our request due to an error in our request";
 
@@ -36,7 +45,7 @@ impl Cluster {
                 // The cluster no longer serves this API version, but the object can exist in
                 // another one. The failed call has removed the old version from the cache.
                 Err(ClusterError::NotFound { missing: Missing::Kind, .. }) if !is_retry => is_retry = true,
-                result => return result,
+                result => return result.inspect(|seen| self.remember_read(object, seen)),
             }
         }
     }
@@ -161,12 +170,32 @@ impl Cluster {
     /// the next `apply` can remove them. Set `created` if Petrel created the object. Fails with
     /// `Conflict` if the object changes at the same time. Never starts a rollout.
     pub async fn disown(&self, object: &ObjectRef, created: bool) -> Result<()> {
-        let seen = self.get(object).await?;
-        let Some(managers) = managers(&seen, created) else { return Ok(()) };
+        self.disown_known(object, created, &KnownObject::default()).await
+    }
+
+    /// Like [`Cluster::disown`]. Reads the object only if `known` is out of date.
+    pub async fn disown_known(&self, object: &ObjectRef, created: bool, known: &KnownObject) -> Result<()> {
+        if let Some(seen) = known.seen.as_ref().filter(|seen| managers(seen, created).is_some()) {
+            match self.write_managers(object, created, seen, known).await {
+                Err(ClusterError::Conflict { .. }) => {}
+                result => return result,
+            }
+        }
+        self.write_managers(object, created, &self.get(object).await?, known).await
+    }
+
+    async fn write_managers(
+        &self,
+        object: &ObjectRef,
+        created: bool,
+        seen: &Value,
+        known: &KnownObject,
+    ) -> Result<()> {
+        let Some(managers) = managers(seen, created) else { return Ok(()) };
         let version = &seen["metadata"]["resourceVersion"];
         let body = json!({"metadata": {"resourceVersion": version, "managedFields": managers}});
         // A webhook can change the pod template at every write, for example with a timestamp.
-        if let Some(template) = seen.pointer("/spec/template") {
+        if let Some(template) = seen.pointer("/spec/template").filter(|_| !known.keeps_template) {
             let result = self.patch(object, PatchKind::Merge, &body, WriteMode::DryRun).await?;
             if result["spec"]["template"] != *template {
                 let message = "a webhook would change the pod template, and so start another rollout".into();

@@ -12,7 +12,7 @@ use crate::runner::retry::{Retry, Setback};
 use cluster::footprint::{Comparison, changed_by, fit_undo, patched, with_missing_maps};
 use cluster::objects::{WORKLOADS, spec::has_same_spec};
 use cluster::views::{Pod, Replicas};
-use cluster::{Cluster, ClusterError, DataConsent, WriteMode};
+use cluster::{Cluster, ClusterError, DataConsent, KnownObject, WriteMode};
 use connect::host::ExecLimits;
 use jiff::Timestamp;
 use model::{ObjectRef, PatchKind, Phase, Step, has_placeholder};
@@ -330,6 +330,13 @@ async fn send_change(
         send(permit, &cluster?, attempt.data_consent(phase), &to_send, &context.intent, version).await
     }
     .await;
+    let keeps_template = match (&sent, before, step) {
+        (Ok(Some(stored)), Some(before), Step::Patch { .. }) => {
+            patched(&to_send, before)["spec"]["template"] == stored["spec"]["template"]
+        }
+        _ => false,
+    };
+    attempt.with_known(context.object, |known| *known = KnownObject { seen: None, keeps_template });
     match sent.map_err(|error| error.without_secrets_of(&context.secret_sources)) {
         Ok(Some(stored)) if before.is_some_and(|before| is_overruled(phase, &to_send, before, &stored)) => {
             let why = match phase {

@@ -71,6 +71,7 @@ impl<'a> Verifier<'a> {
             });
         }
         for (object, seen) in existing(&objects) {
+            attempt.with_known(object, |known| known.seen = Some(seen.clone()));
             if let Some(controls) = RolloutControls::of(seen) {
                 self.first_controls.entry(object.clone()).or_insert(controls);
             }
