@@ -1,229 +1,267 @@
-//! Measures the latency from a request to its effect: `./dev bench spine`. An argument of the
-//! program selects a single figure.
+//! Measures the way from a request to its effect, and an idle Petrel: `./dev bench spine`. An
+//! argument selects a single figure: `submit`, `pause`, `restart` or `idle`.
 //!
-//! Runs the real programs. Postgres (durable), the practice cluster, the replicas and the load
-//! generator share one machine. For comparison, plain inserts into the same Postgres show how fast
-//! the machine is.
+//! Runs the real programs, which reach a durable Postgres over TCP. Postgres, the practice cluster,
+//! the replicas and the load generator share one machine. For comparison, plain inserts into the
+//! same Postgres show how fast the machine is.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use serde_json::Value;
+use sqlx::{AssertSqlSafe, PgPool};
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
-use tests::api::FINAL;
 use tests::environment::{Environment, POLICY};
-use tests::figure::{self, Machine, latencies, memory, row};
+use tests::figure::{self, Machine, cpu_time, latencies, memory, percentile, row};
+use tests::proxy::Transaction;
 use tokio::task::JoinSet;
+use tokio::time::{interval, sleep};
 
-const RATE: u64 = 50;
-const SECONDS: u64 = 20;
-/// Seconds at the start that are not measured, because Petrel first opens its connections.
-const WARM_UP: u64 = 5;
-const WORKLOADS: usize = 500;
+/// Requests per second.
+const RATE: usize = 50;
+/// The requests at the start that are not measured, because Petrel first opens its connections.
+const WARM_UP: usize = 3 * RATE;
+const REQUESTS: usize = WARM_UP + 12 * RATE;
 const QUEUED: usize = 2000;
+const IDLE_FOR: Duration = Duration::from_secs(20);
 
 pub async fn measure(only: Option<&String>) -> Result<()> {
     let wanted = |name: &str| only.is_none_or(|only| only == name);
     figure::head();
     if wanted("submit") {
-        allowed_request_to_first_call(["pause", "resume"], "<= 25 ms").await?;
-        allowed_request_to_first_call(["restart"; 2], "").await?;
+        request_to_first_call().await?;
     }
-    if wanted("click") {
-        click_to_run().await?;
-    }
-    if wanted("drain") {
-        drain("pause", ">= 200 /s").await?;
-        drain("restart", "").await?;
+    for (action, target) in [("pause", ">= 296 /s"), ("restart", "all finish")] {
+        if wanted(action) {
+            drain(action, target).await?;
+        }
     }
     if wanted("idle") {
-        idle().await?;
+        idle_and_one_request().await?;
     }
     Ok(())
 }
 
-async fn with_one_replica() -> Result<Environment> {
-    let mut env = Environment::for_benchmarks().await?;
-    env.start().await?;
-    Ok(env)
-}
-
-async fn workloads(env: &Environment, count: usize) -> Result<()> {
-    let mut tasks = JoinSet::new();
-    for n in 0..count {
-        let cluster = env.cluster.clone();
-        tasks.spawn(async move { cluster.deployment(&format!("app-{n}"), 1).await });
-        if tasks.len() >= 16 {
-            tasks.join_next().await.context("a task")???;
-        }
-    }
-    while let Some(done) = tasks.join_next().await {
-        done??;
-    }
-    Ok(())
-}
-
-/// Measures the time from a request until its call is in the cluster's audit log, at 50 requests
-/// per second without approval. Applies the first action to all workloads, then the second.
-async fn allowed_request_to_first_call(actions: [&str; 2], target: &str) -> Result<()> {
-    let mut env = Environment::for_benchmarks().await?;
-    allow_all(&env)?;
-    env.start().await?;
-    workloads(&env, WORKLOADS).await?;
-    let (ann, at) = (env.api("ann"), env.scope_options());
-    let mut asks = JoinSet::new();
-    let machine = Machine::begin();
-    let beside = tokio::spawn(plain_inserts(env.owner_url.clone()));
-    let mut tick = tokio::time::interval(Duration::from_micros(1_000_000 / RATE));
-    for n in 0..RATE * (WARM_UP + SECONDS) {
-        tick.tick().await;
-        let action = actions[n as usize / WORKLOADS % actions.len()];
-        let (ann, line) = (ann.clone(), format!("{action} deploy/app-{}{at}", n as usize % WORKLOADS));
-        asks.spawn(async move {
-            let sent = Timestamp::now();
-            let asked = ann.ask(&format!("bench-{n}"), &line).await?;
-            let id = asked["request"]["id"].as_str().context("an id")?.to_string();
-            anyhow::Ok((n, id, sent))
-        });
-    }
-    let mut sent = std::collections::HashMap::new();
-    while let Some(asked) = asks.join_next().await {
-        // Petrel closes connections if more than 256 requests of one address wait for an answer.
-        let (n, id, at) =
-            asked?.with_context(|| format!("can this machine handle {RATE} requests per second?"))?;
-        if n >= RATE * WARM_UP {
-            sent.insert(id, at);
-        }
-    }
-    let (machine, plain) = (machine.end(), beside.await??);
-    for id in sent.keys() {
-        ann.wait_for(id, &FINAL).await;
-    }
-    let mut ms = Vec::new();
-    for effect in env.cluster.effects() {
-        let key = effect
-            .body
-            .pointer("/metadata/annotations/petrel.dev~1step")
-            .and_then(Value::as_str)
-            .unwrap_or_default();
-        if let Some(at) = key.split('/').next().and_then(|id| sent.get(id)) {
-            let acted: Timestamp = effect.at.parse()?;
-            ms.push(acted.duration_since(*at).as_secs_f64() * 1000.0);
-        }
-    }
-    anyhow::ensure!(ms.len() == sent.len(), "{} of {} requests took effect", ms.len(), sent.len());
-    latencies(&format!("{}, {RATE}/s: ask sent -> effect's API call", actions[0]), ms, target);
-    latencies("  for comparison: a durable insert of one row, same rate", plain, "");
-    machine.row();
-    Ok(())
-}
-
-/// Inserts single rows at the same rate, which measures the speed of disk and Postgres.
-async fn plain_inserts(url: String) -> Result<Vec<f64>> {
-    let pool = sqlx::PgPool::connect(&url).await?;
-    sqlx::query("create table raw (id bigint generated always as identity, body text)")
-        .execute(&pool)
+/// Returns an environment whose replicas reach Postgres over TCP, and the URL that they use.
+async fn over_tcp() -> Result<(Environment, String)> {
+    let mut env = Environment::for_benchmarks_with_own_database().await?;
+    // Another Postgres may have the port at 127.0.0.1.
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let host = format!("127.{high}.{low}.2");
+    let admin = PgPool::connect(&env.owner_url.replace("petrel_owner", "postgres")).await?;
+    sqlx::raw_sql(AssertSqlSafe(format!("alter system set listen_addresses = '{host}'")))
+        .execute(&admin)
         .await?;
-    let mut tick = tokio::time::interval(Duration::from_micros(1_000_000 / RATE));
-    let mut ms = Vec::new();
-    for n in 0..RATE * (WARM_UP + SECONDS) {
-        tick.tick().await;
-        let began = Instant::now();
-        sqlx::query("insert into raw (body) values ('x')").execute(&pool).await?;
-        if n >= RATE * WARM_UP {
-            ms.push(began.elapsed().as_secs_f64() * 1000.0);
-        }
-    }
-    Ok(ms)
-}
-
-/// Measures the time from the last approval to the start of the run, from database timestamps.
-async fn click_to_run() -> Result<()> {
-    let env = with_one_replica().await?;
-    workloads(&env, 20).await?;
-    let (ann, bob, at) = (env.api("ann"), env.api("bob"), env.scope_options());
-    let (mut ms, machine) = (Vec::new(), Machine::begin());
-    for n in 0..400 {
-        let line = format!("scale deploy/app-{} {}{at}", n % 20, 1 + (1 + n / 20) % 2);
-        let id = ann.request_for(&line).await;
-        let clicked = Timestamp::now();
-        bob.vote(&id, "approve", None).await?;
-        let request = ann.wait_for(&id, &FINAL).await;
-        anyhow::ensure!(request["state"] == "succeeded", "{request}");
-        let started: Timestamp =
-            request["run"]["started_at"].as_str().with_context(|| format!("a start: {request}"))?.parse()?;
-        ms.push(started.duration_since(clicked).as_secs_f64() * 1000.0);
-    }
-    latencies("click -> run started", ms, "<= 25 ms");
-    machine.end().row();
-    Ok(())
+    let rules: String = sqlx::query_scalar("show hba_file").fetch_one(&admin).await?;
+    std::fs::write(&rules, std::fs::read_to_string(&rules)? + "host petrel petrel 127.0.0.0/8 trust\n")?;
+    admin.close().await;
+    env.restart_database().await?;
+    // Use up the connections that the restart has closed.
+    while env.ledger.ping().await.is_err() {}
+    let url = format!("postgres://petrel@{host}/petrel?sslmode=disable");
+    env.use_database_url(url.clone())?;
+    Ok((env, url))
 }
 
 /// Changes the policy so that the measured actions need no approval.
 fn allow_all(env: &Environment) -> Result<()> {
-    let policy = POLICY.replacen("[\"restart\"]", "[\"restart\", \"pause\", \"resume\"]", 1);
+    let policy = POLICY.replacen("[\"restart\"]", "[\"restart\", \"pause\"]", 1);
     Ok(std::fs::write(env.folder().join("policy.toml"), policy)?)
+}
+
+/// Runs `count` tasks, 16 at a time.
+async fn for_each<F>(count: usize, task: impl Fn(usize) -> F) -> Result<()>
+where
+    F: Future<Output = Result<()>> + Send + 'static,
+{
+    let mut tasks = JoinSet::new();
+    for n in 0..count {
+        tasks.spawn(task(n));
+        if tasks.len() >= 16 {
+            tasks.join_next().await.context("a task")???;
+        }
+    }
+    tasks.join_all().await.into_iter().collect()
+}
+
+async fn workloads(env: &Environment, count: usize) -> Result<()> {
+    for_each(count, |n| {
+        let cluster = env.cluster.clone();
+        async move { cluster.deployment(&format!("app-{n}"), 1).await }
+    })
+    .await
+}
+
+async fn unfinished(env: &Environment) -> Result<usize> {
+    let depth = env.ledger.runs().queue_depth().await?;
+    Ok((depth.queued + depth.running) as usize)
+}
+
+/// Waits until no run is left, and fails unless `count` requests have succeeded.
+async fn all_succeed(env: &Environment, count: usize) -> Result<()> {
+    let began = Instant::now();
+    while let left @ 1.. = unfinished(env).await? {
+        ensure!(began.elapsed() < Duration::from_mins(5), "{left} runs do not finish");
+        sleep(Duration::from_millis(100)).await;
+    }
+    let query = sqlx::query_scalar("select count(*) from request where state = 'succeeded'");
+    let succeeded: i64 = query.fetch_one(&PgPool::connect(&env.owner_url).await?).await?;
+    ensure!(succeeded == count as i64, "only {succeeded} of {count} requests have succeeded");
+    Ok(())
+}
+
+async fn stop(mut env: Environment) -> Result<()> {
+    env.replicas.clear();
+    env.stop_database().await
+}
+
+/// Measures the time from an allowed request until its call is in the cluster's audit log.
+async fn request_to_first_call() -> Result<()> {
+    let (mut env, url) = over_tcp().await?;
+    allow_all(&env)?;
+    env.start().await?;
+    workloads(&env, REQUESTS).await?;
+    // Measure the inserts alone, so that Petrel's own load does not improve the ratio.
+    let table =
+        "create table raw (id bigint generated always as identity, body text); grant insert on raw to petrel";
+    sqlx::raw_sql(table).execute(&PgPool::connect(&env.owner_url).await?).await?;
+    let plain = plain_inserts(&url).await?;
+    let (ann, at) = (env.api("ann"), env.scope_options());
+    let (mut asks, machine) = (JoinSet::new(), Machine::begin());
+    let mut tick = interval(Duration::from_secs(1) / RATE as u32);
+    for n in 0..REQUESTS {
+        tick.tick().await;
+        let (ann, line) = (ann.clone(), format!("pause deploy/app-{n}{at}"));
+        asks.spawn(async move {
+            let sent = Timestamp::now();
+            let asked = ann.ask(&format!("bench-{n}"), &line).await?;
+            anyhow::Ok((n, asked["request"]["id"].as_str().context("an id")?.to_string(), sent))
+        });
+    }
+    let mut sent = HashMap::new();
+    for asked in asks.join_all().await {
+        // Petrel closes connections if more than 256 requests of one address wait for an answer.
+        let (n, id, at) =
+            asked.with_context(|| format!("can this machine handle {RATE} requests per second?"))?;
+        if n >= WARM_UP {
+            sent.insert(id, at);
+        }
+    }
+    let machine = machine.end();
+    all_succeed(&env, REQUESTS).await?;
+    let mut ms = Vec::new();
+    for effect in env.cluster.effects() {
+        let key = effect.body.pointer("/metadata/annotations/petrel.dev~1step").and_then(Value::as_str);
+        if let Some(at) = key.and_then(|key| sent.get(key.split('/').next()?)) {
+            ms.push(effect.at.parse::<Timestamp>()?.duration_since(*at).as_secs_f64() * 1000.0);
+        }
+    }
+    ensure!(ms.len() == sent.len(), "{} of {} requests took effect", ms.len(), sent.len());
+    let ratio = median(ms.clone()) / median(plain.clone());
+    latencies(&format!("pause, {RATE}/s: request -> API call"), ms, "");
+    latencies("  a durable insert of one row, same rate", plain, "");
+    row("  ratio of the medians", format!("{ratio:.1}"), "<= 6");
+    machine.row();
+    stop(env).await
+}
+
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    percentile(&values, 0.5)
+}
+
+/// Inserts single rows at the rate of the requests, which measures the speed of disk and Postgres.
+async fn plain_inserts(url: &str) -> Result<Vec<f64>> {
+    let pool = PgPool::connect(url).await?;
+    let (mut tick, mut ms) = (interval(Duration::from_secs(1) / RATE as u32), Vec::new());
+    for _ in 0..4 * RATE {
+        tick.tick().await;
+        let began = Instant::now();
+        sqlx::query("insert into raw (body) values ('x')").execute(&pool).await?;
+        ms.push(began.elapsed().as_secs_f64() * 1000.0);
+    }
+    Ok(ms)
 }
 
 /// Measures how long three replicas need for a full queue of approved requests. The action `pause`
 /// only changes a field. `restart` is slower, because the practice cluster replaces a pod on the
 /// same CPU cores.
 async fn drain(action: &str, target: &str) -> Result<()> {
-    let mut env = Environment::for_benchmarks().await?;
+    let (mut env, _) = over_tcp().await?;
     env.write_config(0)?;
     allow_all(&env)?;
     env.start().await?;
     workloads(&env, QUEUED).await?;
-    let at = env.scope_options();
-    let mut asks = JoinSet::new();
-    for n in 0..QUEUED {
-        let (ann, line) = (env.api("ann"), format!("{action} deploy/app-{n}{at}"));
-        asks.spawn(async move { ann.ask(&format!("drain-{n}"), &line).await });
-        if asks.len() >= 16 {
-            asks.join_next().await.context("a task")???;
-        }
-    }
-    while let Some(asked) = asks.join_next().await {
-        asked??;
-    }
-    anyhow::ensure!(env.ledger.runs().queue_depth().await?.queued == QUEUED as u64, "all wait");
+    for_each(QUEUED, |n| {
+        let (ann, line) = (env.api("ann"), format!("{action} deploy/app-{n}{}", env.scope_options()));
+        async move { ann.ask(&format!("drain-{n}"), &line).await.map(drop) }
+    })
+    .await?;
+    ensure!(unfinished(&env).await? == QUEUED, "some requests do not wait");
+    env.replicas.clear();
     // Writing the configuration also restores the usual policy.
     env.write_config(16)?;
     allow_all(&env)?;
     for _ in 0..3 {
-        env.start().await?;
+        env.spawn()?;
     }
-    let (mut started, mut at_start, machine) = (Instant::now(), 0, Machine::begin());
-    loop {
-        let depth = env.ledger.runs().queue_depth().await?;
-        let done = QUEUED as u64 - depth.queued - depth.running;
-        if done == 0 {
-            started = Instant::now();
-        } else if at_start == 0 {
-            at_start = done;
-        }
-        if depth.queued + depth.running == 0 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    let rate = (QUEUED as u64 - at_start) as f64 / started.elapsed().as_secs_f64();
-    let pool = sqlx::PgPool::connect(&env.owner_url).await?;
-    let query = sqlx::query_scalar("select count(*) from request where state = 'succeeded'");
-    let succeeded: i64 = query.fetch_one(&pool).await?;
-    anyhow::ensure!(succeeded == QUEUED as i64, "only {succeeded} of {QUEUED} requests have succeeded");
-    row(&format!("{QUEUED} queued: {action}, 3 replicas, all verified"), format!("{rate:.0} runs/s"), target);
-    machine.end().row();
-    Ok(())
+    let machine = Machine::begin();
+    all_succeed(&env, QUEUED).await?;
+    let machine = machine.end();
+    let query =
+        sqlx::query_scalar("select extract(epoch from max(ended_at) - min(started_at))::float8 from run");
+    let seconds: f64 = query.fetch_one(&PgPool::connect(&env.owner_url).await?).await?;
+    let rate = format!("{:.0} runs/s", QUEUED as f64 / seconds);
+    row(&format!("{QUEUED} queued: {action}, 3 replicas, all verified"), rate, target);
+    machine.row();
+    stop(env).await
 }
 
-async fn idle() -> Result<()> {
-    let mut env = Environment::for_benchmarks().await?;
+/// Measures an idle replica, and what one request adds. The proxy of the tests counts the statements.
+async fn idle_and_one_request() -> Result<()> {
+    let mut env = Environment::new().await?;
+    allow_all(&env)?;
+    workloads(&env, 15).await?;
     let started = Instant::now();
     env.start().await?;
-    let ready = started.elapsed();
-    tokio::time::sleep(Duration::from_secs(10)).await;
+    row(
+        "petrel serve, 2 clusters: start -> ready",
+        format!("{:.2} s", started.elapsed().as_secs_f64()),
+        "<= 1 s",
+    );
+    sleep(Duration::from_secs(5)).await;
+    let count = |all: &[Transaction]| all.iter().map(|one| one.statements.len()).sum::<usize>() as f64;
     let pid = env.replicas[0].process.pid().context("a pid")?;
-    row("petrel serve, 2 clusters: start -> ready", format!("{:.2} s", ready.as_secs_f64()), "<= 1 s");
-    row("petrel serve, 2 clusters: resident memory, idle", format!("{:.0} MB", memory(pid)?), "<= 60 MB");
+    let before = cpu_time(pid)?;
+    let idle = env.proxy.record(sleep(IDLE_FOR)).await;
+    let cpu = cpu_time(pid)?.saturating_sub(before).div_duration_f64(IDLE_FOR);
+    row("idle: statements", format!("{:.1} /s", count(&idle) / IDLE_FOR.as_secs_f64()), "<= 5 /s");
+    row("idle: CPU", format!("{:.2} %", 100.0 * cpu), "<= 1 %");
+    row("idle: resident memory", format!("{:.0} MB", memory(pid)?), "<= 45 MB");
+
+    let (mut statements, mut commits) = (Vec::new(), Vec::new());
+    for n in 0..15 {
+        let pause = async {
+            env.api("ann").request_for(&format!("pause deploy/app-{n}{}", env.scope_options())).await;
+            sleep(Duration::from_millis(300)).await;
+        };
+        let mut all = env.proxy.record(pause).await;
+        // Leave out what an idle replica does too, except for the seal.
+        all.retain(|one| {
+            one.label().as_deref() == Some("seal")
+                || idle.iter().all(|idle| idle.statements != one.statements)
+        });
+        statements.push(count(&all));
+        // The searches for cards and notices find nothing to write.
+        let is_search =
+            |one: &Transaction| matches!(one.label().as_deref(), Some("outbox.claim" | "notice.claim"));
+        commits.push(all.iter().filter(|one| one.may_write() && !is_search(one)).count() as f64);
+    }
+    all_succeed(&env, 15).await?;
+    // The watcher stores the changes of a cluster once a second, so most requests meet none of that.
+    let mean = statements.iter().sum::<f64>() / statements.len() as f64;
+    row("one pause, request -> result: statements", median(statements).to_string(), "<= 27");
+    row("one pause, request -> result: commits", median(commits).to_string(), "<= 9");
+    row("  mean statements, with those of the watcher that sees the change", format!("{mean:.0}"), "");
     Ok(())
 }

@@ -58,6 +58,7 @@ enum DatabaseSetup {
     SharedBehindProxy,
     SharedDirect,
     OwnBehindProxy,
+    OwnDirect,
 }
 
 /// Creating an environment.
@@ -99,10 +100,18 @@ impl Environment {
         Environment::build(options, DatabaseSetup::SharedDirect).await
     }
 
+    /// Like [`Environment::for_benchmarks`], with its own Postgres server.
+    pub async fn for_benchmarks_with_own_database() -> Result<Environment> {
+        let options = EnvironmentOptions { large_cluster: true, ..EnvironmentOptions::default() };
+        Environment::build(options, DatabaseSetup::OwnDirect).await
+    }
+
     async fn build(options: EnvironmentOptions, database: DatabaseSetup) -> Result<Environment> {
         let folder = tempfile::tempdir()?;
         let own_postgres = match database {
-            DatabaseSetup::OwnBehindProxy => Some(PrivatePostgres::start(folder.path()).await?),
+            DatabaseSetup::OwnBehindProxy | DatabaseSetup::OwnDirect => {
+                Some(PrivatePostgres::start(folder.path()).await?)
+            }
             DatabaseSetup::SharedBehindProxy | DatabaseSetup::SharedDirect => None,
         };
         let (url, owner_url) = match &own_postgres {
@@ -114,7 +123,7 @@ impl Environment {
         let cluster = Cluster::start("test", folder.path(), nodes).await?;
         let chats = Chats::start(&options).await?;
 
-        let uses_proxy = database != DatabaseSetup::SharedDirect;
+        let uses_proxy = matches!(database, DatabaseSetup::SharedBehindProxy | DatabaseSetup::OwnBehindProxy);
         let config = ReplicaConfig {
             file: folder.path().join("petrel.toml"),
             database_url: if uses_proxy { proxy.url.clone() } else { url.clone() },
@@ -141,6 +150,12 @@ impl Environment {
     /// Returns the path of `petrel.toml`.
     pub fn config(&self) -> &Path {
         &self.config.file
+    }
+
+    /// Lets replicas reach their database by another URL.
+    pub fn use_database_url(&mut self, url: String) -> Result<()> {
+        self.config.database_url = url;
+        self.config.write(RUNNER_CONCURRENCY)
     }
 
     /// Adds text to `petrel.toml`.
