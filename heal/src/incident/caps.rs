@@ -1,4 +1,4 @@
-//! Limits how many healings may start per hour for each workload, namespace, cluster and rule (G8).
+//! Limits how many healings may start per hour for each workload, namespace and cluster (G8).
 //! These limits apply in addition to the `limit` clauses of rules.
 
 use crate::rules::RuleHistory;
@@ -17,13 +17,11 @@ pub struct Caps {
     pub namespace: usize,
     /// Maximum number of healings in one cluster, by all rules.
     pub cluster: usize,
-    /// Maximum number of healings by one rule, across clusters.
-    pub rule: usize,
 }
 
 impl Default for Caps {
     fn default() -> Caps {
-        Caps { window: SignedDuration::from_hours(1), workload: 4, namespace: 10, cluster: 20, rule: 20 }
+        Caps { window: SignedDuration::from_hours(1), workload: 4, namespace: 10, cluster: 20 }
     }
 }
 
@@ -55,37 +53,34 @@ impl fmt::Display for ExceededCap {
 
 impl Caps {
     /// Returns the limit that one more healing would exceed. Of several, returns the one that
-    /// blocks longest. `attempts` must include all recent attempts in this cluster, and all by this
-    /// rule.
+    /// blocks longest. `attempts` must include all recent attempts in this cluster.
     pub fn reached(
         &self,
-        rule: &str,
         target: &Group,
         attempts: &[HealingAttempt],
         now: Timestamp,
     ) -> Option<ExceededCap> {
-        let capped = LimitScope::ALL.iter().filter_map(|scope| {
-            let count = match scope {
-                LimitScope::Workload => self.workload,
-                LimitScope::Namespace => self.namespace,
-                LimitScope::Cluster => self.cluster,
-                LimitScope::Rule => self.rule,
-            };
-            let counted = attempts.iter().filter(|attempt| counts(*scope, attempt, rule, target));
+        let caps = [
+            (LimitScope::Workload, self.workload),
+            (LimitScope::Namespace, self.namespace),
+            (LimitScope::Cluster, self.cluster),
+        ];
+        let capped = caps.into_iter().filter_map(|(scope, count)| {
+            let counted = attempts.iter().filter(|attempt| counts(scope, attempt, target));
             let mut times: Vec<Timestamp> = counted.map(|attempt| attempt.at).collect();
             times.retain(|at| now.duration_since(*at) < self.window);
             times.sort_unstable();
             // Another healing is allowed when the attempt with this index is older than the window.
             let leaves = times.len().checked_sub(count)?;
             let until = times.get(leaves).map(|at| at.saturating_add(self.window).unwrap_or(Timestamp::MAX));
-            Some(ExceededCap { scope: *scope, count, window: self.window, until })
+            Some(ExceededCap { scope, count, window: self.window, until })
         });
         capped.max_by_key(|capped| capped.until.unwrap_or(Timestamp::MAX))
     }
 }
 
 /// Whether a healing attempt counts towards the limit for `scope`.
-fn counts(scope: LimitScope, attempt: &HealingAttempt, rule: &str, target: &Group) -> bool {
+fn counts(scope: LimitScope, attempt: &HealingAttempt, target: &Group) -> bool {
     let same_cluster = attempt.target.cluster() == target.cluster();
     match scope {
         LimitScope::Workload => attempt.target == *target,
@@ -93,7 +88,7 @@ fn counts(scope: LimitScope, attempt: &HealingAttempt, rule: &str, target: &Grou
             same_cluster && target.namespace().is_some() && attempt.target.namespace() == target.namespace()
         }
         LimitScope::Cluster => same_cluster,
-        LimitScope::Rule => attempt.rule == rule,
+        LimitScope::Rule => true,
     }
 }
 
@@ -101,7 +96,7 @@ fn counts(scope: LimitScope, attempt: &HealingAttempt, rule: &str, target: &Grou
 pub fn rule_history(rule: &str, target: &Group, attempts: &[HealingAttempt]) -> RuleHistory {
     let mut past = RuleHistory::default();
     for attempt in attempts.iter().filter(|attempt| attempt.rule == rule) {
-        for scope in LimitScope::ALL.iter().filter(|scope| counts(**scope, attempt, rule, target)) {
+        for scope in LimitScope::ALL.iter().filter(|scope| counts(**scope, attempt, target)) {
             past.asked.entry(*scope).or_default().push(attempt.at);
         }
         if attempt.healed && attempt.target == *target {

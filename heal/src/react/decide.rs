@@ -188,7 +188,7 @@ impl Decider<'_> {
         // Proposals of shipped rules must not use up the caps of people's own rules.
         let counts = |attempt: &&HealingAttempt| pack::is_shipped(rule) || !pack::is_shipped(&attempt.rule);
         let attempts: Vec<HealingAttempt> = state.attempts.iter().filter(counts).cloned().collect();
-        let capped = Caps::default().reached(rule, &incident.group, &attempts, now);
+        let capped = Caps::default().reached(&incident.group, &attempts, now);
         let node_down = state.nodes_down.iter().find(|node| hides(node, event));
         let silence = self.silence(event);
         let (storm, _) = state.storm.storm.update(state.storm.load, now);

@@ -103,28 +103,35 @@ fn attempt(rule: &str, workload: &str, second: i64) -> HealingAttempt {
 }
 
 #[test]
-fn caps_count_per_workload_namespace_cluster_and_rule() {
-    let caps = Caps { workload: 2, namespace: 3, cluster: 4, rule: 3, ..Caps::default() };
-    let reached = |attempts: &[HealingAttempt], rule: &str, target: &Group| {
-        caps.reached(rule, target, attempts, at(1000)).map(|capped| (capped.scope, capped.until.unwrap()))
+fn caps_count_per_workload_namespace_and_cluster() {
+    let caps = Caps { workload: 2, namespace: 3, cluster: 4, ..Caps::default() };
+    let reached = |attempts: &[HealingAttempt], target: &Group| {
+        caps.reached(target, attempts, at(1000)).map(|capped| (capped.scope, capped.until.unwrap()))
     };
     let two = [attempt("a", "checkout", 10), attempt("b", "checkout", 20)];
-    assert_eq!(reached(&two, "c", &group("checkout")), Some((LimitScope::Workload, at(3610))));
-    assert_eq!(reached(&two, "c", &group("cart")), None);
+    assert_eq!(reached(&two, &group("checkout")), Some((LimitScope::Workload, at(3610))));
+    assert_eq!(reached(&two, &group("cart")), None);
     let three = [attempt("a", "x", 10), attempt("a", "y", 20), attempt("a", "z", 30)];
-    assert_eq!(reached(&three, "c", &group("cart")), Some((LimitScope::Namespace, at(3610))));
+    assert_eq!(reached(&three, &group("cart")), Some((LimitScope::Namespace, at(3610))));
     let node = Group::of(&crate::rules::alert("N", &[("node", "worker-7")]));
-    assert_eq!(reached(&three, "c", &node), None);
-    assert_eq!(reached(&three, "a", &node), Some((LimitScope::Rule, at(3610))));
+    assert_eq!(reached(&three, &node), None);
     let mut four = three.to_vec();
     four.push(attempt("b", "v", 40));
-    assert_eq!(reached(&four, "c", &node), Some((LimitScope::Cluster, at(3610))));
-    assert_eq!(caps.reached("a", &node, &four, at(3640)), None, "all attempts are older than an hour");
-    let words = caps.reached("c", &node, &four, at(1000)).unwrap().to_string();
+    assert_eq!(reached(&four, &node), Some((LimitScope::Cluster, at(3610))));
+    assert_eq!(caps.reached(&node, &four, at(3640)), None, "all attempts are older than an hour");
+    let words = caps.reached(&node, &four, at(1000)).unwrap().to_string();
     assert_eq!(
         words,
         "only 4 automatic fixes per cluster can start within 1h; the next can start at 2026-02-03 05:00:10 UTC"
     );
+}
+
+#[test]
+fn healings_in_other_clusters_use_up_no_cap() {
+    let node = |index: u32| Group::Node { cluster: Some(format!("prod-{index}")), node: "n1".into() };
+    let drain = |index| HealingAttempt { target: node(index), ..attempt("drain", "x", 10) };
+    let attempts = Vec::from_iter((1..=50).map(drain));
+    assert_eq!(Caps::default().reached(&node(0), &attempts, at(20)), None);
 }
 
 #[test]
@@ -187,16 +194,16 @@ proptest! {
     fn no_window_ever_has_more_healings_than_the_limits_allow(
         asks in vec((0_i64..400, 0_usize..4, 0_usize..3), 1..150)
     ) {
-        let caps = Caps { workload: 2, namespace: 5, cluster: 5, rule: 4, ..Caps::default() };
+        let caps = Caps { workload: 2, namespace: 5, cluster: 5, ..Caps::default() };
         let mut attempts: Vec<HealingAttempt> = Vec::new();
         let mut now = 0;
         for (later, workload, rule) in asks {
             now += later;
             let (workload, rule) = (format!("w{workload}"), format!("r{rule}"));
-            match caps.reached(&rule, &group(&workload), &attempts, at(now)) {
+            match caps.reached(&group(&workload), &attempts, at(now)) {
                 None => attempts.push(attempt(&rule, &workload, now)),
                 // At the time `capped.until`, the limit that was reached allows another healing.
-                Some(capped) => prop_assert!(caps.reached(&rule, &group(&workload), &attempts, capped.until.unwrap())
+                Some(capped) => prop_assert!(caps.reached(&group(&workload), &attempts, capped.until.unwrap())
                     .is_none_or(|later| later.scope != capped.scope)),
             }
         }
@@ -205,7 +212,6 @@ proptest! {
                 attempts.iter().filter(|one| (0..3600).contains(&one.at.duration_since(begin.at).as_secs())).collect();
             prop_assert!(window.len() <= 5);
             prop_assert!(window.iter().filter(|one| one.target == begin.target).count() <= 2);
-            prop_assert!(window.iter().filter(|one| one.rule == begin.rule).count() <= 4);
         }
     }
 }

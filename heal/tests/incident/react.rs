@@ -91,7 +91,7 @@ fn rules_wait_during_a_silence_a_node_failure_a_takeover_a_pause_and_at_a_limit(
     let refusal = Situation { breaker: Err(&BreakerRefusal::UnderWay), ..calm(&scene) };
     assert_eq!(words(refusal), "wait: this rule is already healing this target");
     let caps = Caps { cluster: 0, ..Caps::default() };
-    let capped = caps.reached("r", &group("x"), &[], at(0)).unwrap();
+    let capped = caps.reached(&group("x"), &[], at(0)).unwrap();
     let capped = Situation { capped: Some(&capped), ..calm(&scene) };
     assert_eq!(words(capped), "wait: the limit of automatic fixes per cluster is 0");
     let not = Situation { verdict: &RuleVerdict::NoMatch, ..calm(&scene) };
