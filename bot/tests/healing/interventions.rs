@@ -8,7 +8,7 @@ use heal::intake::{AllowedClusters, Deduplicate, IntakeContext, alertmanager, lo
 use heal::react::assign_events::EventAssigner;
 use heal::react::people::Intervention::{self, HandBack, TakeOver};
 use jiff::SignedDuration;
-use model::incident::End;
+use model::incident::{End, Incident};
 use model::{Actor, KnownObject, ObjectDetails, Refusal, SeenObject, SeenObjects};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -201,6 +201,20 @@ async fn an_alert_expires_if_its_sender_stops_repeating_it() {
     ledger::testing::recover_at(&sim.app.ledger, sim.now).await;
     lost_end::end_expired(&sim.app.healer, sim.now).await.unwrap();
     assert_eq!(firing(&sim).await, 1, "Petrel may have missed the repetitions");
+}
+
+#[tokio::test]
+async fn an_expired_alert_is_no_recovery() {
+    let mut sim = Simulation::with_firing_alert("healing_expired_end").await;
+    let Incident { id, times, .. } = sim.open_incident().await;
+    sim.advance_minutes(27 * 60);
+    lost_end::end_expired(&sim.app.healer, sim.now).await.unwrap();
+    assert_eq!(firing(&sim).await, 0);
+    let figures = sim.app.ledger.incidents().incident_figures(times.began).await.unwrap();
+    assert_eq!(figures, [("expired".to_string(), 1)]);
+    let card = sim.say("bob", &format!("incident {id}")).await;
+    assert!(card.contains("Alert expired"), "{card}");
+    assert!(!card.contains("Recovered") && !card.contains("lasted"), "{card}");
 }
 
 #[tokio::test]

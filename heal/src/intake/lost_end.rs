@@ -43,11 +43,12 @@ pub async fn end_expired(healer: &Healer, now: Timestamp) -> Result<()> {
         return Ok(());
     }
     let is_old = |at: Timestamp| now.duration_since(at) > EXPIRES_AFTER;
-    for (alert, event) in healer.ledger.incidents().firing_alerts(None).await? {
+    for (alert, mut event) in healer.ledger.incidents().firing_alerts(None).await? {
         let Some(id) = alert.incident else { continue };
         // Alertmanager does not repeat a suppressed alert, so missing repetitions prove nothing.
         let is_repeated = alert.origin == Origin::Alert && Suppression::of(&event).is_none();
         let why = if is_repeated && alert.reported_at.is_some_and(is_old) {
+            event.annotations.insert(Alert::EXPIRED.into(), String::new());
             format!("its sender has not repeated it for {EXPIRES_AFTER:#}")
         } else if alert.origin == Origin::Log && is_pod_or_node_deleted(healer, &event).await? {
             "the pod or node of its log was deleted".into()

@@ -138,7 +138,7 @@ proptest! {
             };
             match change {
                 AlertChange::Began => prop_assert!(!std::mem::replace(&mut is_active, true)),
-                AlertChange::Over => prop_assert!(std::mem::replace(&mut is_active, false)),
+                AlertChange::Over | AlertChange::Expired => prop_assert!(std::mem::replace(&mut is_active, false)),
                 AlertChange::Worse | AlertChange::Again | AlertChange::Flaps => prop_assert!(is_active),
                 AlertChange::Stale => {}
             }

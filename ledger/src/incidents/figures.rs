@@ -153,6 +153,7 @@ impl Incidents<'_> {
                 Some(End::TakenOver { .. }) => "taken_over",
                 Some(End::Escalated { .. }) => "escalated",
                 Some(End::Itself) => "itself",
+                Some(End::Expired) => "expired",
             };
             *ends.entry(end).or_default() += 1;
         }
@@ -176,7 +177,7 @@ fn durations_of(incident: &Incident) -> [Option<f64>; 4] {
         (detected, times.proposed),
         (times.proposed, times.approved),
         (times.approved, times.acted),
-        (detected, times.recovered),
+        (detected, incident.recovered_at()),
     ]
     .map(|(from, to)| Some(to?.duration_since(from?).as_secs_f64()))
 }

@@ -83,8 +83,11 @@ impl Story {
     fn times(&self) -> Vec<(&'static str, String)> {
         let times = &self.incident.times;
         let first_fix = self.asked.iter().filter_map(|view| view.run.as_ref()?.started_at).min();
-        let later =
-            [("Detected", Some(times.detected)), ("First fix", first_fix), ("Recovered", times.recovered)];
+        let later = [
+            ("Detected", Some(times.detected)),
+            ("First fix", first_fix),
+            ("Recovered", self.incident.recovered_at()),
+        ];
         let later = later.into_iter().filter_map(|(label, at)| {
             Some((label, format!("after {}", draw::length(at?.duration_since(times.began).as_secs()))))
         });

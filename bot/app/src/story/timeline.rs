@@ -90,7 +90,9 @@ impl Story {
         for (at, text) in &self.handling.interventions {
             add(Some(*at), Tone::Neutral, text.clone());
         }
-        add(times.recovered, Tone::Good, incident.end.as_ref().map_or("Resolved".into(), draw::incident_end));
+        if let Some(end) = &incident.end {
+            add(times.recovered, draw::end_tone(end), draw::incident_end(end));
+        }
         all.sort_by_key(|line| line.at);
         all
     }

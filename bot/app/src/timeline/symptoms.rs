@@ -74,7 +74,7 @@ fn incident_lines(incident: &Incident) -> Vec<TimelineLine> {
     };
     match incident.end.as_ref().zip(incident.ended_at()) {
         Some((end, at)) => vec![
-            line(at, Tone::Good, &draw::lower(&draw::incident_end(end))),
+            line(at, draw::end_tone(end), &draw::lower(&draw::incident_end(end))),
             line(incident.times.began, Tone::Bad, "began"),
         ],
         None => vec![line(incident.times.began, Tone::Bad, "open")],

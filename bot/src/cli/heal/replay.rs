@@ -153,6 +153,7 @@ fn ended(incident: &Incident) -> &'static str {
         Some(End::TakenOver { .. }) => "; taken over",
         Some(End::Escalated { .. }) => "; escalated",
         Some(End::Itself) => "; ended by itself",
+        Some(End::Expired) => "; its alert expired",
     }
 }
 

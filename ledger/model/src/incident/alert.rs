@@ -68,6 +68,8 @@ pub enum AlertChange {
     /// The alert is still active, with a higher severity.
     Worse,
     Over,
+    /// The sender has stopped repeating the alert. Nobody knows whether its problem has ended.
+    Expired,
     /// The event says "resolved", but the alert flaps. It counts as active until the flapping ends.
     Flaps,
     /// The event is old or changes nothing.
@@ -75,6 +77,9 @@ pub enum AlertChange {
 }
 
 impl Alert {
+    /// The annotation of the event with which Petrel ends an expired alert.
+    pub const EXPIRED: &str = "petrel_expired";
+
     /// Creates an alert from its first event. An event that says "resolved" begins no episode.
     pub fn first(event: &Event, now: Timestamp) -> (Alert, AlertChange) {
         let firing = event.state == EventState::Firing;
@@ -160,7 +165,11 @@ impl Alert {
                 self.firing = false;
                 self.firing_severity = self.firing_severity.max(Some(event.severity));
                 self.until = event.ended.or(Some(self.since));
-                self.record_transition(now, AlertChange::Over)
+                let has_expired = event.annotations.contains_key(Alert::EXPIRED);
+                self.record_transition(
+                    now,
+                    if has_expired { AlertChange::Expired } else { AlertChange::Over },
+                )
             }
         }
     }
@@ -206,8 +215,8 @@ impl Alert {
         let was_flapping = self.flapping;
         self.flapping |= self.turns.len() >= FLAP_THRESHOLD;
         let change = match change {
-            AlertChange::Over if was_flapping => AlertChange::Again,
-            AlertChange::Over if self.flapping => AlertChange::Flaps,
+            AlertChange::Over | AlertChange::Expired if was_flapping => AlertChange::Again,
+            AlertChange::Over | AlertChange::Expired if self.flapping => AlertChange::Flaps,
             other => other,
         };
         (self, change)

@@ -129,6 +129,8 @@ pub enum End {
     Escalated { to: String },
     /// The alerts resolved without any action.
     Itself,
+    /// The last alert expired, so nobody has seen a recovery.
+    Expired,
 }
 
 /// Milestones of an incident, for statistics such as the time to recover.
@@ -144,6 +146,7 @@ pub struct Times {
     pub approved: Option<Timestamp>,
     /// When the first run started.
     pub acted: Option<Timestamp>,
+    /// When the incident ended. See [`Incident::recovered_at`].
     pub recovered: Option<Timestamp>,
 }
 
@@ -244,10 +247,14 @@ impl Incident {
                 }
                 self
             }
-            AlertChange::Over => {
+            AlertChange::Over | AlertChange::Expired => {
                 self.active = self.active.saturating_sub(1);
                 self.healings.iter_mut().for_each(|healing| healing.record_end_of(alert.fingerprint, now));
-                self.end_if_resolved(now)
+                let mut incident = self.end_if_resolved(now);
+                if change == AlertChange::Expired {
+                    incident.end = incident.end.and(Some(End::Expired));
+                }
+                incident
             }
             AlertChange::Again | AlertChange::Worse | AlertChange::Flaps | AlertChange::Stale => self,
         }
@@ -255,6 +262,11 @@ impl Incident {
 
     pub fn ended_at(&self) -> Option<Timestamp> {
         self.times.recovered.filter(|_| self.end.is_some())
+    }
+
+    /// Returns when the problem was seen to end.
+    pub fn recovered_at(&self) -> Option<Timestamp> {
+        self.times.recovered.filter(|_| self.end != Some(End::Expired))
     }
 
     /// Returns who took over this incident. Ignores a takeover of an earlier incident or problem,

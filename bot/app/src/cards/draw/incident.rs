@@ -95,7 +95,7 @@ fn unguarded_fields(incident: &Incident, handling: &Handling, alerts: &[(Alert, 
     let mut fields = vec![
         ("Active alerts".to_string(), incident.active.to_string()),
         ("Severity".to_string(), format!("{} of 5", incident.severity)),
-        ("Started".to_string(), started(incident.times.began, incident.times.recovered)),
+        ("Started".to_string(), started(incident.times.began, incident.recovered_at())),
     ];
     if alerts.iter().any(|(alert, _)| alert.flapping) {
         fields.push((
@@ -174,7 +174,7 @@ pub fn incident_details(
         ("Proposed", times.proposed),
         ("Approved", times.approved),
         ("Fix started", times.acted),
-        ("Recovered", times.recovered),
+        ("Recovered", incident.recovered_at()),
     ];
     for (label, at) in milestones {
         card.fields.extend(at.map(|at| CardField::new(label, time(at))));
@@ -303,7 +303,7 @@ fn is_approved(fix: Fix) -> bool {
 
 fn tone(incident: &Incident, handling: &Handling, fix: Fix) -> Tone {
     match (&incident.end, &handling.execution) {
-        (Some(_), _) => Tone::Good,
+        (Some(end), _) => end_tone(end),
         (None, Some(execution)) if matches!(execution.task, Task::Ask { .. }) && !is_approved(fix) => {
             Tone::Waiting
         }
@@ -314,6 +314,10 @@ fn tone(incident: &Incident, handling: &Handling, fix: Fix) -> Tone {
     }
 }
 
+pub fn end_tone(end: &End) -> Tone {
+    if *end == End::Expired { Tone::Neutral } else { Tone::Good }
+}
+
 /// Returns the end of an incident in a few words, such as `Healed`.
 pub fn end(end: &End) -> String {
     match end {
@@ -322,6 +326,7 @@ pub fn end(end: &End) -> String {
         End::Escalated { .. } => "Resolved after escalation".into(),
         // Petrel does not know what resolved the incident: a person, the cluster, or an undo.
         End::Itself => "Resolved".into(),
+        End::Expired => "Alert expired".into(),
     }
 }
 

@@ -108,17 +108,21 @@ pub fn recovery(
     labels: &BTreeMap<String, String>,
 ) -> Option<Card> {
     let lasted = length(incident.times.recovered?.duration_since(incident.times.began).as_secs());
-    let says = match incident.end.as_ref()? {
+    let end = incident.end.as_ref()?;
+    let says = match end {
         End::Healed { .. } => format!("healed in {lasted}{}", fix.map(approval).unwrap_or_default()),
         End::TakenOver { by } => format!("recovered after {lasted}, taken over by {by}"),
         End::Escalated { .. } => format!("recovered after {lasted}"),
-        End::Itself => return None,
+        End::Expired if incident.escalated.is_some() || incident.taken.is_some() => {
+            "closed, because its alert has expired".into()
+        }
+        End::Itself | End::Expired => return None,
     };
     Some(Card {
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
         link: Some(format!("/incidents/{}", incident.id)),
         guard: Guard::incident(&incident.group),
-        ..Card::titled(Tone::Good, format!("{}: {says}", incident.group.place()))
+        ..Card::titled(super::end_tone(end), format!("{}: {says}", incident.group.place()))
     })
 }
 

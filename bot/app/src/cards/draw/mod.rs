@@ -15,7 +15,9 @@ mod title;
 
 pub use cause::cause;
 pub use fields::{requester, value_to_approve};
-pub use incident::{end as incident_end, fix_result, incident, incident_details, notice, tone_and_status};
+pub use incident::{
+    end as incident_end, end_tone, fix_result, incident, incident_details, notice, tone_and_status,
+};
 pub use line::{
     decided, ending, message, needs_approval, not_paged, recovery, result, storm_not_paged, taken_back,
 };

@@ -152,6 +152,7 @@ fn end_words(end: &str) -> String {
         "healed" => "Healed".into(),
         "taken_over" => "Taken over".into(),
         "escalated" => "Escalated".into(),
+        "expired" => "Alert expired".into(),
         "open" => "Open".into(),
         other => other.replace('_', " "),
     }
