@@ -113,13 +113,11 @@ fn to_event(
     let name = alert.labels["alertname"].clone();
     // Use the labels before they are truncated,
     // so that different alerts have different fingerprints.
-    let identity =
-        alert.labels.iter().filter(|(name, _)| !Fingerprint::IGNORED_LABELS.contains(&name.as_str()));
     let fingerprint = Fingerprint::new(
         Origin::Alert,
         &name,
         &context.scope.identity(subject.cluster.as_deref()),
-        identity.map(|(name, value)| (name.as_str(), value.as_str())),
+        Fingerprint::identifying_labels(&alert.labels),
     );
     let severity =
         alert.labels.get("severity").and_then(|word| Severity::from_word(word)).unwrap_or(Severity::WARNING);

@@ -92,6 +92,30 @@ fn an_unknown_version_or_format_is_refused_with_a_reason() {
 }
 
 #[test]
+fn replicas_of_prometheus_send_one_alert_and_replicas_of_a_database_have_one_each() {
+    for (first, second, is_one) in [
+        (json!({"replica": "a"}), json!({"replica": "b"}), true),
+        (json!({"__replica__": "a"}), json!({"__replica__": "b"}), true),
+        (
+            json!({"prometheus": "m/k8s", "replica": "db-1"}),
+            json!({"prometheus": "m/k8s", "replica": "db-2"}),
+            false,
+        ),
+        (
+            json!({"prometheus_replica": "a", "replica": "db-1"}),
+            json!({"prometheus_replica": "b", "replica": "db-1"}),
+            true,
+        ),
+    ] {
+        let fingerprint = |mut labels: serde_json::Value| {
+            labels["alertname"] = json!("Lag");
+            event(labels).fingerprint
+        };
+        assert_eq!(fingerprint(first.clone()) == fingerprint(second), is_one, "{first}");
+    }
+}
+
+#[test]
 fn the_fingerprint_stays_the_same_until_the_alert_has_resolved() {
     let first =
         event(json!({"alertname": "A", "pod": "x", "severity": "warning", "prometheus_replica": "0"}));

@@ -3,6 +3,7 @@
 use super::origin::Origin;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// Identifies an alert. Events with the same fingerprint belong to the same alert. These include
@@ -15,18 +16,30 @@ use std::fmt;
 ///
 /// 1. `petrel.event.v1`, the name of the origin, the name of the event
 /// 2. the name of the cluster, or `intake:` and the name of the intake if the cluster is unknown
-/// 3. name and value of each identifying pair, sorted by name. For an alert, these are all labels
-///    except [`Fingerprint::IGNORED_LABELS`]; for a CloudEvent, `source`, `subject` and its
+/// 3. name and value of each identifying pair, sorted by name. For an alert, these are its
+///    [`Fingerprint::identifying_labels`]; for a CloudEvent, `source`, `subject` and its
 ///    [`Subject`](super::Subject).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Fingerprint([u8; 16]);
 
 impl Fingerprint {
-    /// Labels that do not identify an alert: its name, which is already included, its severity, and
-    /// the replica of Prometheus.
-    pub const IGNORED_LABELS: [&'static str; 6] =
-        ["alertname", "severity", "prometheus", "prometheus_replica", "replica", "__replica__"];
+    /// Leaves out an alert's name, which is already included, its severity, and the Prometheus that
+    /// has sent it.
+    ///
+    /// Setups with Thanos often call the replica of Prometheus `replica`, and so do exporters of
+    /// databases and volumes their own. The Prometheus operator adds `prometheus` to all alerts, and
+    /// drops its replica label. So `replica` identifies an alert if another label names the sender.
+    pub fn identifying_labels(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (&str, &str)> {
+        const SENDER: [&str; 3] = ["prometheus", "prometheus_replica", "__replica__"];
+        let names_sender = SENDER.iter().any(|name| labels.contains_key(*name));
+        let pairs = labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        pairs.filter(move |(name, _)| match *name {
+            "alertname" | "severity" => false,
+            "replica" => names_sender,
+            other => !SENDER.contains(&other),
+        })
+    }
 
     /// Computes a fingerprint. The order of the pairs does not matter.
     pub fn new<'a>(
