@@ -5,12 +5,12 @@ use crate::commands::grammar::Grammar;
 use crate::commands::late::LateCommands;
 use crate::commands::suggest::names::NameCache;
 use crate::metrics::Metrics;
-use crate::settings::{Config, Notice};
+use crate::settings::{Config, Intake, Notice};
 use crate::shown::Guests;
 use crate::snapshots::Snapshots;
 use actions::catalogue::Catalogue;
 use actions::policy::PolicyHandle;
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use cluster::Clusters;
 use engine::gate::Gate;
 use heal::rules::RulesHandle;
@@ -33,6 +33,8 @@ pub struct App {
     /// Checks, records and queues every change to a cluster.
     pub gate: Gate,
     pub config: Arc<Config>,
+    /// The intakes as of the last reload of the clusters. Webhooks use those of `config`.
+    pub reloaded_intakes: Arc<ArcSwap<Vec<Intake>>>,
     /// Why the last reload of the clusters failed. Empty if it succeeded.
     pub config_error: Arc<ArcSwapOption<String>>,
     /// The unique name of this process: `host-pid-random`.
@@ -95,6 +97,7 @@ impl App {
             policy,
             healer,
             gate,
+            reloaded_intakes: Arc::new(ArcSwap::from_pointee(config.intakes.clone())),
             config: Arc::new(config),
             config_error: Arc::default(),
             worker,

@@ -1,10 +1,11 @@
 //! `petrel init` writes a folder from which `petrel serve` runs for one cluster. It only reads there.
 
 use super::cluster::connection;
+use super::cluster::monitoring::{alertmanager_table, prometheus_table};
 use anstream::println;
 use anyhow::{Context, Result, ensure};
 use app::settings::is_name;
-use cluster::monitoring::{FoundService, Monitoring};
+use cluster::monitoring::Monitoring;
 use cluster::{ClusterConfig, Clusters};
 use ledger::private::PrivatePostgres;
 use model::Keys;
@@ -86,11 +87,8 @@ fn config(cluster: &ClusterConfig, found: &Monitoring) -> Result<String> {
     let kubeconfig = kubeconfig.to_str().context("the path of the kubeconfig is not UTF-8")?;
     // The strings of JSON are also valid in TOML.
     let (name, kubeconfig, context) = (json!(cluster.name), json!(kubeconfig), json!(cluster.context));
-    let prometheus = service("[cluster.prometheus]", found.prometheus.as_ref());
-    let intake = format!(
-        "[[intake]]\nname = \"alerts\"\nkind = \"alertmanager\"\nclusters = [{name}]\n[intake.alertmanager]"
-    );
-    let intake = service(&intake, found.alertmanager.as_ref());
+    let prometheus = prometheus_table(found.prometheus.as_ref());
+    let intake = alertmanager_table(&cluster.name, found.alertmanager.as_ref());
     let person = |person: &str| {
         let token = format!("token_file = \"{person}.token\"");
         format!(
@@ -131,14 +129,6 @@ notices = ["approvals", "incidents", "inspections", "break-glass", "unknown"]
 
 {people}"#
     ))
-}
-
-/// Completes a table with the address of a Service. Without one, the lines are comments.
-fn service(table: &str, found: Option<&FoundService>) -> String {
-    let url = found.map_or("http://SERVICE.NAMESPACE.svc:PORT", |found| found.url.as_str());
-    let lines = format!("{table}\nurl = \"{url}\"\nport_forward = true");
-    let prefix = if found.is_some() { "" } else { "# " };
-    lines.lines().map(|line| format!("{prefix}{line}\n")).collect()
 }
 
 #[cfg(test)]

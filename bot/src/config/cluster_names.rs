@@ -24,7 +24,7 @@ pub fn check_clusters(config: &str, added: &[(String, String)]) -> Result<(), Co
     let invalid = |message: String| ConfigError::Invalid { file: file.to_path_buf(), message };
     let mut raw: RawConfig = toml::from_str(config).map_err(|error| syntax(file, config, &error))?;
     for (name, text) in added {
-        raw = raw.with_clusters(parse_added(Path::new(name), text)?);
+        raw = raw.with_clusters([parse_added(Path::new(name), text)?]);
     }
     let known = raw.into_cluster_names().map_err(invalid)?;
     match cluster_references(config).into_iter().find(|(_, name)| !known.contains(name)) {

@@ -91,6 +91,16 @@ pub(super) struct RawConfig {
     sandbox: Sandbox,
 }
 
+/// A file that `petrel cluster add` has written.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ClusterFile {
+    #[serde(rename = "cluster")]
+    clusters: Vec<ClusterConfig>,
+    #[serde(default, rename = "intake")]
+    intakes: Vec<heal::RawIntake>,
+}
+
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawCapacity {
@@ -258,8 +268,11 @@ impl RawConfig {
         self.database.source(base)
     }
 
-    pub(super) fn with_clusters(mut self, additional: Vec<ClusterConfig>) -> RawConfig {
-        self.clusters.extend(additional);
+    pub(super) fn with_clusters(mut self, files: impl IntoIterator<Item = ClusterFile>) -> RawConfig {
+        for file in files {
+            self.clusters.extend(file.clusters);
+            self.intakes.extend(file.intakes);
+        }
         self
     }
 

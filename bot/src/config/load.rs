@@ -1,11 +1,9 @@
 //! Reads `petrel.toml` and reports mistakes with their position.
 
-use super::file::RawConfig;
+use super::file::{ClusterFile, RawConfig};
 use actions::catalogue::Catalogue;
 use app::settings::{Config, DatabaseSource};
-use cluster::ClusterConfig;
 use heal::rules::standard_catalogue;
-use serde::Deserialize;
 use std::path::{Path, PathBuf};
 use text::position::line_and_column;
 
@@ -127,7 +125,7 @@ pub(super) fn syntax(file: &Path, text: &str, error: &toml::de::Error) -> Config
 }
 
 /// Reads the clusters in the files `*.cluster.toml` beside the configuration, ordered by file name.
-fn added_clusters(config: &Path) -> Result<Vec<ClusterConfig>, ConfigError> {
+fn added_clusters(config: &Path) -> Result<Vec<ClusterFile>, ConfigError> {
     let folder = config.parent().unwrap_or(Path::new(""));
     let listed = if folder == Path::new("") { Path::new(".") } else { folder };
     // Ignore an unreadable folder. Reading `petrel.toml` then fails too, with a better error.
@@ -135,23 +133,12 @@ fn added_clusters(config: &Path) -> Result<Vec<ClusterConfig>, ConfigError> {
     let mut names: Vec<_> = entries.map(|entry| entry.file_name()).collect();
     names.retain(|name| name.to_string_lossy().ends_with(CLUSTER_FILE));
     names.sort_unstable();
-    let mut clusters = Vec::new();
-    for name in names {
-        let file = folder.join(name);
-        clusters.extend(parse_added(&file, &read(&file)?)?);
-    }
-    Ok(clusters)
+    let files = names.into_iter().map(|name| folder.join(name));
+    files.map(|file| parse_added(&file, &read(&file)?)).collect()
 }
 
-pub(super) fn parse_added(file: &Path, text: &str) -> Result<Vec<ClusterConfig>, ConfigError> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Added {
-        #[serde(rename = "cluster")]
-        clusters: Vec<ClusterConfig>,
-    }
-    let added: Added = toml::from_str(text).map_err(|error| syntax(file, text, &error))?;
-    Ok(added.clusters)
+pub(super) fn parse_added(file: &Path, text: &str) -> Result<ClusterFile, ConfigError> {
+    toml::from_str(text).map_err(|error| syntax(file, text, &error))
 }
 
 #[cfg(test)]

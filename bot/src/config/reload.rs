@@ -1,5 +1,5 @@
-//! Reloads the `[[cluster]]` settings without a restart, from `petrel.toml` and from the files that
-//! `petrel cluster add` writes.
+//! Reloads `[[cluster]]` and `[intake.alertmanager]` without a restart, from `petrel.toml` and from
+//! the files that `petrel cluster add` writes.
 
 use super::load::reload;
 use app::App;
@@ -25,6 +25,7 @@ pub async fn reload_clusters(app: App) {
                         "the configured clusters have changed"
                     );
                 }
+                app.reloaded_intakes.store(Arc::new(config.intakes));
                 None
             }
             Err(error) => Some(error.to_string()),

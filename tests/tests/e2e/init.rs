@@ -1,5 +1,5 @@
-//! Tests the first minutes after `petrel init`: a real Prometheus and Alertmanager behind
-//! port-forwards, and a proposal of a shipped rule.
+//! Tests the first minutes after `petrel init` and `petrel cluster add`: a real Prometheus and
+//! Alertmanager behind port-forwards, and a proposal of a shipped rule.
 
 use serde_json::{Value, json};
 use standins::wait;
@@ -7,6 +7,7 @@ use std::fs;
 use tests::alerting::Alerting;
 use tests::api::{Api, FINAL};
 use tests::cluster::{Cluster, deployment};
+use tests::environment::Environment;
 use tests::petrel::Petrel;
 use tests::process::program;
 use tokio::process::Command;
@@ -79,4 +80,32 @@ async fn a_new_folder_finds_the_alerts_and_proposes_a_fix() {
     assert_eq!(ann.request(&request).await.expect("a request")["state"], "awaiting");
     ann.approve(&request).await;
     assert_eq!(ann.wait_for(&request, &FINAL).await["state"], "succeeded");
+}
+
+#[tokio::test]
+async fn a_running_petrel_reads_the_alerts_of_an_added_cluster() {
+    if !Alerting::is_installed() {
+        return println!("skipped: Prometheus or Alertmanager is missing");
+    }
+    let env = Environment::with_replicas(1).await.expect("an environment");
+    let other = Cluster::practice("other", env.folder(), 3).await.expect("a cluster");
+    let alerting = Alerting::scraping(&json!([]), "http://127.0.0.1:9", "groups: []").await.expect("servers");
+    install(&other, "alertmanager", 9093, alerting.alertmanager).await;
+    // The second run must keep the intake, and add no other.
+    for (more, finds) in [("--watch", true), ("--replace-roles", false)] {
+        let mut add = Command::new(program("petrel"));
+        add.args(["cluster", "add", "prod-us", "--context", "other", more, "--config"]).arg(env.config());
+        let output = add.env("KUBECONFIG", &other.kubeconfig).output().await.expect("petrel");
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && said.contains("found Alertmanager") == finds, "{output:?}");
+    }
+    let alerts = format!("http://127.0.0.1:{}/api/v2/alerts", alerting.alertmanager);
+    let alert = json!([{"labels": {"alertname": "Slow"}}]);
+    standins::http::client().post(alerts).json(&alert).send().await.expect("an alert");
+    let incident = wait::until("an incident", || async {
+        let open = env.ledger.incidents().list(true, 10).await.ok()?;
+        open.into_iter().map(|(incident, _)| incident).find(|incident| incident.names.contains("Slow"))
+    })
+    .await;
+    assert_eq!(incident.group.cluster(), Some("prod-us"));
 }

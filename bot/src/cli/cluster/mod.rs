@@ -1,6 +1,7 @@
 //! `petrel cluster add` gives Petrel an account of its own in another cluster, and registers that
 //! cluster. `petrel cluster remove` undoes both.
 
+pub(super) mod monitoring;
 mod registry;
 
 use super::configured::ConfigArgs;
@@ -12,9 +13,9 @@ use app::settings::is_name;
 use clap::{Args, Subcommand};
 use cluster::monitoring::Monitoring;
 use cluster::{ClusterConfig, Clusters};
+use monitoring::{alertmanager_table, prometheus_table};
 use registry::{ClusterFiles, ConfigFolder, HelmRelease, RegistrationStore};
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -109,8 +110,9 @@ impl AddArgs {
         registry.ensure_free(name).await?;
         let entry_file = ClusterFiles::of(name).entry;
         let registered = registry.read(&entry_file).await?;
-        let mut settings =
-            self.settings(&registered).with_context(|| format!("cannot update {entry_file}"))?;
+        let failed = || format!("cannot update {entry_file}");
+        let mut entry: toml::Table = registered.parse().with_context(failed)?;
+        let settings = self.settings(&entry).with_context(failed)?;
         let impersonates = is_on(&settings, "impersonate");
         let people = match impersonates {
             true => registry.policy().await?.kubernetes_users(),
@@ -141,21 +143,22 @@ impl AddArgs {
                 self.context
             );
         }
-        if !settings.contains_key("prometheus") {
-            // An account with fewer rights than the defaults gets no new one.
-            let may_forward = !has_kept_roles && !is_read_only;
-            match find_prometheus(&admin, may_forward).await {
-                Ok(found) => settings.extend(found.map(|table| ("prometheus".to_string(), table))),
-                Err(error) => println!("warning: cannot connect the Prometheus of {name}: {error}"),
-            }
-        }
+        let lacks_prometheus = !settings.contains_key("prometheus");
+        let lacks_alerts = !entry.contains_key("intake") && !registry.receives_alerts_of(name).await?;
+        // An account with fewer rights than the defaults gets no new one.
+        let may_forward = !has_kept_roles && !is_read_only;
+        let found = connect_monitoring(&admin, lacks_prometheus, lacks_alerts, may_forward).await;
+        let found = found.unwrap_or_else(|error| {
+            println!("warning: cannot connect the Prometheus and the Alertmanager of {name}: {error}");
+            String::new()
+        });
 
         if !registered.is_empty() {
             let shown = ["watch", "impersonate", "labels"].map(|key| format!("{key} = {}", settings[key]));
             println!("kept the settings that you left out; {name} has {}", shown.join(", "));
         }
-        let entry = BTreeMap::from([("cluster", vec![settings])]);
-        let entry = format!("# Written by `petrel cluster add`.\n{}", toml::to_string(&entry)?);
+        entry.insert("cluster".into(), vec![settings].into());
+        let entry = format!("# Written by `petrel cluster add`.\n{}{found}", toml::to_string(&entry)?);
         registry.register(name, &credentials, &entry).await?;
         if location.helm.is_some()
             && ["//127.0.0.1", "//localhost", "//[::1]"].iter().any(|own| credentials.contains(own))
@@ -170,10 +173,9 @@ impl AddArgs {
         report_rights(name, &credentials, &needed).await
     }
 
-    /// Returns the cluster's `[[cluster]]` table. `registered` is the text of its existing file, or
+    /// Returns the cluster's `[[cluster]]` table. `registered` is its existing file, or
     /// empty. Flags only add to that file, so that replacing a token never ends impersonation.
-    fn settings(&self, registered: &str) -> Result<toml::Table> {
-        let registered: toml::Table = registered.parse()?;
+    fn settings(&self, registered: &toml::Table) -> Result<toml::Table> {
         let earlier = registered.get("cluster").and_then(|all| all.as_array()?.first()?.as_table());
         let mut settings = earlier.cloned().unwrap_or_default();
         ensure!(
@@ -201,20 +203,38 @@ impl AddArgs {
     }
 }
 
-/// Returns `[cluster.prometheus]` if the cluster has one that the account can reach.
-async fn find_prometheus(admin: &ClusterConfig, may_forward: bool) -> Result<Option<toml::Value>> {
+/// Returns the tables for the lacking programs that the cluster has, and lets the account reach them.
+async fn connect_monitoring(
+    admin: &ClusterConfig,
+    lacks_prometheus: bool,
+    lacks_alerts: bool,
+    may_forward: bool,
+) -> Result<String> {
     let cluster = Clusters::new(vec![admin.clone()]).get(&admin.name)?;
-    let Some(found) = Monitoring::find(&cluster).await?.prometheus else { return Ok(None) };
-    let (url, namespace) = (&found.url, &found.address.namespace);
-    if !may_forward {
-        println!(
-            "found Prometheus at {url}, but gave the account no right to reach it; see docs/capacity/METRICS.md"
-        );
-        return Ok(None);
+    let Monitoring { prometheus, alertmanager } = Monitoring::find(&cluster).await?;
+    let programs = [
+        ("Prometheus", prometheus_table(prometheus.as_ref()), prometheus.filter(|_| lacks_prometheus)),
+        (
+            "Alertmanager",
+            alertmanager_table(&admin.name, alertmanager.as_ref()),
+            alertmanager.filter(|_| lacks_alerts),
+        ),
+    ];
+    let mut tables = String::new();
+    for (what, table, found) in programs {
+        let Some(found) = found else { continue };
+        let (url, namespace) = (&found.url, &found.address.namespace);
+        if may_forward {
+            account::allow_port_forward(&cluster, namespace).await?;
+            println!("found {what} at {url}; the account may forward ports in the namespace {namespace}");
+            tables.extend(["\n", &table]);
+        } else {
+            println!(
+                "found {what} at {url}, but gave the account no right to reach it; see docs/capacity/METRICS.md"
+            );
+        }
     }
-    account::allow_port_forward(&cluster, namespace).await?;
-    println!("found Prometheus at {url}; the account may forward ports in the namespace {namespace}");
-    Ok(Some(toml::Value::try_from(json!({"url": url, "port_forward": true}))?))
+    Ok(tables)
 }
 
 fn is_on(settings: &toml::Table, key: &str) -> bool {
@@ -359,7 +379,9 @@ mod tests {
                               labels = {production = 'false', region = 'eu'}";
             let line = format!("add prod --context prod {flags}");
             let matches = AddArgs::augment_args(clap::Command::new("add")).get_matches_from(line.split(' '));
-            <AddArgs as clap::FromArgMatches>::from_arg_matches(&matches).unwrap().settings(registered)
+            <AddArgs as clap::FromArgMatches>::from_arg_matches(&matches)
+                .unwrap()
+                .settings(&registered.parse().unwrap())
         };
         let expected = json!({
             "name": "prod", "kubeconfig": "prod.kubeconfig", "watch": true, "impersonate": true,

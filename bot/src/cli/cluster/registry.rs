@@ -57,6 +57,17 @@ impl RegistrationStore {
         Ok(())
     }
 
+    /// Whether an intake in `petrel.toml` gets alerts of this cluster from Alertmanager.
+    pub async fn receives_alerts_of(&self, name: &str) -> Result<bool> {
+        let config: toml::Table = self.config_text().await?.parse().unwrap_or_default();
+        let mut intakes = config.get("intake").and_then(toml::Value::as_array).into_iter().flatten();
+        Ok(intakes.any(|intake| {
+            let clusters = intake.get("clusters").and_then(toml::Value::as_array);
+            intake.get("kind").and_then(toml::Value::as_str) == Some("alertmanager")
+                && clusters.is_some_and(|clusters| clusters.contains(&name.into()))
+        }))
+    }
+
     /// Fails if Petrel would refuse the stored clusters. Needs none of Petrel's secrets.
     pub async fn check(&self) -> Result<()> {
         let mut added = Vec::new();

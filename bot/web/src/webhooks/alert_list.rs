@@ -14,13 +14,17 @@ use jiff::Timestamp;
 use ledger::Ticker;
 use model::event::EventState;
 use reqwest::{StatusCode, Url, header::AUTHORIZATION};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::time::Duration;
 use text::compute::run_cpu_bound;
 use text::error::error_chain;
+use tokio::task::JoinSet;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 const POLL: Duration = Duration::from_secs(15);
+/// How often Petrel checks whether a reload has added or removed an intake.
+const LOOK_FOR_INTAKES: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a webhook message waits for the list. Its sender waits for the response meanwhile.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -32,20 +36,38 @@ const MAX_NAMES: usize = 20;
 
 /// Corrects the alerts of all intakes until the process stops. One replica follows each intake.
 pub async fn work(app: App) {
-    let intakes = app.config.intakes.iter().filter(|intake| intake.alertmanager.is_some());
-    futures::future::join_all(intakes.map(|intake| follow_alone(&app, intake)).collect::<Vec<_>>()).await;
-}
-
-async fn follow_alone(app: &App, intake: &Intake) {
-    let lease = format!("alertmanager.{}", intake.name);
-    app.ledger.replicas().alone(&lease, &app.worker, app.stop.cancelled(), |_| follow(app, intake)).await;
-}
-
-async fn follow(app: &App, intake: &Intake) {
-    let (mut follower, mut ticker) = (AlertFollower::default(), Ticker::new(POLL, &app.stop));
+    let (mut ticker, mut tasks) = (Ticker::new(LOOK_FOR_INTAKES, &app.stop), JoinSet::new());
+    let mut followed: HashMap<String, DropGuard> = HashMap::new();
     while ticker.next().await {
+        let intakes = app.reloaded_intakes.load_full();
+        let listed = || intakes.iter().filter(|intake| intake.alertmanager.is_some());
+        followed.retain(|name, _| listed().any(|intake| intake.name == *name));
+        for intake in listed() {
+            followed.entry(intake.name.clone()).or_insert_with_key(|name| {
+                let stop = app.stop.child_token();
+                tasks.spawn(follow_alone(app.clone(), name.clone(), stop.clone()));
+                stop.drop_guard()
+            });
+        }
+        while let Some(ended) = tasks.try_join_next() {
+            ended.expect("the follower of an intake has panicked");
+        }
+    }
+    tasks.join_all().await;
+}
+
+async fn follow_alone(app: App, name: String, stop: CancellationToken) {
+    let lease = format!("alertmanager.{name}");
+    app.ledger.replicas().alone(&lease, &app.worker, stop.cancelled(), |_| follow(&app, &name, &stop)).await;
+}
+
+async fn follow(app: &App, name: &str, stop: &CancellationToken) {
+    let (mut follower, mut ticker) = (AlertFollower::default(), Ticker::new(POLL, stop));
+    while ticker.next().await {
+        let intakes = app.reloaded_intakes.load_full();
+        let Some(intake) = intakes.iter().find(|intake| intake.name == name) else { continue };
         let corrected = correct_alerts(app, intake, &mut follower, Timestamp::now());
-        if let Some(Err(error)) = app.stop.run_until_cancelled(corrected).await {
+        if let Some(Err(error)) = stop.run_until_cancelled(corrected).await {
             tracing::warn!(
                 intake = intake.name,
                 error,
