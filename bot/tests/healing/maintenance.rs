@@ -1,11 +1,13 @@
 //! Tests maintenance windows, during which no rule acts.
 
-use super::{Simulation, alert_labels};
+use super::rules::{escalations, report_in_shop};
+use super::{NO_SERVER, Simulation, alert_labels, cluster_config};
 use crate::browser::Browser;
-use crate::environment::{self, Environment, actor};
+use crate::environment::{self, Environment, Shop, actor};
 use heal::react::people::Intervention;
 use jiff::SignedDuration;
 use ledger::{Entry, EntryFilter};
+use model::RequestState;
 use serde_json::json;
 
 const BEGIN_IN_CLUSTER: &str =
@@ -161,4 +163,27 @@ async fn planned_maintenance_is_announced_and_stops_healing_when_it_begins() {
     assert_eq!(sim.reconcile_and_count_healings().await, 1, "the maintenance has begun");
     sim.expect_reply("bob", END_IN_CLUSTER, "has ended").await;
     assert_eq!(sim.reconcile_and_count_healings().await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn maintenance_stops_a_running_rule_until_it_ends() {
+    let shop = Shop::start().await;
+    // The request waits for a runner, or its step waits for the cluster.
+    for (name, cluster, state) in [
+        ("request", shop.config(), Some(RequestState::Cancelled)),
+        ("step", cluster_config("prod-eu", NO_SERVER), None),
+    ] {
+        let mut sim = Simulation::new(&format!("healing_maintenance_stops_{name}")).await;
+        sim.use_cluster(cluster);
+        report_in_shop(&sim, "firing").await;
+        let id = sim.reconciled_incident().await.0.healings[0].request;
+        sim.use_cluster(shop.config());
+        sim.expect_reply("bob", "maintenance 1h -c prod-eu --why disks", "Maintenance of").await;
+        sim.advance_minutes(1);
+        assert_eq!(sim.reconciled_incident().await.1.execution, None, "{name}");
+        let request = sim.app.ledger.requests().view(id).await.unwrap();
+        assert_eq!((request.map(|view| view.request.state), escalations(&sim).await), (state, 0));
+        sim.advance_minutes(60);
+        assert_eq!(sim.reconcile_and_count_healings().await, 2, "{name}");
+    }
 }

@@ -85,3 +85,14 @@ async fn a_rule_without_verify_gets_credit_only_if_its_alert_ends_soon() {
         assert_eq!((figures.healed, figures.ineffective), (credit, 1 - credit));
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_runs_no_else_during_a_maintenance() {
+    let clauses = "verify within 5m { alert resolved }\n else [ scale(workload, replicas: +1) ]";
+    let (mut sim, _shop) = after_fix("verify_maintenance", clauses).await;
+    sim.expect_reply("bob", "maintenance 1h -c prod-eu --why disks", "Maintenance of").await;
+    assert_eq!(result_after(&mut sim, 14).await, None);
+    assert_eq!(result_after(&mut sim, 1).await, Some(HealingResult::Ineffective));
+    let filter = ledger::RequestFilter { limit: 9, ..Default::default() };
+    assert_eq!(sim.app.ledger.requests().list(&filter).await.unwrap().len(), 1);
+}

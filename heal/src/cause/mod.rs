@@ -37,8 +37,14 @@ pub async fn diagnose(
     let event = handling.leading_event();
     let found = match event {
         Some(event) => Box::pin(read::find_cause(healer, &incident.group, event, now)).await,
-        None => None,
+        None => Ok(None),
     };
+    // The last cause of this alert still holds. `link` decides how long a symptom stays one.
+    let found = found.unwrap_or_else(|read::Unreadable| {
+        let last =
+            handling.diagnosis.as_ref().filter(|last| last.alert == event.map(|one| one.fingerprint))?;
+        last.cause.clone().filter(|_| !handling.is_symptom(&incident.group))
+    });
     let source = found.as_ref().and_then(|cause| cause.elsewhere(&incident.group));
     let decide = |own: &Incident, handling: &Handling, related: &[(Incident, Handling)]| {
         link::conclude(own, handling, found, related, now)

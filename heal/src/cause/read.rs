@@ -1,4 +1,7 @@
-//! Reads the facts about an incident. It skips what it cannot read in time, because rules wait.
+//! Reads the facts about an incident, for a few seconds only, because rules wait.
+//!
+//! Metrics and warnings are optional. Objects are not: a callee that Petrel could not read would
+//! leave the blame to a harmless release.
 
 use super::calls::{Member, blame};
 use super::hosts::{is_label, named_services};
@@ -17,6 +20,7 @@ use model::event::Event;
 use model::incident::{Cause, Group, NodeTrouble};
 use model::{ObjectRef, Target};
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -32,32 +36,37 @@ const MAX_MAPS: usize = 8;
 const MAX_NODES: usize = 10;
 const MAX_ROWS: u32 = 200;
 
+/// The cluster has not answered all calls in time, so Petrel concludes nothing.
+pub(super) struct Unreadable;
+
 pub(super) async fn find_cause(
     healer: &Healer,
     group: &Group,
     event: &Event,
     now: Timestamp,
-) -> Option<Cause> {
-    let cluster = healer.clusters.get(group.cluster()?).ok()?;
+) -> Result<Option<Cause>, Unreadable> {
+    let Some(cluster) = group.cluster().and_then(|name| healer.clusters.get(name).ok()) else {
+        return Ok(None);
+    };
     let pause = healer.turns.of(Work::CausePause(cluster.name().into()));
     if pause.available_permits() == 0 {
-        return None;
+        return Err(Unreadable);
     }
-    let reader =
-        Reader { healer, cluster: &cluster, began: event.started, now, until: Instant::now() + TIME };
+    let (has_gaps, until) = (&AtomicBool::new(false), Instant::now() + TIME);
+    let reader = Reader { healer, cluster: &cluster, began: event.started, now, until, has_gaps };
     match group {
         Group::Node { node, .. } => {
             if let Some(found) = reader.nodes([node.clone()].into()).await.first() {
                 // A drain explains no alert about the node itself.
-                return node_trouble(found)
-                    .filter(|trouble| *trouble != NodeTrouble::Drained)
-                    .map(|trouble| Cause::Node { node: node.clone(), trouble });
+                let trouble = node_trouble(found).filter(|trouble| *trouble != NodeTrouble::Drained);
+                return Ok(trouble.map(|trouble| Cause::Node { node: node.clone(), trouble }));
             }
         }
         Group::Workload { namespace, workload, .. } => {
-            let object = owner::object(namespace.as_deref(), &workload.kind, &workload.name)?;
-            if let Some(workload) = reader.view(&object).await {
-                return Box::pin(cause_of_workload(reader, workload, event)).await;
+            if let Some(object) = owner::object(namespace.as_deref(), &workload.kind, &workload.name)
+                && let Some(workload) = reader.view(&object).await
+            {
+                return reader.conclude(Box::pin(cause_of_workload(reader, workload, event)).await);
             }
         }
         Group::Object { .. } | Group::Name { .. } => {}
@@ -70,7 +79,7 @@ pub(super) async fn find_cause(
             drop(permit);
         });
     }
-    None
+    reader.conclude(None)
 }
 
 async fn cause_of_workload(reader: Reader<'_>, workload: Workload, event: &Event) -> Option<Cause> {
@@ -96,13 +105,35 @@ struct Reader<'a> {
     began: Timestamp,
     now: Timestamp,
     until: Instant,
+    /// Whether the cluster has left a call unanswered.
+    has_gaps: &'a AtomicBool,
 }
 
 impl Reader<'_> {
+    /// A failing callee counts despite gaps, because a symptom gets no proposal.
+    fn conclude(&self, found: Option<Cause>) -> Result<Option<Cause>, Unreadable> {
+        let is_sure = !self.has_gaps.load(Relaxed) || matches!(found, Some(Cause::Service { .. }));
+        if is_sure { Ok(found) } else { Err(Unreadable) }
+    }
+
     /// Boxes the call, because joined calls would overflow the stack of a debug build.
-    fn ask<T, E>(&self, call: impl Future<Output = Result<T, E>>) -> impl Future<Output = Option<T>> {
+    fn optional<T, E>(&self, call: impl Future<Output = Result<T, E>>) -> impl Future<Output = Option<T>> {
         let call = timeout_at(self.until, Box::pin(call));
         async { call.await.ok()?.ok() }
+    }
+
+    /// Like `optional`, but notes a gap. "Not found" and "forbidden" are answers.
+    fn ask<T>(
+        &self,
+        call: impl Future<Output = Result<T, cluster::ClusterError>>,
+    ) -> impl Future<Output = Option<T>> {
+        let (call, has_gaps) = (timeout_at(self.until, Box::pin(call)), self.has_gaps);
+        async move {
+            let answer =
+                call.await.ok().filter(|answer| !answer.as_ref().is_err_and(|error| error.is_unavailable()));
+            has_gaps.fetch_or(answer.is_none(), Relaxed);
+            answer?.ok()
+        }
     }
 
     async fn view<T: View>(&self, object: &ObjectRef) -> Option<T> {
@@ -138,7 +169,7 @@ impl Reader<'_> {
                 Vec::new()
             })
         };
-        let (nodes, warnings) = tokio::join!(self.nodes(nodes), self.ask(warnings));
+        let (nodes, warnings) = tokio::join!(self.nodes(nodes), self.optional(warnings));
         WorkloadFacts {
             workload,
             pods,
@@ -185,18 +216,20 @@ impl Reader<'_> {
 
     async fn traffic(&self, workload: &ObjectRef) -> Option<Traffic> {
         let prometheus = self.cluster.prometheus().ok()?;
-        self.ask(prometheus.traffic(workload, self.began, self.now)).await?
+        self.optional(prometheus.traffic(workload, self.began, self.now)).await?
     }
 
     /// Takes at most half of the time, so that a slow Prometheus hides no callee that is down.
     async fn metrics(&self, workload: &ObjectRef) -> (Option<Traffic>, Strain) {
         let Ok(prometheus) = self.cluster.prometheus() else { return (None, Strain::default()) };
         let reader = Reader { until: self.until - TIME / 2, ..*self };
-        let (traffic, throttling) =
-            tokio::join!(reader.traffic(workload), reader.ask(prometheus.throttling(workload, self.now)));
+        let (traffic, throttling) = tokio::join!(
+            reader.traffic(workload),
+            reader.optional(prometheus.throttling(workload, self.now))
+        );
         let mut strain = Strain { throttling: throttling.unwrap_or_default(), load: None };
         if let Some(traffic) = &traffic {
-            let usual = reader.ask(prometheus.usual_requests(workload, traffic, self.now)).await;
+            let usual = reader.optional(prometheus.usual_requests(workload, traffic, self.now)).await;
             strain.load = usual.and_then(|usual| load(traffic, usual));
         }
         (traffic, strain)
@@ -248,7 +281,8 @@ impl Reader<'_> {
     async fn measured_callees(&self, workload: &Workload) -> Vec<Workload> {
         let Ok(prometheus) = self.cluster.prometheus() else { return Vec::new() };
         let quick = Reader { until: self.until.min(Instant::now() + TIME / 4), ..*self };
-        let names = quick.ask(prometheus.callees(&workload.reference(), self.now)).await.unwrap_or_default();
+        let names =
+            quick.optional(prometheus.callees(&workload.reference(), self.now)).await.unwrap_or_default();
         let names = names.into_iter().filter(|(namespace, name)| is_label(namespace) && is_name(name));
         let reads: Vec<_> =
             names.take(MAX_HOSTS).map(|(namespace, name)| self.named(namespace, name)).collect();

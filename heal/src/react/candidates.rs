@@ -1,10 +1,13 @@
 //! Selects and orders the rules that may handle an incident. People's own rules come first.
 
 use crate::rules::{Rule, Rules, Symptom};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use model::event::Event;
 use model::incident::{Alert, Handling, HealingResult, Incident};
 use model::pack;
+
+/// Alerts that begin this close to each other report one problem. The usual alerts wait 15 minutes.
+const SAME_PROBLEM: SignedDuration = SignedDuration::from_mins(30);
 
 /// A rule whose `on … where …` matches an alert.
 pub(super) struct Candidate<'a> {
@@ -86,4 +89,22 @@ pub(super) fn has_newer_own_rule(
     newer.any(|(_, event)| {
         rules.for_symptom(Symptom { event, cause: handling.cause() }).iter().any(|rule| !rule.is_shipped())
     })
+}
+
+/// Returns an active alert for which a shipped rule would make the same proposal as for `ended`.
+/// These rules answer a cause, which several alerts report. One of them can end early, for example
+/// with a single failed scrape.
+pub(super) fn successor<'a>(
+    rules: &Rules,
+    title: &str,
+    handling: &Handling,
+    ended: &Alert,
+    alerts: &'a [(Alert, Event)],
+) -> Option<&'a Alert> {
+    let matches = |event| {
+        let found = rules.for_symptom(Symptom { event, cause: handling.cause() });
+        found.iter().any(|rule| rule.is_shipped() && rule.title == title && rule.text.when.is_empty())
+    };
+    let is_same_problem = |alert: &Alert| alert.since.duration_since(ended.since).abs() <= SAME_PROBLEM;
+    alerts.iter().find(|(alert, event)| is_same_problem(alert) && matches(event)).map(|(alert, _)| alert)
 }

@@ -11,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingChange, HealingEntry, HealingState, RequestView, Result};
 use model::incident::{
     AwaitedEnd, Handling, HealingAttempt, HealingResult, Incident, Next, ProposedStep, RuleExecution,
-    StepEnd, Task,
+    Silence, StepEnd, Task,
 };
 use model::{Decision, IncidentId, RequestId, RequestState, StepState, Target, Verdict, entry_kind, pack};
 use serde_json::{Value, json};
@@ -55,8 +55,15 @@ pub enum StepEvent {
 
 impl StepEvent {
     /// Returns what the rule does after this step event. `fresh` is the id for the next request.
-    fn next(&self, execution: RuleExecution, incident: &Incident, fresh: RequestId, now: Timestamp) -> Next {
-        let is_taken = incident.attended_by().is_some();
+    /// `is_held` means that people work on the target, after a takeover or during a maintenance.
+    fn next(
+        &self,
+        execution: RuleExecution,
+        incident: &Incident,
+        is_held: bool,
+        fresh: RequestId,
+        now: Timestamp,
+    ) -> Next {
         let next = match self {
             StepEvent::RequestPending(_) | StepEvent::Retry => return Next::Go(execution),
             // The current request was not executed, but an earlier request of `then` has already
@@ -91,7 +98,7 @@ impl StepEvent {
             StepEvent::Verified { failed } => execution.after_verification(failed.is_empty(), fresh, now),
         };
         match next {
-            Next::Go(next) if is_taken => next.stop_for_takeover(now),
+            Next::Go(next) if is_held => next.stop_for_people(now),
             next => next,
         }
     }
@@ -137,8 +144,10 @@ pub async fn record(
     event: StepEvent,
     now: Timestamp,
 ) -> Result<NextMove> {
+    let is_taken = incident.attended_by().is_some();
     let seems_healed = execution.heals()
-        && event.next(execution.clone(), incident, execution.id, now) == Next::Over(HealingResult::Effective);
+        && event.next(execution.clone(), incident, is_taken, execution.id, now)
+            == Next::Over(HealingResult::Effective);
     let by_drill = seems_healed && Box::pin(drill::has_removed_its_fault(&healer.ledger, incident)).await?;
     let proven = match seems_healed && !by_drill && execution.verify.is_some() {
         true => Box::pin(trust::notice(healer, incident, execution)).await?,
@@ -226,7 +235,9 @@ fn follow_up(
                 (!failed.is_empty()).then(|| format!("verification failed: {}", failed.join("; ")));
         }
     }
-    let next = match event.next(ending.clone(), &state.incident, RequestId::new(), now) {
+    let in_maintenance = Silence::is_in_maintenance(&state.silences, &state.incident.group, now);
+    let is_held = in_maintenance || state.incident.attended_by().is_some();
+    let next = match event.next(ending.clone(), &state.incident, is_held, RequestId::new(), now) {
         _ if by_drill => {
             handling.note = Some("no fix worked in time, so the drill removed its own fault".into());
             Next::Over(HealingResult::Ineffective)
@@ -237,7 +248,12 @@ fn follow_up(
         state.incident.denied |= view.request.state == RequestState::Denied;
     }
     let group = state.incident.group.clone();
-    let allows_more_rules = allows_more_rules(&event, execution, &state);
+    // A rule that has changed nothing starts again after the maintenance.
+    let is_postponed = in_maintenance
+        && execution.heals()
+        && !ending.acted
+        && !matches!(event, StepEvent::RequestEnded { .. });
+    let allows_more_rules = is_postponed || allows_more_rules(&event, execution, &state);
     let mut change = match next {
         Next::Go(next) => {
             handling.execution = Some(next);
@@ -251,7 +267,9 @@ fn follow_up(
     }
     match event {
         StepEvent::Notify => with_notification(change, rooms, execution, group.cluster()),
-        StepEvent::Abandoned { .. } if !execution.failed => escalate_abandoned(change, rooms, execution),
+        StepEvent::Abandoned { .. } if !execution.failed && !is_held => {
+            escalate_abandoned(change, rooms, execution)
+        }
         _ => change,
     }
 }
@@ -275,7 +293,7 @@ fn allows_more_rules(event: &StepEvent, execution: &RuleExecution, state: &Heali
 /// Notifies people that a rule has stopped without running its `else`, if the problem still needs a
 /// person.
 fn escalate_abandoned(change: HealingChange, rooms: &Rooms, execution: &RuleExecution) -> HealingChange {
-    if change.incident.active == 0 || change.incident.attended_by().is_some() {
+    if change.incident.active == 0 {
         return change;
     }
     // Leave out the error, because it can name a target that some readers may not see (G13).

@@ -13,7 +13,7 @@ use actions::catalogue::PlanError;
 use engine::gate::{Rejection, SubmitOutcome};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{DecisionOutcome, RequestOrigin, RequestView, Result, WaitingIncident};
-use model::incident::{Incident, ProposedStep, RuleExecution, StepEnd, Storm, Task};
+use model::incident::{Incident, ProposedStep, RuleExecution, Silence, StepEnd, Storm, Task};
 use model::{
     Ask, CATCH_UP_TIME, Decision, IncidentId, QuestionKind, Request, RequestId, RequestState, Run,
     RunFailure, StepRecord, StepState, Target, outcome::without_console, pack,
@@ -23,6 +23,7 @@ use serde_json::{Map, Value};
 /// Workers normally claim an approved request within this time. After that, Petrel assumes that the
 /// request is waiting, usually for a busy target.
 const USUAL_CLAIM_DELAY: SignedDuration = SignedDuration::from_secs(5);
+const IN_MAINTENANCE: &str = "a maintenance has begun";
 
 /// Runs the current step.
 /// `is_new` means that the rule has just started, so its request cannot exist yet.
@@ -37,13 +38,16 @@ pub async fn run(
     match execution.task {
         Task::Ask { request } => {
             let view = if is_new { None } else { healer.ledger.requests().view(request).await? };
-            match (view, why_not_submit(incident, execution)) {
-                (Some(view), _) => follow(healer, incident, execution, view, now).await,
-                (None, Some(why)) => {
+            if let Some(view) = view {
+                return follow(healer, incident, execution, view, now).await;
+            }
+            let is_stopped = !is_new && is_in_maintenance(healer, incident, now).await?;
+            match why_not_submit(incident, execution).or_else(|| is_stopped.then(|| IN_MAINTENANCE.into())) {
+                Some(why) => {
                     let abandoned = StepEvent::Abandoned { note: Some(why), about: None };
                     record(healer, incident, execution, abandoned, now).await
                 }
-                (None, None) => Box::pin(submit(healer, incident, execution, request, is_new, now)).await,
+                None => Box::pin(submit(healer, incident, execution, request, is_new, now)).await,
             }
         }
         Task::Tell => record(healer, incident, execution, StepEvent::Notify, now).await,
@@ -65,6 +69,10 @@ async fn may_have_missed_end(healer: &Healer, execution: &RuleExecution, now: Ti
     };
     let alert = healer.ledger.incidents().alert(execution.fingerprint).await?;
     Ok(alert.is_some_and(|alert| alert.since < recovered_at))
+}
+
+async fn is_in_maintenance(healer: &Healer, incident: &Incident, now: Timestamp) -> Result<bool> {
+    Ok(Silence::is_in_maintenance(&healer.ledger.incidents().silences(now).await?, &incident.group, now))
 }
 
 /// Returns why Petrel must not submit a step's request, for example after a crash or a retry.
@@ -271,7 +279,13 @@ async fn follow(
             && waits_to_start(&view, now)
             && has_resolved(healer, incident, execution, &request.plan.target).await? =>
         {
-            return withdraw(healer, request, "the alert has resolved", now).await;
+            return match with_successor(healer, incident, execution).await? {
+                Some(next) => pause(healer, incident.id, execution, next, now, now).await,
+                None => withdraw(healer, request, "the alert has resolved", now).await,
+            };
+        }
+        _ if waits_to_start(&view, now) && is_in_maintenance(healer, incident, now).await? => {
+            return withdraw(healer, request, IN_MAINTENANCE, now).await;
         }
         RequestState::Awaiting if gives_way(healer, incident, execution).await? => {
             return withdraw(healer, request, "one of your own rules matches a newer alert", now).await;
@@ -315,6 +329,26 @@ async fn gives_way(healer: &Healer, incident: &Incident, execution: &RuleExecuti
     };
     let alerts = healer.ledger.incidents().alerts(incident.id).await?;
     Ok(candidates::has_newer_own_rule(&healer.rules.current(), &handling, &alerts, healing.asked))
+}
+
+/// Lets the proposal of a shipped rule follow another alert of the same problem.
+async fn with_successor(
+    healer: &Healer,
+    incident: &Incident,
+    execution: &RuleExecution,
+) -> Result<Option<RuleExecution>> {
+    if incident.active == 0 || !pack::is_shipped(&execution.rule) {
+        return Ok(None);
+    }
+    let incidents = || healer.ledger.incidents();
+    let (ended, stored, alerts) = tokio::try_join!(
+        incidents().alert(execution.fingerprint),
+        incidents().incident(incident.id),
+        incidents().alerts(incident.id)
+    )?;
+    let Some((ended, (_, handling))) = ended.zip(stored) else { return Ok(None) };
+    let next = candidates::successor(&healer.rules.current(), &execution.rule, &handling, &ended, &alerts);
+    Ok(next.map(|alert| RuleExecution { fingerprint: alert.fingerprint, ..execution.clone() }))
 }
 
 /// Whether the alert that started a rule has ended, and no other alert of its name is as severe. A

@@ -210,10 +210,9 @@ impl RuleExecution {
         }
     }
 
-    /// Stops the rule because a person has taken over the incident. Call this before the current
-    /// step starts. If all requests of `then` have already run, the rule still verifies whether
-    /// they helped.
-    pub fn stop_for_takeover(self, now: Timestamp) -> Next {
+    /// Stops the rule for a takeover or a maintenance. Call this before the current step starts. If
+    /// all requests of `then` have already run, the rule still verifies whether they helped.
+    pub fn stop_for_people(self, now: Timestamp) -> Next {
         if self.acted && self.failed {
             return Next::Over(HealingResult::Ineffective);
         }
@@ -226,7 +225,7 @@ impl RuleExecution {
         // The remaining steps submit no request, so any request id will do.
         let id = self.id;
         match self.after_step(StepEnd::Done, id, now) {
-            Next::Go(next) => next.stop_for_takeover(now),
+            Next::Go(next) => next.stop_for_people(now),
             over @ Next::Over(_) => over,
         }
     }
@@ -362,15 +361,12 @@ mod tests {
 
     #[test]
     fn after_a_takeover_a_finished_fix_is_verified_and_no_other_step_starts() {
-        let taken = |then: &[&str], end| after_first_step(then, end).stop_for_takeover(NOW);
+        let taken = |then: &[&str], end| after_first_step(then, end).stop_for_people(NOW);
         for then in [&["restart"][..], &["restart", "notify", "escalate"]] {
             let verifying = running(taken(then, StepEnd::Done));
             let verified = |holds| verifying.clone().after_verification(holds, RequestId::new(), NOW);
             assert_eq!(verified(true), Next::Over(HealingResult::Effective));
-            assert_eq!(
-                running(verified(false)).stop_for_takeover(NOW),
-                Next::Over(HealingResult::Ineffective)
-            );
+            assert_eq!(running(verified(false)).stop_for_people(NOW), Next::Over(HealingResult::Ineffective));
         }
         assert!(matches!(running(taken(&["restart", "wait"], StepEnd::Done)).task, Task::Wait { .. }));
         assert_eq!(taken(&["restart", "wait", "scale"], StepEnd::Done), Next::Over(HealingResult::NotDone));

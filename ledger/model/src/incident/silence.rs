@@ -156,6 +156,10 @@ impl Silence {
         silences.iter().filter(|one| one.covers_group(group, now)).max_by_key(|one| one.until)
     }
 
+    pub fn is_in_maintenance(silences: &[Silence], group: &Group, now: Timestamp) -> bool {
+        silences.iter().any(|one| one.maintenance().is_some() && one.covers_group(group, now))
+    }
+
     /// Returns the state of a covered incident, for lists.
     pub fn words(&self) -> String {
         match self.maintenance() {
