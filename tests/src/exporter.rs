@@ -2,11 +2,14 @@
 //! objects of a cluster. Those of kubelets and applications are staged.
 
 use anyhow::Result;
-use axum::{Router, http::StatusCode, routing::get};
+use axum::{Router, routing::get};
 use kube::Client;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// The pause between two reads of the cluster.
+const REFRESH: Duration = Duration::from_secs(3);
 
 /// A series whose value grows by `per_second`.
 #[derive(Clone)]
@@ -45,10 +48,17 @@ impl Exporter {
             let text: String = read.lock().expect("no panic").iter().map(line).collect();
             std::future::ready(text)
         };
-        let of_objects = move || {
-            let client = client.clone();
-            async move { state(&client).await.map_err(|_| StatusCode::BAD_GATEWAY) }
-        };
+        // Like kube-state-metrics, answer from a cache. A slow API server then fails no scrape.
+        let (fresh, cached) = tokio::sync::watch::channel(state(&client).await?);
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(REFRESH).await;
+                if let Ok(text) = state(&client).await {
+                    fresh.send_replace(text);
+                }
+            }
+        });
+        let of_objects = move || std::future::ready(cached.borrow().clone());
         let router = Router::new().route("/staged", get(of_stage)).route("/state", get(of_objects));
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?.to_string();

@@ -195,7 +195,8 @@ async fn report(env: &Environment, scenes: &[Scene]) -> Result<()> {
         );
     }
     for request in &approved {
-        bob.approve(&request.id.to_string()).await;
+        // A refused vote shows below, in the state of its request.
+        bob.vote(&request.id.to_string(), "approve", None).await?;
     }
     let mut succeeded = 0;
     for request in &approved {
