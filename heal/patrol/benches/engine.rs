@@ -15,7 +15,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use workload::{RULES, message, pattern, word};
+use workload::{RULES, free_text, message, pattern, word};
 
 const LINES: usize = 2_000_000;
 /// mtail gets fewer lines, because it would need minutes for all of them.
@@ -130,22 +130,22 @@ fn json() {
     row("  p99 of the delay at 1,360,000 lines per second", format!("{p99:.1} ms"), "<= 5 ms");
 }
 
-/// Returns a message of 8 to 11 words that vary freely, such as a search query.
-fn free_text(line: usize) -> String {
-    let mix = |place: usize| (line * 12 + place).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
-    (0..8 + line % 4).map(|place| word(mix(place).wrapping_mul(mix(place + 1)) >> 20) + "ing ").collect()
+/// Returns a message of a known pattern in which three words vary freely.
+fn partly_free_text(line: usize) -> String {
+    let text = free_text(line);
+    let words: Vec<&str> = text.split(' ').collect();
+    format!("user {} has searched for {} {} in the catalogue of the shop", words[0], words[1], words[2])
 }
 
 fn free() {
-    let text: String = (0..LINES).fold(String::new(), |text, line| text + &free_text(line) + "\n");
-    let (mut reader, began) = (Reader::new(&rules(1)), Instant::now());
-    reader.read(text.as_bytes());
-    let rate = LINES as f64 / began.elapsed().as_secs_f64();
-    row(
-        "words that vary freely, one rule, one thread: lines per second",
-        format!("{rate:.0}"),
-        ">= 1,000,000",
-    );
+    for (which, message) in [("all", free_text as fn(usize) -> String), ("some", partly_free_text)] {
+        let text: String = (0..LINES).fold(String::new(), |text, line| text + &message(line) + "\n");
+        let (mut reader, began) = (Reader::new(&rules(1)), Instant::now());
+        reader.read(text.as_bytes());
+        let rate = LINES as f64 / began.elapsed().as_secs_f64();
+        let figure = format!("{which} words vary freely, one rule, one thread: lines per second");
+        row(&figure, format!("{rate:.0}"), ">= 1,000,000");
+    }
 }
 
 fn plain() -> io::Result<()> {
@@ -180,7 +180,7 @@ fn plain() -> io::Result<()> {
     let mtail = timed(&mut mtail).map(|took| LINES_OF_MTAIL as f64 / took.as_secs_f64());
 
     row("plain text, 500 expressions, one thread: lines per second", format!("{own:.0}"), "");
-    for (name, peer, target) in [("ripgrep", ripgrep, ">= 0.33"), ("mtail", mtail, ">= 10")] {
+    for (name, peer, target) in [("ripgrep", ripgrep, ">= 0.8"), ("mtail", mtail, ">= 10")] {
         match peer {
             Some(peer) => {
                 row(&format!("  {name}, {}", version(name)), format!("{peer:.0}"), "");

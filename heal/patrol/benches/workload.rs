@@ -22,3 +22,9 @@ pub fn message(line: usize) -> String {
         _ => format!("cache hit for product {} in region eu-west-{}", line % 99_991, line % 3),
     }
 }
+
+/// Returns a message of 8 to 11 words that vary freely, such as a search query.
+pub fn free_text(line: usize) -> String {
+    let mix = |place: usize| (line * 12 + place).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
+    (0..8 + line % 4).map(|place| word(mix(place).wrapping_mul(mix(place + 1)) >> 20) + "ing ").collect()
+}

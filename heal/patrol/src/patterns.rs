@@ -3,7 +3,13 @@
 
 use crate::engine::mask_personal_data;
 use memchr::memchr;
-use std::{cmp::Reverse, collections::HashMap};
+use std::{
+    borrow::Cow,
+    cell::LazyCell,
+    cmp::Reverse,
+    collections::HashMap,
+    hash::{BuildHasherDefault, Hasher},
+};
 
 /// The placeholder for the variable parts of a message.
 pub const ANY: &str = "<*>";
@@ -24,42 +30,58 @@ const SHAPES: usize = 448;
 #[derive(Debug, Default)]
 pub struct MessagePatterns {
     patterns: Vec<String>,
-    /// The outline of each pattern.
+    /// The outline of each pattern, sorted by the number of words.
     outlines: Vec<Outline>,
     /// Caches the pattern of a message, by a hash of the message without its numbers.
-    shapes: HashMap<u64, Option<u8>>,
+    shapes: HashMap<u64, Option<u8>, BuildHasherDefault<AlreadyHashed>>,
 }
 
-/// A few bytes about a pattern, which rule out most other patterns without comparing their texts.
-#[derive(Clone, Copy, Debug)]
+/// A pattern as numbers, which are much faster to compare than its text.
+#[derive(Debug)]
 struct Outline {
-    /// One bit for each fixed word, chosen by a hash of the word and its position.
+    words: Box<[WordHash]>,
+    /// The [`fixed_bits`] of the words.
     fixed: u64,
-    words: u8,
+    /// The number of the pattern.
+    at: u8,
     is_error: bool,
 }
 
-impl Outline {
-    fn of(pattern: &str, is_error: bool) -> Outline {
-        let mut outline = Outline { fixed: 0, words: 0, is_error };
-        for word in pattern.as_bytes().split(|byte| *byte == b' ') {
-            outline.words += 1;
-            if word != ANY.as_bytes() {
-                let mix = |hash: u64, byte: &u8| hash.rotate_left(7) ^ u64::from(*byte);
-                let hash = word.iter().fold(u64::from(outline.words), mix);
-                outline.fixed |= 1 << (hash.wrapping_mul(GOLDEN_RATIO) >> 58);
-            }
-        }
-        outline
+type WordHash = u64;
+const ANY_HASH: WordHash = hash(0, ANY.as_bytes());
+
+/// Continues the hash of a word with further bytes.
+const fn hash(mut hash: WordHash, mut bytes: &[u8]) -> WordHash {
+    while let [byte, rest @ ..] = bytes {
+        (hash, bytes) = (hash.rotate_left(7) ^ *byte as u64, rest);
+    }
+    hash
+}
+
+/// Returns one bit for each fixed word, chosen by the word and its position. Each bit of a pattern
+/// that a message lacks is a word that differs.
+fn fixed_bits(words: &[WordHash]) -> u64 {
+    let bit = |(place, word): (u64, &WordHash)| {
+        u64::from(*word != ANY_HASH) << ((word.rotate_left(7) ^ place).wrapping_mul(GOLDEN_RATIO) >> 58)
+    };
+    (0..).zip(words).map(bit).fold(0, |all, bit| all | bit)
+}
+
+fn hashes_of_pattern(pattern: &str) -> Box<[WordHash]> {
+    pattern.split_ascii_whitespace().map(|word| hash(0, word.as_bytes())).collect()
+}
+
+/// The hasher for keys that are hashes.
+#[derive(Default)]
+struct AlreadyHashed(u64);
+
+impl Hasher for AlreadyHashed {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.first_chunk().map_or(0, |key| u64::from_ne_bytes(*key));
     }
 
-    /// Returns false only if the message is not similar. Each missing bit is a word that differs.
-    fn may_match(self, message: Outline) -> bool {
-        (self.words, self.is_error) == (message.words, message.is_error)
-            && is_similar(
-                usize::from(self.words) - (self.fixed & !message.fixed).count_ones() as usize,
-                self.words.into(),
-            )
+    fn finish(&self) -> u64 {
+        self.0
     }
 }
 
@@ -74,7 +96,7 @@ pub enum PatternMatch {
 
 impl MessagePatterns {
     /// Finds the pattern of a message, or adds a new one. `hide` replaces the secrets in a text.
-    /// Calls `is_error` only for a message with new words, because finding the level takes time.
+    /// Calls `is_error` only if the result depends on it, because finding the level takes time.
     pub fn find_or_add(
         &mut self,
         message: &[u8],
@@ -86,7 +108,9 @@ impl MessagePatterns {
         if let Some(known) = self.shapes.get(&shape) {
             return known.map_or(PatternMatch::None, |at| PatternMatch::Known(at.into()));
         }
-        let found = self.add(&String::from_utf8_lossy(line), is_error(), hide);
+        // The strict check is several times faster for valid text.
+        let line = str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line), Cow::Borrowed);
+        let found = self.add(&line, is_error, hide);
         if self.shapes.len() == SHAPES {
             self.shapes.clear();
         }
@@ -100,37 +124,60 @@ impl MessagePatterns {
         found
     }
 
-    fn add(&mut self, line: &str, is_error: bool, hide: fn(&str) -> String) -> PatternMatch {
-        let find = |message: &str| {
-            let outline = Outline::of(message, is_error);
-            let likely = self.outlines.iter().enumerate().filter(|(_, known)| known.may_match(outline));
-            most_similar(likely.map(|(at, _)| (at, self.patterns[at].as_str())), message)
-        };
-        let mut message = pattern(line);
-        let mut known = find(&message);
+    fn add(&mut self, line: &str, is_error: impl FnOnce() -> bool, hide: fn(&str) -> String) -> PatternMatch {
+        let is_error = LazyCell::new(is_error);
+        let mut line = Cow::Borrowed(line);
+        let mut known = self.find(&line, || *is_error);
         // Hide secrets before a line becomes a pattern, because a pattern can lack the name or the
         // end of a secret (G12). A known pattern needs no hiding: it takes no words from the line.
         if known.is_none() && !self.is_full() {
-            let hidden = pattern(&mask_long_words(&hide(line)));
-            if hidden != message {
-                message = hidden;
-                known = find(&message);
-            }
+            line = mask_long_words(&hide(&line)).into();
+            known = self.find(&line, || *is_error);
         }
         match known {
-            Some(at) => {
-                if merge(&mut self.patterns[at], &message) {
-                    self.outlines[at] = Outline::of(&self.patterns[at], is_error);
+            Some((position, equal)) => {
+                let outline = &mut self.outlines[position];
+                let text = &mut self.patterns[usize::from(outline.at)];
+                if equal < outline.words.len() && merge(text, &pattern(&line)) {
+                    outline.words = hashes_of_pattern(text);
+                    outline.fixed = fixed_bits(&outline.words);
                 }
-                PatternMatch::Known(at)
+                PatternMatch::Known(outline.at.into())
             }
             None if self.is_full() => PatternMatch::None,
             None => {
-                self.outlines.push(Outline::of(&message, is_error));
-                self.patterns.push(message);
-                PatternMatch::New(self.patterns.len() - 1)
+                let (text, at) = (pattern(&line), self.patterns.len());
+                let words = hashes_of_pattern(&text);
+                let position = self.first_with(words.len() + 1);
+                let fixed = fixed_bits(&words);
+                self.outlines.insert(position, Outline { words, fixed, at: at as u8, is_error: *is_error });
+                self.patterns.push(text);
+                PatternMatch::New(at)
             }
         }
+    }
+
+    /// Returns the position of the most similar outline, and its number of equal words.
+    fn find(&self, line: &str, is_error: impl Fn() -> bool) -> Option<(usize, usize)> {
+        let (mut buffer, mut length) = ([0; WORDS], 0);
+        for [fixed, variable] in words(line) {
+            buffer[length] = hash(hash(0, fixed.as_bytes()), variable.as_bytes());
+            length += 1;
+        }
+        let (message, fixed) = (&buffer[..length], fixed_bits(&buffer[..length]));
+        let same_length = self.first_with(length)..self.first_with(length + 1);
+        let likely = same_length.clone().zip(&self.outlines[same_length]).filter(|(_, known)| {
+            is_similar(length - (known.fixed & !fixed).count_ones() as usize, length)
+                && known.is_error == is_error()
+        });
+        most_similar(
+            likely.map(|(position, known)| (position, equal_words(&known.words, message, &ANY_HASH))),
+        )
+    }
+
+    /// Returns the position of the first outline that has at least this many words.
+    fn first_with(&self, words: usize) -> usize {
+        self.outlines.partition_point(|known| known.words.len() < words)
     }
 
     /// Returns true if there is no room for more patterns.
@@ -147,19 +194,21 @@ impl MessagePatterns {
 /// Returns the pattern of a single message: words with digits are variable.
 pub fn pattern(message: &str) -> String {
     let mut pattern = String::with_capacity(message.len().min(256));
-    for word in message.split_ascii_whitespace().take(WORDS) {
-        if !has_digit(word.as_bytes()) {
-            pattern.push_str(&word[..word.floor_char_boundary(MAX_WORD_BYTES)]);
-        } else {
-            if let Some((name, _)) = word.split_once('=').filter(|(name, _)| !has_digit(name.as_bytes())) {
-                pattern.extend([name, "="]);
-            }
-            pattern.push_str(ANY);
-        }
-        pattern.push(' ');
-    }
+    words(message).for_each(|[fixed, variable]| pattern.extend([fixed, variable, " "]));
     pattern.pop();
     pattern
+}
+
+/// Returns the words of a message's pattern, each as its fixed part and its placeholder, if any.
+fn words(message: &str) -> impl Iterator<Item = [&str; 2]> {
+    message.split_ascii_whitespace().take(WORDS).map(|word| {
+        match word.bytes().position(|byte| byte.is_ascii_digit()) {
+            None => [&word[..word.floor_char_boundary(MAX_WORD_BYTES)], ""],
+            Some(digit) => {
+                [&word[..word.bytes().take(digit).position(|byte| byte == b'=').map_or(0, |at| at + 1)], ANY]
+            }
+        }
+    })
 }
 
 /// Masks personal data in the words that [`pattern`] truncates, because a truncated e-mail address
@@ -187,7 +236,7 @@ fn shape(line: &[u8]) -> u64 {
         match byte {
             b'0'..=b'9' => has_digit = true,
             b' ' => (shape, word, has_digit) = (add(shape, word, has_digit), 0, false),
-            _ => word = word.rotate_left(7) ^ u64::from(byte),
+            _ => word = hash(word, &[byte]),
         }
     }
     add(shape, word, has_digit)
@@ -201,19 +250,22 @@ pub fn nearest<'p>(
     is_error: bool,
 ) -> Option<usize> {
     let same_level = patterns.enumerate().filter(|(_, (_, is_known_error))| *is_known_error == is_error);
-    most_similar(same_level.map(|(at, (known, _))| (at, known)), message)
+    let message: Vec<&str> = message.split(' ').collect();
+    let equal = |known: &str| equal_words(&Vec::from_iter(known.split(' ')), &message, &ANY);
+    most_similar(same_level.map(|(at, (known, _))| (at, equal(known)))).map(|(at, _)| at)
 }
 
-/// Returns the first of the patterns with the most equal words, if it is similar enough.
-fn most_similar<'p>(patterns: impl Iterator<Item = (usize, &'p str)>, message: &str) -> Option<usize> {
-    let similar = patterns.filter_map(|(at, known)| Some((equal_words(known, message)?, Reverse(at))));
-    similar.max().map(|(_, Reverse(at))| at)
+/// Takes patterns with their [`equal_words`], and returns the first one with the most.
+fn most_similar(patterns: impl Iterator<Item = (usize, Option<usize>)>) -> Option<(usize, usize)> {
+    let similar = patterns.filter_map(|(at, equal)| Some((equal?, Reverse(at))));
+    similar.max().map(|(equal, Reverse(at))| (at, equal))
 }
 
 /// Replaces the words of the pattern that differ from the message. Returns true if there were any.
 pub fn merge(pattern: &mut String, message: &str) -> bool {
     let words = || pattern.split(' ').zip(message.split(' '));
-    if words().all(|(known, word)| known == word || known == ANY) {
+    let covers = |known: &str, word: &str| known.strip_suffix(ANY).is_some_and(|name| word.starts_with(name));
+    if words().all(|(known, word)| known == word || covers(known, word)) {
         return false;
     }
     let merged = words().map(|(known, word)| if known == word { known.into() } else { common(known, word) });
@@ -222,20 +274,10 @@ pub fn merge(pattern: &mut String, message: &str) -> bool {
 }
 
 /// Returns the number of equal words, or `None` if it is too small.
-fn equal_words(known: &str, message: &str) -> Option<usize> {
-    let is_space = |byte: &u8| *byte == b' ';
-    let mut words = message.as_bytes().split(is_space);
-    let (mut fixed, mut variable, mut length) = (0, 0, 0);
-    for known in known.as_bytes().split(is_space) {
-        let word = words.next()?;
-        length += 1;
-        if known == ANY.as_bytes() {
-            variable += 1;
-        } else if known == word {
-            fixed += 1;
-        }
-    }
-    let is_alike = words.next().is_none() && fixed > 0 && is_similar(fixed + variable, length);
+fn equal_words<Word: PartialEq>(known: &[Word], message: &[Word], any: &Word) -> Option<usize> {
+    let variable = known.iter().filter(|word| *word == any).count();
+    let fixed = known.iter().zip(message).filter(|(known, word)| known == word && *known != any).count();
+    let is_alike = known.len() == message.len() && fixed > 0 && is_similar(fixed + variable, known.len());
     (is_alike || known == message).then_some(fixed + variable)
 }
 
@@ -278,6 +320,13 @@ mod tests {
     }
 
     #[test]
+    fn a_named_placeholder_needs_no_merge() {
+        let mut known = "login of user=<*>".to_string();
+        assert!(!merge(&mut known, "login of user=ann") && merge(&mut known, "login of host=a"));
+        assert_eq!(known, "login of <*>");
+    }
+
+    #[test]
     fn an_error_does_not_match_a_similar_message_of_another_level() {
         let mut known = MessagePatterns::default();
         for (index, (end, is_error)) in [("succeeded", false), ("failed", true)].into_iter().enumerate() {
@@ -300,27 +349,31 @@ mod tests {
     }
 
     #[test]
-    fn outlines_never_rule_out_a_similar_pattern() {
+    fn outlines_find_the_same_patterns_as_texts() {
         // All messages of up to four of these words.
         let words = ["get", "put", "17", "user=ann", "user=3"];
         let message = |length: u32, number: usize| {
             let word = |place| words[number / words.len().pow(place) % words.len()];
-            pattern(&(0..length).map(word).collect::<Vec<_>>().join(" "))
+            (0..length).map(word).collect::<Vec<_>>().join(" ")
         };
         let of_length = |length| (0..words.len().pow(length)).map(move |number| message(length, number));
-        let all: Vec<(String, Outline)> =
-            (0..=4).flat_map(of_length).map(|text| (text.clone(), Outline::of(&text, false))).collect();
-        let (mut similar, mut ruled_out) = (0, 0);
-        for (known, outline) in &all {
-            for (message, other) in &all {
-                if equal_words(known, message).is_some() {
-                    assert!(outline.may_match(*other), "{known} | {message}");
-                    similar += 1;
+        let (mut known, mut texts) = (MessagePatterns::default(), Vec::<String>::new());
+        for message in (0..=4).rev().flat_map(of_length) {
+            let expected = match nearest(texts.iter().map(|text| (&**text, false)), &pattern(&message), false)
+            {
+                Some(at) => {
+                    merge(&mut texts[at], &pattern(&message));
+                    PatternMatch::Known(at)
                 }
-                ruled_out += usize::from(!outline.may_match(*other));
-            }
+                None if texts.len() == MAX_PATTERNS => PatternMatch::None,
+                None => {
+                    texts.push(pattern(&message));
+                    PatternMatch::New(texts.len() - 1)
+                }
+            };
+            assert_eq!(known.add(&message, || false, str::to_string), expected, "{message}");
         }
-        assert!(similar > all.len() && ruled_out > all.len().pow(2) / 2, "{similar} {ruled_out}");
+        assert_eq!(known.patterns, texts);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use tests::environment::Environment;
 use tests::figure::{self, Machine, latencies, row};
 use tests::hook;
 use tests::process::Process;
-use workload::{RULES, message, pattern, word};
+use workload::{RULES, free_text, message, pattern, word};
 
 /// Number of incidents whose delay is measured.
 const INCIDENTS: usize = 20;
@@ -27,6 +27,7 @@ pub async fn measure() -> Result<()> {
     for (rules, target) in [(RULES, "<= 20 MB"), (RULES / 10, "<= 12 MB")] {
         memory(rules, target).await?;
     }
+    speed().await?;
     delay().await?;
     inspection().await?;
     machine.end().row();
@@ -93,6 +94,24 @@ async fn memory(rules: usize, target: &str) -> Result<()> {
     };
     row(&format!("memory with 100 containers and {rules} rules"), megabytes("RssAnon:")?, target);
     row("  with the pages of its program file", megabytes("VmRSS:")?, "");
+    Ok(())
+}
+
+/// Measures how fast the agent reads a container log whose words vary freely. The last line opens an
+/// incident, so the time includes the delay of one report.
+async fn speed() -> Result<()> {
+    const LINES: usize = 4_000_000;
+    let node = Node::new("log \"needle\" { match \"needle in a haystack\" }").await?;
+    let mut log = node.log(0)?;
+    let _agent = node.follow(1).await?;
+    let now = Timestamp::now().to_string();
+    let lines = (0..LINES).map(free_text).chain(["needle in a haystack".into()]);
+    let text = lines.fold(String::new(), |text, line| text + &now + " stdout F " + &line + "\n");
+    let began = Instant::now();
+    log.write_all(text.as_bytes())?;
+    wait::until("an incident", || async { node.0.ledger.incidents().list(false, 1).await.ok()?.pop() }).await;
+    let rate = LINES as f64 / began.elapsed().as_secs_f64();
+    row("agent, all words vary freely, one rule: lines per second", format!("{rate:.0}"), ">= 1,000,000");
     Ok(())
 }
 

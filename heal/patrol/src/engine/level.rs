@@ -1,7 +1,8 @@
 //! Reads the level that a log line states.
 
 use super::header::{self, HeaderWord, like};
-use memchr::memmem;
+use aho_corasick::{AhoCorasick, MatchKind};
+use std::sync::LazyLock;
 
 /// The level of a record. Rules compare [`Level::name`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,12 +134,20 @@ impl Level {
 
     /// Guesses the level of a record that states none, by words such as `failed`.
     pub fn guess(record: &[u8]) -> Level {
+        const WORDS: [&str; 7] = ["warn", "error", "fatal", "panic", "exception", "failed", "critical"];
+        // Only this kind of search, with exact case, uses vector instructions.
+        static SEARCH: LazyLock<AhoCorasick> = LazyLock::new(|| {
+            AhoCorasick::builder()
+                .match_kind(MatchKind::LeftmostFirst)
+                .build(WORDS)
+                .expect("the words are few")
+        });
         let start = record[..record.len().min(300)].to_ascii_lowercase();
-        let has = |words: &[&str]| words.iter().any(|word| memmem::find(&start, word.as_bytes()).is_some());
-        match () {
-            () if has(&["error", "fatal", "panic", "exception", "failed", "critical"]) => Level::Error,
-            () if has(&["warn"]) => Level::Warning,
-            () => Level::Info,
+        let found = SEARCH.find_iter(&start);
+        match found.map(|word| WORDS[word.pattern()] != "warn").max() {
+            Some(true) => Level::Error,
+            Some(false) => Level::Warning,
+            None => Level::Info,
         }
     }
 }

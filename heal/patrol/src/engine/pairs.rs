@@ -1,7 +1,7 @@
 //! Reads `name=value` pairs in logfmt and in other text.
 
 use super::json;
-use memchr::memmem;
+use memchr::memchr_iter;
 use std::borrow::Cow;
 
 /// Returns true if the text starts with `name=`.
@@ -16,9 +16,11 @@ fn is_name(byte: u8) -> bool {
 
 /// Returns the value of `name=value` or `name="a value"` in any text.
 pub fn pair<'r>(text: &'r [u8], name: &str) -> Option<Cow<'r, [u8]>> {
-    let is_named =
-        |at: &usize| (*at == 0 || !is_name(text[at - 1])) && text.get(at + name.len()) == Some(&b'=');
-    let value = &text[memmem::find_iter(text, name).find(is_named)? + name.len() + 1..];
+    let is_named = |at: &usize| {
+        let before = text[..*at].strip_suffix(name.as_bytes());
+        before.is_some_and(|before| before.last().is_none_or(|byte| !is_name(*byte)))
+    };
+    let value = &text[memchr_iter(b'=', text).find(is_named)? + 1..];
     Some(json::text(&value[..value_length(value)]))
 }
 
