@@ -114,7 +114,7 @@ impl LoadReplayArgs {
     }
 
     fn load(&self) -> Result<MinuteLoad> {
-        let file = read::series(&text::file::read(&self.file)?)?;
+        let file = read::file(&self.file)?;
         file.notes.iter().for_each(|note| eprintln!("{note}"));
         Ok(MinuteLoad::of(choose(&file.all, self.series.as_deref())?)?)
     }

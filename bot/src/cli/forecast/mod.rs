@@ -4,6 +4,7 @@ mod explain;
 mod grid;
 mod number;
 pub(super) mod read;
+mod source;
 mod table;
 mod time;
 
@@ -12,14 +13,18 @@ use anyhow::{Context, Result, bail};
 use app::cards::chart::{Chart, Theme};
 use clap::Args;
 use forecast::{Forecast, ForecastRefusal, Options, Series, forecast};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use std::fmt::Write as _;
 use std::fs::File;
-use std::io::{BufWriter, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
+
+const HEADER: &str = "series_id,step,mean,lo80,hi80,lo95,hi95\n";
+/// A batch of series ends when its histories and forecasts have this many steps.
+const STEPS_PER_BATCH: usize = 500_000;
 
 #[derive(Args)]
 #[command(
@@ -81,8 +86,7 @@ impl ForecastArgs {
     /// Writes the forecasts. Returns an error exit code if a series has no forecast.
     pub fn run(&self) -> Result<ExitCode> {
         let cannot_read = || format!("cannot read {}", self.file.display());
-        let text = text::file::read(&self.file).with_context(cannot_read)?;
-        let read::SeriesFile { all, notes, unreadable } = read::series(&text).with_context(cannot_read)?;
+        let read::SeriesFile { all, notes, unreadable } = read::file(&self.file).with_context(cannot_read)?;
         notes.iter().for_each(|note| eprintln!("{note}"));
         if self.plot.is_some() && all.len() > 1 {
             bail!(
@@ -95,40 +99,38 @@ impl ForecastArgs {
         if let Periods(Some(periods)) = &self.season {
             options = options.seasons(periods.clone());
         }
-        let outcomes = forecast_all(all, &options);
-        self.write(&outcomes)?;
-        let mut silent = unreadable;
-        for SeriesResult { name, answer, .. } in &outcomes {
-            match answer {
-                Ok(_) => {}
-                Err(refusal @ ForecastRefusal::TooRandom { .. }) => {
-                    eprintln!("{name}: {refusal} (the forecast was written anyway)")
-                }
-                Err(refusal) => {
-                    eprintln!("{name}: {refusal}");
-                    silent += 1;
-                }
-            }
+        let count = all.len() + unreadable;
+        let bar = ProgressBar::new(all.len() as u64).with_finish(ProgressFinish::AndClear);
+        if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos}/{len} series, {eta} left") {
+            bar.set_style(style);
         }
+        let create =
+            |path: &PathBuf| File::create(path).with_context(|| format!("cannot create {}", path.display()));
+        let mut out = self.out.as_ref().map(create).transpose()?;
+        let (mut text, mut silent) = (Vec::from(HEADER), unreadable);
+        for batch in batches(all, self.horizon) {
+            let outcomes = forecast_all(batch, &options, &bar);
+            table(&mut text, &outcomes)?;
+            bar.suspend(|| {
+                self.write(out.as_mut(), &std::mem::take(&mut text), &outcomes)?;
+                outcomes.iter().for_each(SeriesResult::print_refusal);
+                anyhow::Ok(())
+            })?;
+            silent += outcomes.iter().filter(|one| one.forecast().is_none()).count();
+        }
+        bar.finish_and_clear();
         if silent > 0 {
-            eprintln!("{silent} of {} series have no forecast", outcomes.len() + unreadable);
+            eprintln!("{silent} of {count} series have no forecast");
         }
         Ok(if silent == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
-    fn write(&self, outcomes: &[SeriesResult]) -> Result<()> {
-        match &self.out {
-            Some(path) => {
-                let file = File::create(path).with_context(|| format!("cannot create {}", path.display()))?;
-                let mut out = BufWriter::new(file);
-                let written = table(&mut out, outcomes).and_then(|()| out.flush());
-                written.with_context(|| format!("cannot write {}", path.display()))?;
+    fn write(&self, out: Option<&mut File>, table: &[u8], outcomes: &[SeriesResult]) -> Result<()> {
+        match out.zip(self.out.as_ref()) {
+            Some((out, path)) => {
+                out.write_all(table).with_context(|| format!("cannot write {}", path.display()))?
             }
-            None => {
-                let mut text = Vec::new();
-                table(&mut text, outcomes)?;
-                print(&String::from_utf8_lossy(&text))?;
-            }
+            None => print(&String::from_utf8_lossy(table))?,
         }
         if self.explain {
             let text: String = outcomes
@@ -153,6 +155,16 @@ impl ForecastArgs {
 }
 
 impl SeriesResult {
+    fn print_refusal(&self) {
+        match &self.answer {
+            Ok(_) => {}
+            Err(refusal @ ForecastRefusal::TooRandom { .. }) => {
+                eprintln!("{}: {refusal} (the forecast was written anyway)", self.name)
+            }
+            Err(refusal) => eprintln!("{}: {refusal}", self.name),
+        }
+    }
+
     /// Returns the forecast, even if it is unreliable.
     fn forecast(&self) -> Option<&Forecast> {
         match &self.answer {
@@ -178,16 +190,31 @@ fn draw(path: &Path, outcome: &SeriesResult, forecast: &Forecast) -> Result<()> 
     std::fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Forecasts all series on all CPU cores. The results have the order of the file.
-fn forecast_all(all: Vec<(String, Series)>, options: &Options) -> Vec<SeriesResult> {
-    let bar = ProgressBar::new(all.len() as u64);
-    if let Ok(style) = ProgressStyle::with_template("{wide_bar} {pos}/{len} series, {eta} left") {
-        bar.set_style(style);
-    }
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Splits the series into batches, because a forecast needs several times the memory of its series.
+fn batches(all: Vec<(String, Series)>, horizon: usize) -> impl Iterator<Item = Vec<(String, Series)>> {
+    let (mut rest, cores) = (all.into_iter(), cores());
+    std::iter::from_fn(move || {
+        let (mut batch, mut steps) = (Vec::new(), 0_usize);
+        while (batch.len() < cores || steps < STEPS_PER_BATCH)
+            && let Some((name, series)) = rest.next()
+        {
+            steps = steps.saturating_add(series.values().len()).saturating_add(horizon);
+            batch.push((name, series));
+        }
+        (!batch.is_empty()).then_some(batch)
+    })
+}
+
+/// Forecasts the series on all CPU cores. The results keep their order.
+fn forecast_all(all: Vec<(String, Series)>, options: &Options, bar: &ProgressBar) -> Vec<SeriesResult> {
     let next = AtomicUsize::new(0);
     let answers: Mutex<Vec<Option<Result<Forecast, ForecastRefusal>>>> =
         Mutex::new(all.iter().map(|_| None).collect());
-    let workers = std::thread::available_parallelism().map_or(1, usize::from).min(all.len().max(1));
+    let workers = cores().min(all.len());
     std::thread::scope(|scope| {
         for _ in 0..workers {
             scope.spawn(|| {
@@ -202,7 +229,6 @@ fn forecast_all(all: Vec<(String, Series)>, options: &Options) -> Vec<SeriesResu
             });
         }
     });
-    bar.finish_and_clear();
     let answers = answers.into_inner().unwrap_or_else(PoisonError::into_inner);
     all.into_iter()
         .zip(answers.into_iter().flatten())
@@ -211,7 +237,6 @@ fn forecast_all(all: Vec<(String, Series)>, options: &Options) -> Vec<SeriesResu
 }
 
 fn table(out: &mut impl std::io::Write, outcomes: &[SeriesResult]) -> std::io::Result<()> {
-    writeln!(out, "series_id,step,mean,lo80,hi80,lo95,hi95")?;
     let mut line = String::new();
     for one in outcomes {
         let Some(answer) = one.forecast() else { continue };
@@ -259,8 +284,8 @@ mod tests {
         let all = all
             .map(|(name, scale)| (name.to_string(), Series::new(wave(scale).collect::<Vec<_>>())))
             .collect();
-        let outcomes = forecast_all(all, &Options::horizon(3));
-        let mut out = Vec::new();
+        let outcomes = forecast_all(all, &Options::horizon(3), &ProgressBar::hidden());
+        let mut out = Vec::from(HEADER);
         table(&mut out, &outcomes).unwrap();
         let out = String::from_utf8(out).unwrap();
         let names: Vec<&str> =
@@ -273,10 +298,23 @@ mod tests {
     }
 
     #[test]
+    fn batches_keep_all_series_in_their_order() {
+        let names = || (0..3 * cores()).map(|number| number.to_string());
+        let all = names().map(|name| (name, Series::new(vec![1.0]))).collect();
+        let batches: Vec<_> = batches(all, STEPS_PER_BATCH).collect();
+        assert_eq!(batches.len(), 3);
+        assert!(batches.into_iter().flatten().map(|(name, _)| name).eq(names()));
+    }
+
+    #[test]
     fn a_series_that_is_too_short_has_no_rows_and_a_reason() {
-        let outcomes = forecast_all(vec![("short".into(), Series::new(vec![1.0]))], &Options::horizon(3));
+        let outcomes = forecast_all(
+            vec![("short".into(), Series::new(vec![1.0]))],
+            &Options::horizon(3),
+            &ProgressBar::hidden(),
+        );
         assert!(outcomes[0].answer.as_ref().is_err_and(|refusal| refusal.to_string().contains("too short")));
-        let mut out = Vec::new();
+        let mut out = Vec::from(HEADER);
         table(&mut out, &outcomes).unwrap();
         assert_eq!(String::from_utf8(out).unwrap().lines().count(), 1);
     }

@@ -13,52 +13,86 @@ pub fn is_gap(text: &str) -> bool {
 /// Whether a text begins with a number.
 pub fn is_number(text: &str) -> bool {
     let (digits, _) = split_unit(text);
-    parse(digits, '.', ',').or_else(|| parse(digits, ',', '.')).is_some()
+    DECIMAL_POINT.parse(digits).or_else(|| DECIMAL_COMMA.parse(digits)).is_some()
 }
 
-/// Reads cells with their line numbers. Gaps become NaN. Adds to `notes` what the reader of the
-/// forecast must know. `delimiter` is that of the file.
-pub fn column(cells: &[(u64, &str)], delimiter: u8, notes: &mut Vec<String>) -> Result<Vec<f64>> {
-    let mut present = cells.iter().filter(|(_, text)| !is_gap(text));
-    let Some(&(first_line, first)) = present.clone().next() else { bail!("it has no values") };
-    if let Some((line, text)) = present.clone().find(|(_, text)| !is_number(text)) {
-        bail!("line {line}: '{text}' is not a number");
-    }
-    let unit = split_unit(first).1;
-    let is_finite = |text: &str| text.parse().map_or(true, f64::is_finite);
-    if let Some((line, text)) = present.find(|(_, text)| split_unit(text).1 != unit && is_finite(text)) {
-        bail!(
-            "'{first}' in line {first_line} and '{text}' in line {line} have different units; write plain \
-             numbers, for example by turning off \"Formatted data\" in Grafana's export"
-        );
-    }
-    notes.extend((!unit.is_empty()).then(|| format!("the values are in {unit}")));
-    let read = |point, group| -> Result<Vec<f64>, usize> {
-        let one = |text| if is_gap(text) { Some(f64::NAN) } else { parse(split_unit(text).0, point, group) };
-        cells.iter().enumerate().map(|(index, (_, text))| one(text).ok_or(index)).collect()
-    };
-    let containing = |sign| cells.iter().find(|(_, text)| split_unit(text).0.contains(sign));
-    match (read('.', ','), read(',', '.')) {
-        (Ok(values), Err(_)) | (Err(_), Ok(values)) => Ok(values),
-        (Ok(values), Ok(_)) => {
-            if let Some((line, text)) = containing(',') {
-                bail!(
-                    "line {line}: '{text}' is ambiguous: the comma can separate decimals or thousands; write 1234.5"
-                );
-            }
-            // Spreadsheets that write semicolons often separate thousands with a point.
-            if let Some((line, text)) = containing('.').filter(|_| delimiter == b';') {
-                bail!(
-                    "line {line}: '{text}' is ambiguous: the point can separate decimals or thousands; write 1234.5"
-                );
-            }
-            Ok(values)
+/// A cell with its line number.
+type Example = Option<(u64, Box<str>)>;
+
+/// What the cells of a series show about their notation. Each field has the first such cell.
+#[derive(Default)]
+pub struct NumberSurvey {
+    first: Example,
+    no_number: Example,
+    other_unit: Example,
+    no_decimal_point: Example,
+    no_decimal_comma: Example,
+    with_comma: Example,
+    with_point: Example,
+}
+
+/// The signs that separate the decimals and the thousands.
+#[derive(Clone, Copy)]
+pub struct Notation(char, char);
+
+const DECIMAL_POINT: Notation = Notation('.', ',');
+const DECIMAL_COMMA: Notation = Notation(',', '.');
+
+impl NumberSurvey {
+    pub fn add(&mut self, line: u64, text: &str) {
+        if is_gap(text) {
+            return;
         }
-        (Err(comma), Err(point)) => {
-            let ((line, text), (other_line, other)) = (cells[comma], cells[point]);
+        let note = |example: &mut Example, applies: &dyn Fn() -> bool| {
+            if example.is_none() && applies() {
+                *example = Some((line, text.into()));
+            }
+        };
+        let (digits, unit) = split_unit(text);
+        let first_unit = split_unit(&self.first.get_or_insert_with(|| (line, text.into())).1).1;
+        note(&mut self.no_number, &|| !is_number(text));
+        note(&mut self.other_unit, &|| unit != first_unit && text.parse().map_or(true, f64::is_finite));
+        note(&mut self.no_decimal_point, &|| DECIMAL_POINT.parse(digits).is_none());
+        note(&mut self.no_decimal_comma, &|| DECIMAL_COMMA.parse(digits).is_none());
+        note(&mut self.with_comma, &|| digits.contains(','));
+        note(&mut self.with_point, &|| digits.contains('.'));
+    }
+
+    /// Returns the notation of all cells. Adds to `notes` what the reader of the forecast must
+    /// know. `delimiter` is that of the file.
+    pub fn notation(self, delimiter: u8, notes: &mut Vec<String>) -> Result<Notation> {
+        let Some((first_line, first)) = self.first else { bail!("it has no values") };
+        if let Some((line, text)) = self.no_number {
+            bail!("line {line}: '{text}' is not a number");
+        }
+        if let Some((line, text)) = self.other_unit {
             bail!(
+                "'{first}' in line {first_line} and '{text}' in line {line} have different units; write plain \
+                 numbers, for example by turning off \"Formatted data\" in Grafana's export"
+            );
+        }
+        let unit = split_unit(&first).1;
+        notes.extend((!unit.is_empty()).then(|| format!("the values are in {unit}")));
+        match (self.no_decimal_point, self.no_decimal_comma) {
+            (None, Some(_)) => Ok(DECIMAL_POINT),
+            (Some(_), None) => Ok(DECIMAL_COMMA),
+            (None, None) => {
+                if let Some((line, text)) = self.with_comma {
+                    bail!(
+                        "line {line}: '{text}' is ambiguous: the comma can separate decimals or thousands; write 1234.5"
+                    );
+                }
+                // Spreadsheets that write semicolons often separate thousands with a point.
+                if let Some((line, text)) = self.with_point.filter(|_| delimiter == b';') {
+                    bail!(
+                        "line {line}: '{text}' is ambiguous: the point can separate decimals or thousands; write 1234.5"
+                    );
+                }
+                Ok(DECIMAL_POINT)
+            }
+            (Some((line, text)), Some((other_line, other))) => bail!(
                 "'{text}' in line {line} has a decimal comma, but '{other}' in line {other_line} has a decimal point"
-            )
+            ),
         }
     }
 }
@@ -69,14 +103,25 @@ fn split_unit(text: &str) -> (&str, &str) {
     (&text[..end], text[end..].trim_start_matches('.').trim())
 }
 
-/// Parses a number whose thousands can be separated by `group` or by spaces.
-fn parse(text: &str, point: char, group: char) -> Option<f64> {
-    let is_group = |c: char| c == group || SPACES.contains(&c);
-    let (whole, fraction) = text.split_once(point).unwrap_or((text, ""));
-    let mut groups = whole.trim_start_matches(['-', '+']).split(is_group);
-    let first = groups.next()?;
-    let can_be_grouped = (1..=3).contains(&first.len()) && !first.starts_with('0');
-    let is_grouped_well = groups.all(|digits| can_be_grouped && digits.len() == 3);
-    let plain = text.replace(is_group, "").replace(point, ".");
-    plain.parse().ok().filter(|_| is_grouped_well && !fraction.contains(is_group))
+impl Notation {
+    /// Returns the value of a cell. A gap is NaN.
+    pub fn value(self, text: &str) -> f64 {
+        self.parse(split_unit(text).0).unwrap_or(f64::NAN)
+    }
+
+    /// Parses a number. Its thousands can also be separated by spaces.
+    fn parse(self, text: &str) -> Option<f64> {
+        let Notation(point, group) = self;
+        let is_group = |c: char| c == group || SPACES.contains(&c);
+        if point == '.' && !text.contains(is_group) {
+            return text.parse().ok();
+        }
+        let (whole, fraction) = text.split_once(point).unwrap_or((text, ""));
+        let mut groups = whole.trim_start_matches(['-', '+']).split(is_group);
+        let first = groups.next()?;
+        let can_be_grouped = (1..=3).contains(&first.len()) && !first.starts_with('0');
+        let is_grouped_well = groups.all(|digits| can_be_grouped && digits.len() == 3);
+        let plain = text.replace(is_group, "").replace(point, ".");
+        plain.parse().ok().filter(|_| is_grouped_well && !fraction.contains(is_group))
+    }
 }

@@ -1,8 +1,11 @@
 //! Splits a CSV file into its header and rows, and finds the column with the time.
 
+use super::source::TextSource;
 use super::time;
 use anyhow::{Result, bail};
 use csv::StringRecord;
+use std::borrow::Cow;
+use std::io::{BufRead, BufReader, Read};
 
 const DELIMITERS: [u8; 4] = *b",;\t|";
 /// Maximum number of rows above the header, such as a title.
@@ -12,15 +15,17 @@ const INDEX: &str = "idx";
 const TIME_NAMES: [&[&str]; 2] =
     [&[INDEX, "ts", "ds"], &["time", "timestamp", "date", "datetime", "date_time", "epoch"]];
 
-pub struct CsvTable {
+pub struct CsvTable<'a> {
     pub header: Vec<String>,
-    pub rows: Vec<CsvRow>,
     pub delimiter: u8,
+    header_row: CsvRow,
+    source: &'a TextSource,
 }
 
+#[derive(Clone, Default)]
 pub struct CsvRow {
     pub line: u64,
-    pub cells: StringRecord,
+    cells: StringRecord,
 }
 
 /// The columns that say where in its series a row belongs.
@@ -31,15 +36,23 @@ pub enum TimeColumns {
     DateAndTime(usize, usize),
 }
 
-impl CsvTable {
-    /// Skips the rows above the header, and empty rows.
-    pub fn read(text: &str) -> Result<(CsvTable, TimeColumns)> {
-        let found = DELIMITERS.into_iter().filter_map(|delimiter| {
-            let top: Vec<CsvRow> = rows(text, delimiter).take(MAX_TITLE_ROWS).collect();
-            Some((header_row(&top)?, delimiter))
-        });
-        let Some((position, delimiter)) = found.min_by_key(|(position, _)| *position) else {
-            match text.lines().find(|line| !line.trim().is_empty()) {
+impl<'a> CsvTable<'a> {
+    /// Finds the header. Reads only the beginning of the file.
+    pub fn open(source: &'a TextSource) -> Result<(CsvTable<'a>, TimeColumns)> {
+        let mut found = Vec::new();
+        for delimiter in DELIMITERS {
+            let (mut reader, mut row, mut top) = (reader(source, delimiter)?, CsvRow::default(), Vec::new());
+            while top.len() <= MAX_TITLE_ROWS && row.read_next(&mut reader)? {
+                top.push(row.clone());
+            }
+            found.extend(
+                header_row(&top[..top.len().min(MAX_TITLE_ROWS)]).map(|position| (position, delimiter, top)),
+            );
+        }
+        let Some((position, delimiter, top)) = found.into_iter().min_by_key(|(position, ..)| *position)
+        else {
+            let mut lines = BufReader::new(source.read()?).lines().map_while(Result::ok);
+            match lines.find(|line| !line.trim().is_empty()) {
                 Some(first) => bail!(
                     "no header names a column of times and one of values, such as time,value or \
                      series_id,idx,value; the file begins with {:?}",
@@ -48,22 +61,10 @@ impl CsvTable {
                 None => bail!("the file is empty"),
             }
         };
-        let mut rows: Vec<CsvRow> = rows(text, delimiter).skip(position).collect();
-        let CsvRow { line, cells } = rows.remove(0);
-        let table = CsvTable { header: cells.iter().map(String::from).collect(), rows, delimiter };
-        // Some programs end the header or the rows with a delimiter.
-        let width = used_width(&cells);
-        if let Some(row) =
-            table.rows.iter().find(|row| row.cells.len() < width || used_width(&row.cells) > cells.len())
-        {
-            bail!(
-                "line {} has {} fields, but the header in line {line} has {width}; put values that contain {:?} in quotes",
-                row.line,
-                row.cells.len(),
-                char::from(delimiter)
-            );
-        }
-        let Some(first) = table.rows.first() else { bail!("there are no rows below the header") };
+        let header_row = top[position].clone();
+        let (line, header) = (header_row.line, header_row.cells().map(String::from).collect());
+        let table = CsvTable { header, delimiter, header_row, source };
+        let Some(first) = top.get(position + 1) else { bail!("there are no rows below the header") };
         let named = TIME_NAMES.map(|names| table.columns(names)).into_iter().find(|found| !found.is_empty());
         let is_named = |column: usize, name: &str| key(&table.header[column]) == name;
         let columns = match named.unwrap_or_else(|| date_columns(first).collect())[..] {
@@ -77,6 +78,28 @@ impl CsvTable {
         Ok((table, columns))
     }
 
+    /// Reads the rows below the header, except empty ones.
+    pub fn for_each_row(&self, mut visit: impl FnMut(&CsvRow) -> Result<()>) -> Result<()> {
+        let (line, width) = (self.header_row.line, self.header_row.used_width());
+        let (mut reader, mut row) = (reader(self.source, self.delimiter)?, CsvRow::default());
+        while row.read_next(&mut reader)? {
+            if row.line <= line {
+                continue;
+            }
+            // Some programs end the header or the rows with a delimiter.
+            if row.cells.len() < width || row.used_width() > self.header.len() {
+                bail!(
+                    "line {} has {} fields, but the header in line {line} has {width}; put values that contain {:?} in quotes",
+                    row.line,
+                    row.cells.len(),
+                    char::from(self.delimiter)
+                );
+            }
+            visit(&row)?;
+        }
+        Ok(())
+    }
+
     /// Returns the columns that have one of these names.
     pub fn columns(&self, names: &[&str]) -> Vec<usize> {
         (0..self.header.len()).filter(|column| names.contains(&key(&self.header[*column]).as_str())).collect()
@@ -85,11 +108,40 @@ impl CsvTable {
 
 impl CsvRow {
     pub fn cell(&self, column: usize) -> &str {
-        self.cells.get(column).unwrap_or_default()
+        self.cells.get(column).unwrap_or_default().trim()
+    }
+
+    fn cells(&self) -> impl DoubleEndedIterator<Item = &str> {
+        self.cells.iter().map(str::trim)
+    }
+
+    /// Returns the number of cells without the empty ones at the end.
+    fn used_width(&self) -> usize {
+        self.cells.len() - self.cells().rev().take_while(|cell| cell.is_empty()).count()
+    }
+
+    /// Replaces this row by the next one that is not empty. Returns false at the end of the file.
+    fn read_next(&mut self, reader: &mut csv::Reader<impl Read>) -> Result<bool> {
+        while reader.read_record(&mut self.cells)? {
+            if self.used_width() > 0 {
+                // The record's own position is in front of the empty lines above it.
+                self.line = reader.position().line() - 1;
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }
 
 impl TimeColumns {
+    /// Returns the time of a row as it is written.
+    pub fn of(self, row: &CsvRow) -> Cow<'_, str> {
+        match self {
+            TimeColumns::Index(column) | TimeColumns::Time(column) => row.cell(column).into(),
+            TimeColumns::DateAndTime(date, time) => format!("{} {}", row.cell(date), row.cell(time)).into(),
+        }
+    }
+
     pub fn contains(self, column: usize) -> bool {
         match self {
             TimeColumns::Index(only) | TimeColumns::Time(only) => only == column,
@@ -98,26 +150,20 @@ impl TimeColumns {
     }
 }
 
-fn rows(text: &str, delimiter: u8) -> impl Iterator<Item = CsvRow> {
-    let mut builder = csv::ReaderBuilder::new();
-    builder.delimiter(delimiter).has_headers(false).flexible(true).trim(csv::Trim::All);
-    // Rows of any length from a string cannot fail.
-    let records = builder.from_reader(text.as_bytes()).into_records().flatten();
-    records.filter(|cells| used_width(cells) > 0).filter_map(move |cells| {
-        // The position of a record is in front of the empty lines above it.
-        let at = cells.position()?;
-        let skipped = text.as_bytes()[at.byte() as usize..].iter().take_while(|byte| **byte == b'\n').count();
-        Some(CsvRow { line: at.line() + skipped as u64, cells })
-    })
+fn reader(source: &TextSource, delimiter: u8) -> Result<csv::Reader<impl Read>> {
+    Ok(csv::ReaderBuilder::new()
+        .delimiter(delimiter)
+        .has_headers(false)
+        .flexible(true)
+        .from_reader(source.read()?))
 }
 
 /// Returns the position of the header: the first row without dates that names a time column, or
 /// else the one above the first row with a date.
 fn header_row(top: &[CsvRow]) -> Option<usize> {
     let has_date = |row: &CsvRow| date_columns(row).next().is_some();
-    let can_be_header = |row: &CsvRow| used_width(&row.cells) > 1 && !has_date(row);
-    let names_time =
-        |row: &CsvRow| row.cells.iter().any(|cell| TIME_NAMES.concat().contains(&key(cell).as_str()));
+    let can_be_header = |row: &CsvRow| row.used_width() > 1 && !has_date(row);
+    let names_time = |row: &CsvRow| row.cells().any(|cell| TIME_NAMES.concat().contains(&key(cell).as_str()));
     top.iter().position(|row| can_be_header(row) && names_time(row)).or_else(|| {
         top.windows(2).position(|pair| {
             can_be_header(&pair[0]) && has_date(&pair[1]) && pair[0].cells.len() == pair[1].cells.len()
@@ -127,11 +173,6 @@ fn header_row(top: &[CsvRow]) -> Option<usize> {
 
 fn date_columns(row: &CsvRow) -> impl Iterator<Item = usize> {
     (0..row.cells.len()).filter(move |column| time::is_date(row.cell(*column)))
-}
-
-/// Returns the number of cells without the empty ones at the end.
-fn used_width(cells: &StringRecord) -> usize {
-    cells.len() - cells.iter().rev().take_while(|cell| cell.is_empty()).count()
 }
 
 /// Reduces the name of a column for comparisons: `Series ID` is `series_id`, `Time (UTC)` is `time`.

@@ -1,13 +1,23 @@
 //! Reads time series from a CSV file: either one column for each series, or one column of values
 //! and one that names the series of each row. The rows can have any order.
+//!
+//! Only whole columns show how a file is meant, and its text can be larger than the memory. So
+//! Petrel reads it three times: for its layout, for the notation of each series, and for the values.
 
 use super::grid::{self, CsvSample};
-use super::table::{CsvTable, TimeColumns};
-use super::{number, time};
-use anyhow::{Context, Result, bail, ensure};
+use super::number::{self, Notation, NumberSurvey};
+use super::source::TextSource;
+use super::table::{CsvRow, CsvTable, TimeColumns};
+use super::time;
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use forecast::Series;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
+use std::path::Path;
 
+const PASSES: u64 = 3;
+/// Maximum number of different times in a file. This also limits the memory for fitting one series.
+const MAX_TIMES: usize = 1_000_000;
+const CHANGED: &str = "the file has changed while it was read";
 /// The names of a column that names the series, the most certain first.
 const ID_NAMES: [&str; 3] = ["series_id", "unique_id", "series"];
 const VALUE_NAMES: [&str; 2] = ["value", "y"];
@@ -20,125 +30,203 @@ pub struct SeriesFile {
     pub unreadable: usize,
 }
 
-/// The cells of one series.
+/// Which cells of a table belong to which series.
+struct Layout {
+    time: TimeColumns,
+    /// Numbers the different times, as they are written.
+    times: HashMap<Box<str>, u32>,
+    /// The index or the Unix time of each of the `times`, if it is readable.
+    places: Vec<Option<i64>>,
+    /// The columns that tell groups of rows apart. Each group has one series for each of `values`.
+    labels: Vec<usize>,
+    values: Vec<usize>,
+}
+
+#[derive(Default)]
+struct SeriesSurvey {
+    name: String,
+    rows: usize,
+    wrong_time: Option<anyhow::Error>,
+    numbers: NumberSurvey,
+}
+
 struct SeriesCells {
     name: String,
-    column: usize,
-    rows: Vec<usize>,
+    notes: Vec<String>,
+    notation: Result<Notation>,
+    cells: Vec<Cell>,
+}
+
+/// A small form of [`CsvSample`], because all cells of a file are in memory at once.
+struct Cell {
+    line: u32,
+    time: u32,
+    value: f64,
 }
 
 /// Reads a file. A mistake in one series does not affect the others.
-pub fn series(text: &str) -> Result<SeriesFile> {
-    let (table, columns) = CsvTable::read(text)?;
-    let written: Vec<String> = (table.rows.iter())
-        .map(|row| match columns {
-            TimeColumns::Index(column) | TimeColumns::Time(column) => row.cell(column).into(),
-            TimeColumns::DateAndTime(date, time) => format!("{} {}", row.cell(date), row.cell(time)),
-        })
-        .collect();
-    let written: Vec<&str> = written.iter().map(String::as_str).collect();
-    let is_indexed = matches!(columns, TimeColumns::Index(_));
-    let (places, wanted) = match is_indexed {
-        true => (written.iter().map(|text| text.parse().ok()).collect(), "an index; write a whole number"),
-        false => {
-            (time::column(&written)?, "a time; write 2026-01-31 12:00:00 or Unix time, or delete the row")
+pub fn file(path: &Path) -> Result<SeriesFile> {
+    read(&TextSource::open(path, PASSES)?)
+}
+
+fn read(source: &TextSource) -> Result<SeriesFile> {
+    let (table, time) = CsvTable::open(source)?;
+    let mut file = SeriesFile { all: Vec::new(), notes: Vec::new(), unreadable: 0 };
+    let layout = Layout::of(&table, time, &mut file.notes)?;
+    for SeriesCells { name, mut notes, notation, cells } in layout.cells(&table)? {
+        let series = notation.and_then(|_| layout.series(cells, &mut notes));
+        if let Err(why) = &series {
+            notes = vec![format!("{why:#}")];
+            file.unreadable += 1;
         }
-    };
-    let read = |cells: &SeriesCells, notes: &mut Vec<String>| {
-        let place = |row: &usize| {
-            places[*row].with_context(|| {
-                format!("line {}: '{}' is not {wanted}", table.rows[*row].line, written[*row])
-            })
+        file.notes.extend(notes.iter().map(|note| format!("{name}: {note}")));
+        file.all.extend(series.ok().map(|series| (name, series)));
+    }
+    ensure!(!file.all.is_empty(), "{}", file.notes.join("\n"));
+    Ok(file)
+}
+
+impl Layout {
+    fn of(table: &CsvTable<'_>, time: TimeColumns, notes: &mut Vec<String>) -> Result<Layout> {
+        let header = &table.header;
+        let id = ID_NAMES.iter().find_map(|name| table.columns(&[name]).first().copied());
+        let others =
+            (0..header.len()).filter(|at| !time.contains(*at) && Some(*at) != id && !header[*at].is_empty());
+        let others: Vec<usize> = others.collect();
+        // For each column, how many more numbers than texts it has.
+        let (mut surplus, mut rows, mut times) = (vec![0_i64; header.len()], 0, HashMap::new());
+        table.for_each_row(|row| {
+            rows += 1;
+            let written = time.of(row);
+            if !times.contains_key(&*written) {
+                ensure!(
+                    times.len() < MAX_TIMES,
+                    "the file has more than 1,000,000 different times; use longer steps or a shorter history"
+                );
+                times.insert(Box::<str>::from(written), times.len() as u32);
+            }
+            for column in others.iter().filter(|column| !number::is_gap(row.cell(**column))) {
+                surplus[*column] += if number::is_number(row.cell(*column)) { 1 } else { -1 };
+            }
+            Ok(())
+        })?;
+        let places = places(time, &times)?;
+        let (numeric, textual): (Vec<usize>, Vec<usize>) =
+            others.iter().partition(|column| surplus[**column] >= 0);
+        let values = match (table.columns(&VALUE_NAMES), &others[..]) {
+            (named, _) if !named.is_empty() => named,
+            (_, [only]) => vec![*only],
+            _ => numeric,
         };
-        let places: Vec<i64> = cells.rows.iter().map(place).collect::<Result<_>>()?;
-        let texts =
-            cells.rows.iter().map(|row| &table.rows[*row]).map(|row| (row.line, row.cell(cells.column)));
-        let texts: Vec<(u64, &str)> = texts.collect();
-        let values = number::column(&texts, table.delimiter, notes)?;
-        let samples =
-            (0..texts.len()).map(|at| CsvSample { line: texts[at].0, at: places[at], value: values[at] });
-        let mut samples: Vec<CsvSample> = samples.collect();
-        if is_indexed {
+        if values.is_empty() {
+            bail!("no column has numbers; the columns are {}", header.join(", "));
+        }
+        // Columns of text, such as `pod`, tell the series apart if most times occur in several rows.
+        let is_long = times.len() * 4 <= rows * 3;
+        let labels: Vec<usize> = match id {
+            Some(id) => vec![id],
+            None => textual.into_iter().filter(|column| is_long && !values.contains(column)).collect(),
+        };
+        let ignored = others.iter().filter(|column| !values.contains(column) && !labels.contains(column));
+        notes.extend(ignored.map(|column| format!("the column {} is not used", header[*column])));
+        Ok(Layout { time, times, places, labels, values })
+    }
+
+    /// Reads the cells of each series, in the order in which the series first appear.
+    fn cells(&self, table: &CsvTable<'_>) -> Result<Vec<SeriesCells>> {
+        // The position of each group's first series.
+        let (mut groups, mut surveys) = (HashMap::<String, usize>::new(), Vec::<SeriesSurvey>::new());
+        table.for_each_row(|row| {
+            let first = *groups.entry(self.group(row)).or_insert_with_key(|group| {
+                let named = |column: &usize| SeriesSurvey {
+                    name: self.name(table, group, *column),
+                    ..SeriesSurvey::default()
+                };
+                surveys.extend(self.values.iter().map(named));
+                surveys.len() - self.values.len()
+            });
+            let is_time = self.places[self.time_number(row)? as usize].is_some();
+            for (survey, column) in surveys[first..].iter_mut().zip(&self.values) {
+                survey.rows += 1;
+                survey.numbers.add(row.line, row.cell(*column));
+                if !is_time {
+                    survey.wrong_time.get_or_insert_with(|| self.wrong_time(row));
+                }
+            }
+            Ok(())
+        })?;
+        let conclude = |SeriesSurvey { name, rows, wrong_time, numbers }| {
+            let mut notes = Vec::new();
+            let notation = wrong_time.map_or_else(|| numbers.notation(table.delimiter, &mut notes), Err);
+            SeriesCells { name, notes, notation, cells: Vec::with_capacity(rows) }
+        };
+        let mut all: Vec<SeriesCells> = surveys.into_iter().map(conclude).collect();
+        table.for_each_row(|row| {
+            let first = *groups.get(&self.group(row)).context(CHANGED)?;
+            let (line, time) = (u32::try_from(row.line)?, self.time_number(row)?);
+            for (series, column) in all[first..].iter_mut().zip(&self.values) {
+                if let Ok(notation) = series.notation {
+                    series.cells.push(Cell { line, time, value: notation.value(row.cell(*column)) });
+                }
+            }
+            Ok(())
+        })?;
+        Ok(all)
+    }
+
+    fn series(&self, cells: Vec<Cell>, notes: &mut Vec<String>) -> Result<Series> {
+        let sample = |Cell { line, time, value }| {
+            Some(CsvSample { line: line.into(), at: self.places[time as usize]?, value })
+        };
+        let samples: Option<Vec<CsvSample>> = cells.into_iter().map(sample).collect();
+        let mut samples = samples.filter(|samples| !samples.is_empty()).context(CHANGED)?;
+        if let TimeColumns::Index(_) = self.time {
             return grid::indexed(samples);
         }
         // A series that begins after the others in its file has no gap.
         let begin = samples.iter().filter(|sample| sample.value.is_finite()).map(|sample| sample.at).min();
         samples.retain(|sample| Some(sample.at) >= begin);
         grid::timed(samples, notes)
-    };
-    let mut file = SeriesFile { all: Vec::new(), notes: Vec::new(), unreadable: 0 };
-    for cells in split(&table, columns, &written, &mut file.notes)? {
-        let mut notes = Vec::new();
-        match read(&cells, &mut notes) {
-            Ok(series) => file.all.push((cells.name.clone(), series)),
-            Err(why) => {
-                notes = vec![format!("{why:#}")];
-                file.unreadable += 1;
-            }
-        }
-        file.notes.extend(notes.iter().map(|note| format!("{}: {note}", cells.name)));
     }
-    ensure!(!file.all.is_empty(), "{}", file.notes.join("\n"));
-    Ok(file)
+
+    /// Returns the labels of a row, separated by a sign that no label contains.
+    fn group(&self, row: &CsvRow) -> String {
+        self.labels.iter().map(|column| row.cell(*column)).collect::<Vec<_>>().join("\0")
+    }
+
+    fn time_number(&self, row: &CsvRow) -> Result<u32> {
+        self.times.get(&*self.time.of(row)).copied().context(CHANGED)
+    }
+
+    fn wrong_time(&self, row: &CsvRow) -> anyhow::Error {
+        let wanted = match self.time {
+            TimeColumns::Index(_) => "an index; write a whole number",
+            _ => "a time; write 2026-01-31 12:00:00 or Unix time, or delete the row",
+        };
+        anyhow!("line {}: '{}' is not {wanted}", row.line, self.time.of(row))
+    }
+
+    fn name(&self, table: &CsvTable<'_>, group: &str, column: usize) -> String {
+        let (header, group) = (&table.header, group.replace('\0', "/"));
+        let title = match self.values.iter().filter(|other| header[**other] == header[column]).count() {
+            1 => header[column].clone(),
+            _ => format!("{} (column {})", header[column], column + 1),
+        };
+        match (group.is_empty(), self.values.len()) {
+            (true, _) => title,
+            (false, 1) => group,
+            (false, _) => format!("{group}/{title}"),
+        }
+    }
 }
 
-/// Splits a table into its series. `times` has the time of each row as written.
-fn split(
-    table: &CsvTable,
-    time: TimeColumns,
-    times: &[&str],
-    notes: &mut Vec<String>,
-) -> Result<Vec<SeriesCells>> {
-    let header = &table.header;
-    let id = ID_NAMES.iter().find_map(|name| table.columns(&[name]).first().copied());
-    let others =
-        (0..header.len()).filter(|at| !time.contains(*at) && Some(*at) != id && !header[*at].is_empty());
-    let others: Vec<usize> = others.collect();
-    let (numeric, textual): (Vec<usize>, Vec<usize>) = others.iter().partition(|column| {
-        let cells = table.rows.iter().map(|row| row.cell(**column)).filter(|text| !number::is_gap(text));
-        cells.clone().filter(|text| number::is_number(text)).count() * 2 >= cells.count()
-    });
-    let values = match (table.columns(&VALUE_NAMES), &others[..]) {
-        (named, _) if !named.is_empty() => named,
-        (_, [only]) => vec![*only],
-        _ => numeric,
-    };
-    if values.is_empty() {
-        bail!("no column has numbers; the columns are {}", header.join(", "));
+fn places(time: TimeColumns, times: &HashMap<Box<str>, u32>) -> Result<Vec<Option<i64>>> {
+    let mut written = vec![""; times.len()];
+    times.iter().for_each(|(text, number)| written[*number as usize] = text);
+    match time {
+        TimeColumns::Index(_) => Ok(written.iter().map(|text| text.parse().ok()).collect()),
+        _ => time::column(&written),
     }
-    // Columns of text, such as `pod`, tell the series apart if most times occur in several rows.
-    let is_long = times.iter().collect::<HashSet<_>>().len() * 4 <= times.len() * 3;
-    let labels: Vec<usize> = match id {
-        Some(id) => vec![id],
-        None => textual.into_iter().filter(|column| is_long && !values.contains(column)).collect(),
-    };
-    let ignored = others.iter().filter(|column| !values.contains(column) && !labels.contains(column));
-    notes.extend(ignored.map(|column| format!("the column {} is not used", header[*column])));
-    let (mut groups, mut known) = (Vec::<(Vec<&str>, Vec<usize>)>::new(), HashMap::new());
-    for (index, row) in table.rows.iter().enumerate() {
-        let key: Vec<&str> = labels.iter().map(|column| row.cell(*column)).collect();
-        let group = *known.entry(key.clone()).or_insert(groups.len());
-        if group == groups.len() {
-            groups.push((key, Vec::new()));
-        }
-        groups[group].1.push(index);
-    }
-    let title = |column: usize| match values.iter().filter(|other| header[**other] == header[column]).count()
-    {
-        1 => header[column].clone(),
-        _ => format!("{} (column {})", header[column], column + 1),
-    };
-    let all = groups.iter().flat_map(|group| values.iter().map(move |column| (group, *column)));
-    let all = all.map(|((key, rows), column)| {
-        let key = key.join("/");
-        let name = match (key.is_empty(), values.len()) {
-            (true, _) => title(column),
-            (false, 1) => key,
-            (false, _) => format!("{key}/{}", title(column)),
-        };
-        SeriesCells { name, column, rows: rows.clone() }
-    });
-    Ok(all.collect())
 }
 
 #[cfg(test)]

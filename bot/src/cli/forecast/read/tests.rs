@@ -5,6 +5,10 @@ use super::*;
 /// 2026-01-13 00:00:00 UTC.
 const START: i64 = 1_768_262_400;
 
+fn series(text: &str) -> Result<SeriesFile> {
+    read(&TextSource::of(text.into()))
+}
+
 /// Describes each series as `name=values`, with `_` for a gap.
 fn values(text: &str) -> String {
     let value = |value: &f64| if value.is_nan() { "_".into() } else { value.to_string() };
@@ -147,4 +151,11 @@ fn errors_name_the_cause() {
         let said = series(text).err().map(|error| format!("{error:#}"));
         assert!(said.as_ref().is_some_and(|said| said.contains(cause)), "{text}: {said:?}");
     }
+}
+
+#[test]
+fn a_file_with_too_many_times_is_refused_before_its_end() {
+    let rows: String = (0..=MAX_TIMES).map(|at| format!("{at},\n")).collect();
+    let text = format!("time,load\n{rows}a,row,that,is,too,wide\n");
+    assert!(series(&text).is_err_and(|why| why.to_string().contains("more than 1,000,000 different times")));
 }
