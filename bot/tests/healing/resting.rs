@@ -44,6 +44,27 @@ async fn an_old_incident_without_a_rule_rests_until_an_alert_or_the_rules_change
 }
 
 #[tokio::test]
+async fn incidents_without_a_rule_rest_longer_among_many_that_are_as_severe() {
+    let mut sim = Simulation::new("resting_many").await;
+    let alert = |nth: usize| {
+        let severity = if nth == 0 { "critical" } else { "warning" };
+        let labels = json!({"alertname": format!("Other{nth}"), "severity": severity});
+        json!({"status": "firing", "startsAt": sim.now, "labels": labels})
+    };
+    environment::report(&sim.app, (0..50).map(alert).collect(), sim.now).await;
+    let mut looks = Vec::new();
+    for _ in 0..3 {
+        let mut count = 0;
+        while let due @ 1.. = look(&sim).await {
+            count += due;
+        }
+        looks.push(count);
+        sim.now += SignedDuration::from_secs(90);
+    }
+    assert_eq!(looks, [50, 1, 50]);
+}
+
+#[tokio::test]
 async fn a_critical_alert_overtakes_a_burst_with_its_earlier_events() {
     let sim = Simulation::new("resting_burst").await;
     let alert = |name: String, severity: &str| json!({"status": "firing", "startsAt": sim.now, "labels": {"alertname": name, "severity": severity}});

@@ -8,7 +8,7 @@ use crate::healer::{Healer, Rooms};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use ledger::{
-    AlertUpdate, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentUpdate, Result, Ticker,
+    AlertUpdate, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentUpdate, Queue, Result, Ticker,
     WaitingEvent, Wake,
 };
 use model::event::{Event, EventState, Fingerprint, Severity};
@@ -23,20 +23,18 @@ const BATCH_SIZE: u32 = 256;
 const NAMESPACES_AT_ONCE: usize = 8;
 /// Minimum time between two batches.
 /// Each batch needs about a dozen SQL statements, regardless of its size.
-const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(10);
-/// Interval between checks for new events and for alerts that have stopped flapping. A notification
-/// triggers an earlier check.
+const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(5);
+/// Interval between checks while events wait or alerts stop flapping. A notification triggers an
+/// earlier check.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Applies new events until the process stops.
 pub async fn work(healer: Healer) {
     let mut assigner = EventAssigner::default();
     let wakes = healer.ledger.subscribe();
-    let mut ticker = Ticker::new(POLL_INTERVAL, &healer.stop).woken_by(
-        wakes,
-        |wake| *wake == Wake::Event,
-        MIN_BATCH_INTERVAL,
-    );
+    let mut ticker = Ticker::new(POLL_INTERVAL, &healer.stop)
+        .only_when_due(&healer.ledger, Queue::Events)
+        .woken_by(wakes, |wake| *wake == Wake::Event, MIN_BATCH_INTERVAL);
     while ticker.next().await {
         let began = Instant::now();
         match assigner.next_batch(&healer, Timestamp::now).await {
@@ -56,20 +54,16 @@ pub async fn work(healer: Healer) {
 #[derive(Default)]
 pub struct EventAssigner {
     owners: Owners,
-    last_batch: Option<Instant>,
 }
 
 impl EventAssigner {
     /// Applies the next batch of waiting events. Returns how many events it applied.
     /// Returns 0 if another replica is applying events.
     pub async fn next_batch(&mut self, healer: &Healer, clock: impl Fn() -> Timestamp) -> Result<u32> {
-        let began = Instant::now();
         let waiting = healer.ledger.signals().waiting_events(BATCH_SIZE, clock()).await?;
-        // An empty batch only ends the flapping of alerts, so one per `POLL_INTERVAL` is enough.
-        if waiting.is_empty() && self.last_batch.is_some_and(|last| last.elapsed() < POLL_INTERVAL) {
+        if waiting.is_empty() && !healer.ledger.incidents().has_settled_alerts(clock()).await? {
             return Ok(0);
         }
-        self.last_batch = Some(began);
         match Box::pin(assign_batch(healer, &self.owners, waiting, clock())).await {
             Err(error) if error.is_bad_value() => Box::pin(self.assign_each(healer, clock)).await,
             result => result,

@@ -13,7 +13,9 @@ use cluster::Clusters;
 use engine::runner::is_known_only_elsewhere;
 use jiff::Timestamp;
 use language::ast::{Probe, Term};
-use ledger::{CLAIMS_PER_CLUSTER, HealingState, HistoryWindow, Result, Ticker, Wake, Wakeups};
+use ledger::{
+    CLAIMS_PER_CLUSTER, HealingChange, HealingState, HistoryWindow, Queue, Result, Ticker, Wake, Wakeups,
+};
 use model::event::Event;
 use model::incident::{Group, Handling, Incident};
 use model::{IncidentId, RequestId};
@@ -24,10 +26,16 @@ use tokio::sync::broadcast::error::TryRecvError;
 use tokio::task;
 use tokio::task::JoinSet;
 
-/// How often to check all open incidents, in case a notification was lost.
+/// Minimum time between two scans. A scan finds the incidents whose time has come, and those whose
+/// notification was lost.
 const POLL: Duration = Duration::from_millis(500);
 /// Minimum time between two checks for due incidents.
-const GATHER: Duration = Duration::from_millis(5);
+const GATHER: Duration = Duration::from_millis(2);
+/// An incident without a matching rule rests for at least this long for each newer one that is at
+/// least as severe. So thousands of open incidents cost only a few looks per second.
+const REST_PER_NEWER: Duration = Duration::from_secs(2);
+/// Further newer incidents do not prolong the rest.
+const MAX_NEWER: u32 = 900;
 /// Maximum number of incidents to handle at the same time. Their tasks mostly wait for a cluster or
 /// for PostgreSQL.
 const PARALLEL: usize = 32;
@@ -40,8 +48,9 @@ const LEFT_FOR: Duration = LEASE.unsigned_abs().saturating_add(Duration::from_se
 /// Handles incidents that are due, until the process stops.
 pub async fn work(healer: Healer) {
     let mut wakes = healer.ledger.subscribe();
-    let mut ticker =
-        Ticker::new(POLL, &healer.stop).woken_by(wakes.resubscribe(), |wake| *wake == Wake::Incident, GATHER);
+    let mut ticker = Ticker::new(POLL, &healer.stop)
+        .only_when_due(&healer.ledger, Queue::Incidents)
+        .woken_by(wakes.resubscribe(), |wake| *wake == Wake::Incident, GATHER);
     let (mut heard, mut next_scan) = (Wakeups::default(), Instant::now());
     let mut tasks: JoinSet<Handler> = JoinSet::new();
     let mut busy: HashMap<task::Id, IncidentId> = HashMap::new();
@@ -198,9 +207,6 @@ async fn try_rules(
     now: Timestamp,
 ) -> Result<Option<(Incident, Handling)>> {
     let id = incident.id;
-    // An inherited takeover or denial counts too.
-    let is_stopped =
-        candidates::is_stopped(incident, handling) || incident.taken.is_some() || incident.denied;
     let alerts = healer.ledger.incidents().alerts(id).await?;
     if lead::next(handling, &alerts).is_some() {
         let follow = |state| {
@@ -215,9 +221,12 @@ async fn try_rules(
             return Ok(Some((incident, handling)));
         }
     }
-    if let Some(diagnosed) = Box::pin(crate::cause::diagnose(healer, incident, handling, now)).await? {
-        return Ok(Some(diagnosed));
-    }
+    let diagnosed = Box::pin(crate::cause::diagnose(healer, incident, handling, now)).await?;
+    let (incident, handling) =
+        diagnosed.as_ref().map_or((incident, handling), |(own, handling)| (own, handling));
+    // An inherited takeover or denial counts too.
+    let is_stopped =
+        candidates::is_stopped(incident, handling) || incident.taken.is_some() || incident.denied;
     let rules = healer.rules.current();
     let began = Instant::now();
     let find = |installed| candidates::find(&rules, (incident, handling), &alerts, installed).all;
@@ -231,6 +240,8 @@ async fn try_rules(
     if let Some(request) = handling.request.filter(|_| escalation::is_left_to_people(incident, handling)) {
         facts.last_request = healer.ledger.requests().view(request).await?.map(|view| view.request.state);
     }
+    let newer =
+        if titles.is_empty() { healer.ledger.incidents().count_newer(id, MAX_NEWER).await? } else { 0 };
     // Conditions can be slow, and a silence that began meanwhile must count.
     let now = now + Duration::from_secs(began.elapsed().as_secs());
     let started = healer
@@ -248,7 +259,13 @@ async fn try_rules(
             };
             match decider.decide() {
                 HealingDecision::Nothing => (None, None),
-                HealingDecision::Wait(change) => (Some(change), None),
+                HealingDecision::Wait(change) if change.due_at <= now => (Some(change), None),
+                HealingDecision::Wait(change) => {
+                    // The card shows silences, so the rest ends with them.
+                    let ends = state.silences.iter().map(|silence| silence.until);
+                    let rests_until = ends.fold(now + REST_PER_NEWER * newer, Timestamp::min);
+                    (Some(HealingChange { due_at: change.due_at.max(rests_until), ..change }), None)
+                }
                 HealingDecision::Start(change) => {
                     let started = (change.incident.clone(), change.handling.clone());
                     (Some(change), Some(started))

@@ -21,11 +21,14 @@ pub async fn work(healer: Healer) {
     let mut ticker =
         Ticker::new(CHECK_INTERVAL, &healer.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
     while ticker.next().await {
-        let clusters = healer.ledger.incidents().unhealthy_clusters().await.unwrap_or_else(|error| {
+        let now = Timestamp::now();
+        let mut states = healer.ledger.incidents().storm_states(now).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check for alert storms; trying again");
             Vec::new()
         });
-        for cluster in clusters {
+        // Only a change needs the lock of the cluster.
+        states.retain(|(_, state)| state.storm.update(state.load, now).0 != state.storm);
+        for (cluster, _) in states {
             if let Err(error) = check(&healer, &cluster, Timestamp::now()).await {
                 tracing::warn!(%error, cluster, "cannot check for an alert storm; trying again");
             }

@@ -1,7 +1,7 @@
 //! Changes one incident.
 
 use super::rows::{AlertRow, AttemptRow, BreakerRow, IncidentRow, SilenceRow};
-use super::write::write_change;
+use super::write::{postpone, write_change};
 use super::{HealingChange, StormState};
 use crate::database::record::JsonText;
 use crate::database::rows::read;
@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use model::IncidentId;
 use model::event::Event;
 use model::incident::{Alert, CircuitBreaker, Handling, HealingAttempt, Incident, IncidentEvidence, Silence};
-use sqlx::PgConnection;
+use sqlx::{PgConnection, PgExecutor};
 use std::collections::HashMap;
 
 /// Selects the data that [`crate::Incidents::change_incident`] reads besides the incident.
@@ -71,15 +71,29 @@ impl Incidents<'_> {
         let mut tx = self.begin().await.map_err(db_error)?;
         // Lock the cluster, then the incident. `apply_event_batch` locks the incident too, so the
         // reads below see all earlier changes.
-        let query = sqlx::query!(
-            "select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce(cluster, ''))) from incident where id = $1",
+        let query = sqlx::query_scalar!(
+            r#"select i as "incident!: Signed<IncidentRow>" from incident i
+               where id = (select id from incident, pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce(cluster, '')))
+                           where id = $1)
+               for no key update"#,
             id.0
         );
-        query.execute(&mut *tx).await.map_err(db_error)?;
-        let Some(incident) = self.lock_incident(&mut tx, id).await? else { return Ok(None) };
+        let row = query.fetch_optional(&mut *tx).await.map_err(db_error)?;
+        let Some(incident) = row.and_then(|row| row.verify(&self)) else { return Ok(None) };
         let (state, breakers) = self.read_state(&mut tx, &incident, since, now).await?;
+        let unchanged = HealingChange::new(state.incident.clone(), state.handling.clone(), now);
         let (change, outcome) = decide(state);
-        if let Some(change) = change {
+        let Some(change) = change else { return Ok(Some(outcome)) };
+        // Every look at a running rule counts as a change, because its request decides about paging.
+        if change.handling.execution.is_none()
+            && change == (HealingChange { due_at: change.due_at, ..unchanged })
+        {
+            let is_redrawn = postpone(&mut tx, id, change.due_at, now).await?;
+            tx.commit().await.map_err(db_error)?;
+            if is_redrawn {
+                self.wake(Wake::Card);
+            }
+        } else {
             write_change(&mut tx, &self.keys, incident, &breakers, &change, now).await?;
             let has_events = !change.events.is_empty();
             if has_events {
@@ -90,9 +104,9 @@ impl Incidents<'_> {
             if has_events {
                 self.wake(Wake::Event);
             }
-            if change.due_at <= now {
-                self.wake(Wake::Incident);
-            }
+        }
+        if change.due_at <= now {
+            self.wake(Wake::Incident);
         }
         Ok(Some(outcome))
     }
@@ -172,33 +186,39 @@ impl Incidents<'_> {
             return Ok(());
         }
         handling.seen = Some(seen);
-        self.write_handling(&mut tx, incident, &handling, true).await?;
+        self.write_handling(&mut *tx, incident, &handling, true).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Card);
         Ok(())
     }
 
-    /// Replaces the handling of a locked incident, unless the incident has ended.
+    /// Replaces the handling of an incident. Returns false if the incident has ended, or has changed
+    /// since it was read. Does not wait for the disk, because Petrel finds a lost cause or lost
+    /// evidence again.
     pub(super) async fn write_handling(
         self,
-        tx: &mut PgConnection,
+        executor: impl PgExecutor<'_>,
         incident: IncidentRow,
         handling: &Handling,
         redraws: bool,
-    ) -> Result<()> {
-        let revision = incident.revision.saturating_add(1);
+    ) -> Result<bool> {
+        let (read, revision) = (incident.revision, incident.revision.saturating_add(1));
         let incident = IncidentRow { handling: JsonText::of(handling), revision, ..incident };
         let query = sqlx::query!(
             "/* incident.seen */ with changed as (
                  update incident set handling = $2::text::json, revision = $3, signature = $4
-                 where id = $1 and ended_at is null returning id)
-             update card set version = version + 1 from changed where card.incident = changed.id and $5",
+                 where id = $1 and revision = $6 and ended_at is null returning id
+             ), redrawn as (
+                 update card set version = version + 1 from changed where card.incident = changed.id and $5)
+             select set_config('synchronous_commit', 'off', true) from changed",
             incident.id,
             incident.handling.0,
             incident.revision,
             incident.sign(&self.keys),
-            redraws
+            redraws,
+            read
         );
-        query.execute(tx).await.map(drop).map_err(sql("store what Petrel knows about an incident"))
+        let changed = query.fetch_optional(executor).await;
+        Ok(changed.map_err(sql("store what Petrel knows about an incident"))?.is_some())
     }
 }

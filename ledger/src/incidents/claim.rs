@@ -26,6 +26,20 @@ pub struct Wakeups {
 }
 
 impl Incidents<'_> {
+    /// Counts the other open incidents that are at least as new and as severe, up to `limit`.
+    pub async fn count_newer(self, id: IncidentId, limit: u32) -> Result<u32> {
+        let query = sqlx::query_scalar!(
+            r#"select (select count(*) from (
+                   select from incident where ended_at is null and opened_at >= own.opened_at and severity >= own.severity
+                   order by opened_at offset 1 limit $2) newer) as "count!"
+               from incident own where id = $1"#,
+            id.0,
+            i64::from(limit)
+        );
+        let count = query.fetch_optional(&self.pool).await.map_err(sql("count newer incidents"))?;
+        Ok(count.unwrap_or(0) as u32)
+    }
+
     /// Makes the open incidents due that nobody would look at during the next minute, because the rules
     /// have changed. Leaves out those that a transaction is changing.
     pub async fn wake_resting(self, now: Timestamp) -> Result<()> {
@@ -55,11 +69,9 @@ impl Incidents<'_> {
         lease: SignedDuration,
         now: Timestamp,
     ) -> Result<Vec<(Incident, Handling)>> {
-        // Claim the incidents that are due by this time. `None` disables this condition.
-        let due_by = match heard {
-            None => Some(Timestamp::MAX),
-            Some(heard) => heard.due.then_some(now),
-        };
+        // Look at the incidents that are due by this time. `None` disables this condition.
+        let due_by = heard.is_none_or(|heard| heard.due).then_some(now);
+        let is_scan = heard.is_none();
         let nothing = Wakeups::default();
         let heard = heard.unwrap_or(&nothing);
         // The statement has no joins. After quiet times, the planner expects a single open incident
@@ -68,6 +80,9 @@ impl Incidents<'_> {
             r#"/* incident.claim */ with looked_at as materialized (
                  select id, cluster, due_at, request, request_state, severity from incident
                  where ended_at is null and (due_at <= $1 or request = any ($2) or id = any ($3))
+                 union all
+                 select id, cluster, due_at, request, request_state, severity from incident
+                 where $9 and ended_at is null and (request is not null and due_at > $4 or due_at > $4::timestamptz + interval '30 days')
              ), ready as materialized (
                  select id, cluster, due_at, request_state,
                      due_at - case when severity = 5 then interval '5 minutes' else '0' end as turn
@@ -82,6 +97,8 @@ impl Incidents<'_> {
                  select * from (select *, row_number() over (partition by cluster order by turn) as nth from ready) i
                  where case when nth <= $8
                      then nth <= $8 - (select count(*) from busy where cluster is not distinct from i.cluster) end
+                 -- The next step compares each pair of these rows. Other workers may have locked some.
+                 order by turn limit $6::bigint + 32
              ), due as materialized (
                  -- Compare the row again, because another worker can claim it before the lock.
                  select id from incident i
@@ -94,7 +111,9 @@ impl Incidents<'_> {
                  update incident i set due_at = $7,
                      request_state = coalesce((select state from request r where r.id = i.request), request_state)
                  where id = any (array(select id from due)) returning i)
-             select i as "incident!: Signed<IncidentRow>" from claimed"#,
+             select i as "incident!: Signed<IncidentRow>"
+             -- A claim that a crash of the database loses is made again, so it need not wait for the disk.
+             from claimed, set_config('synchronous_commit', 'off', true)"#,
             due_by.map(utc),
             &heard.requests.iter().map(|id| id.0).collect::<Vec<_>>(),
             &heard.incidents.iter().map(|id| id.0).collect::<Vec<_>>(),
@@ -102,7 +121,8 @@ impl Incidents<'_> {
             &except.iter().map(|id| id.0).collect::<Vec<_>>(),
             i64::from(limit),
             utc(now + lease),
-            CLAIMS_PER_CLUSTER as i64
+            CLAIMS_PER_CLUSTER as i64,
+            is_scan
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("claim incidents"))?;
         let mut forged: Vec<Uuid> = rows.iter().map(|row| row.unverified().id).collect();

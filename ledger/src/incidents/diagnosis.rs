@@ -6,7 +6,10 @@ use crate::signed::Signed;
 use crate::{Incidents, Result, Wake, sql};
 use model::IncidentId;
 use model::incident::{Diagnosis, Group, Handling, Incident};
+use sqlx::{Postgres, Transaction};
 use std::collections::BTreeSet;
+
+const STORING: &str = "store the cause of an incident";
 
 impl Incidents<'_> {
     /// Stores what `decide` concludes about an open incident, and returns the incident.
@@ -19,24 +22,23 @@ impl Incidents<'_> {
         source: Option<&Group>,
         decide: impl FnOnce(&Incident, &Handling, &[(Incident, Handling)]) -> Diagnosis,
     ) -> Result<Option<(Incident, Handling)>> {
-        let db_error = sql("store the cause of an incident");
+        let Some(source) = source else { return self.store_own_diagnosis(id, decide).await };
+        let db_error = sql(STORING);
         let _permit = self.cluster_lock_permits.acquire().await;
         let mut tx = self.begin().await.map_err(db_error)?;
-        if let Some(source) = source {
-            // Symptoms of one cause arrive together, and each must see the earlier ones.
-            let query = sqlx::query!(
-                "select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext($1))",
-                source.cluster().unwrap_or_default()
-            );
-            query.execute(&mut *tx).await.map_err(db_error)?;
-        }
+        // Symptoms of one cause arrive together, and each must see the earlier ones.
+        let query = sqlx::query!(
+            "select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext($1))",
+            source.cluster().unwrap_or_default()
+        );
+        query.execute(&mut *tx).await.map_err(db_error)?;
         let query = sqlx::query_scalar!(
             r#"select i as "incident!: Signed<IncidentRow>" from incident i
                where id = any (array[$1::uuid] || array(select id from incident where ended_at is null and group_key = $2)
                    || array(select id from incident where ended_at is null and cluster = $3 order by opened_at desc limit 200))"#,
             id.0,
-            source.map(Group::key),
-            source.and_then(Group::cluster)
+            source.key(),
+            source.cluster()
         );
         let mut related = self.signed_incidents(query.fetch_all(&mut *tx).await.map_err(db_error)?);
         related.retain(|(incident, _)| incident.end.is_none());
@@ -44,10 +46,47 @@ impl Incidents<'_> {
             return Ok(None);
         };
         let diagnosis = decide(incident, handling, &related);
-        let has_moved = handling.parent() != diagnosis.parent;
+        self.write_diagnosis(tx, id, handling.parent(), diagnosis).await
+    }
+
+    /// Stores a diagnosis that needs no other incidents. It usually needs no lock either.
+    async fn store_own_diagnosis(
+        self,
+        id: IncidentId,
+        decide: impl FnOnce(&Incident, &Handling, &[(Incident, Handling)]) -> Diagnosis,
+    ) -> Result<Option<(Incident, Handling)>> {
+        let Some(row) = self.incident_row(id).await?.and_then(|row| row.verify(&self)) else {
+            return Ok(None);
+        };
+        let (incident, mut handling): (Incident, Handling) = (read(&row.doc.0)?, read(&row.handling.0)?);
+        if incident.end.is_some() {
+            return Ok(None);
+        }
+        let (diagnosis, last_parent) = (decide(&incident, &handling, &[]), handling.parent());
+        let is_new = replace_diagnosis(&mut handling, &diagnosis);
+        if last_parent.or(diagnosis.parent).is_none()
+            && self.write_handling(&self.pool, row, &handling, is_new).await?
+        {
+            if is_new {
+                self.wake(Wake::Card);
+            }
+            return Ok(Some((incident, handling)));
+        }
+        self.write_diagnosis(self.begin().await.map_err(sql(STORING))?, id, last_parent, diagnosis).await
+    }
+
+    /// Writes the diagnosis, updates the last and the new parent, and commits.
+    async fn write_diagnosis(
+        self,
+        mut tx: Transaction<'_, Postgres>,
+        id: IncidentId,
+        last_parent: Option<IncidentId>,
+        diagnosis: Diagnosis,
+    ) -> Result<Option<(Incident, Handling)>> {
+        let has_moved = last_parent != diagnosis.parent;
         // Lock incidents in the same order as `apply_event_batch` to avoid deadlocks.
         let ids: BTreeSet<IncidentId> =
-            [Some(id), handling.parent(), diagnosis.parent].into_iter().flatten().collect();
+            [Some(id), last_parent, diagnosis.parent].into_iter().flatten().collect();
         let mut rows = Vec::new();
         for id in ids {
             rows.extend(self.lock_incident(&mut tx, id).await?);
@@ -56,18 +95,22 @@ impl Incidents<'_> {
         for row in rows {
             let mut handling: Handling = read(&row.handling.0)?;
             if row.id == id.0 {
-                let last = handling.diagnosis.replace(diagnosis.clone());
-                let is_new =
-                    last.is_none_or(|last| last.cause != diagnosis.cause || last.parent != diagnosis.parent);
+                let is_new = replace_diagnosis(&mut handling, &diagnosis);
                 let incident: Incident = read(&row.doc.0)?;
-                self.write_handling(&mut tx, row, &handling, is_new).await?;
+                self.write_handling(&mut *tx, row, &handling, is_new).await?;
                 stored = Some((incident, handling));
             } else if handling.add_symptom(id) || has_moved {
-                self.write_handling(&mut tx, row, &handling, true).await?;
+                self.write_handling(&mut *tx, row, &handling, true).await?;
             }
         }
-        tx.commit().await.map_err(db_error)?;
+        tx.commit().await.map_err(sql(STORING))?;
         self.wake(Wake::Card);
         Ok(stored)
     }
+}
+
+/// Returns whether the card must be redrawn.
+fn replace_diagnosis(handling: &mut Handling, diagnosis: &Diagnosis) -> bool {
+    let last = handling.diagnosis.replace(diagnosis.clone());
+    last.is_none_or(|last| last.cause != diagnosis.cause || last.parent != diagnosis.parent)
 }

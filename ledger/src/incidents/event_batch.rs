@@ -13,7 +13,7 @@ use model::incident::{Alert, Group, Handling, INHERITANCE_WINDOW, Incident};
 use model::{CardId, Keys, RoomId, to_the_microsecond};
 use serde_json::{Value, json};
 use sqlx::{PgConnection, PgExecutor};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use uuid::Uuid;
 
 /// Identifies a batch of events that are applied together, and their alerts and incidents.
@@ -144,31 +144,13 @@ impl Incidents<'_> {
         Ok(incidents)
     }
 
-    /// For each group without an open incident, returns its recently ended incidents, oldest first.
-    async fn recently_ended(
-        self,
-        tx: &mut PgConnection,
-        batch: &BatchKeys,
-        open: &[Incident],
-        now: Timestamp,
-    ) -> Result<Vec<Incident>> {
-        let has_none = |group: &&Group| open.iter().all(|incident| incident.group != **group);
-        let group_keys: Vec<String> = batch.groups.iter().filter(has_none).map(Group::key).collect();
-        if group_keys.is_empty() {
-            return Ok(Vec::new());
-        }
+    /// Whether an alert may have stopped flapping. A batch ends that, even if it has no events.
+    pub async fn has_settled_alerts(self, now: Timestamp) -> Result<bool> {
         let query = sqlx::query_scalar!(
-            r#"select i as "incident!: Signed<IncidentRow>" from incident i where group_key = any ($1) and ended_at > $2"#,
-            &group_keys[..],
-            utc(now - INHERITANCE_WINDOW)
+            r#"select exists (select from alert where settle_at <= $1) as "exists!""#,
+            utc(now)
         );
-        let rows = query.fetch_all(tx).await.map_err(sql("read ended incidents"))?;
-        // The column `ended_at` is not signed, so check in the signed document whether the incident
-        // has ended.
-        let incidents = self.signed_incidents(rows).into_iter().map(|(incident, _)| incident);
-        let mut ended: Vec<Incident> = incidents.filter(|incident| incident.end.is_some()).collect();
-        ended.sort_by_key(|incident| (incident.ended_at(), incident.id));
-        Ok(ended)
+        query.fetch_one(&self.pool).await.map_err(sql("find alerts that have stopped flapping"))
     }
 
     async fn read_batch_state(
@@ -178,18 +160,28 @@ impl Incidents<'_> {
         mut incidents: Vec<Incident>,
         now: Timestamp,
     ) -> Result<BatchState> {
-        let ended = self.recently_ended(tx, batch, &incidents, now).await?;
-        incidents.extend(ended);
+        let open: HashSet<&Group> = incidents.iter().map(|incident| &incident.group).collect();
+        let without_incident: Vec<String> =
+            batch.groups.iter().filter(|group| !open.contains(group)).map(Group::key).collect();
         let query = sqlx::query!(
             r#"select
                 array(select id from event_waiting where id = any ($1) order by id) as "events!",
                 array(select alert from alert where fingerprint = any ($2) or settle_at <= $3) as "alerts!: Vec<AlertRow>",
-                array(select storm from storm where is_active) as "storms!: Vec<Signed<StormRow>>""#,
+                array(select storm from storm where is_active) as "storms!: Vec<Signed<StormRow>>",
+                array(select i from incident i where group_key = any ($4) and ended_at > $5) as "ended!: Vec<Signed<IncidentRow>>""#,
             &batch.event_ids,
             &batch.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
-            utc(now)
+            utc(now),
+            &without_incident,
+            utc(now - INHERITANCE_WINDOW)
         );
         let row = query.fetch_one(&mut *tx).await.map_err(sql("read alerts"))?;
+        // The column `ended_at` is not signed, so check in the signed document whether the incident
+        // has ended.
+        let ended = self.signed_incidents(row.ended).into_iter().map(|(incident, _)| incident);
+        let mut ended: Vec<Incident> = ended.filter(|incident| incident.end.is_some()).collect();
+        ended.sort_by_key(|incident| (incident.ended_at(), incident.id));
+        incidents.extend(ended);
         let (mut alerts, mut forged) = (Vec::new(), Vec::new());
         for row in row.alerts {
             let fingerprint = row.alert.unverified().fingerprint.clone();
@@ -253,29 +245,26 @@ async fn write_incidents(
         columns
     });
     let rows: Value = rows.collect();
-    let ids: Vec<Uuid> = updates.iter().map(|update| update.incident.id.0).collect();
     let query = sqlx::query!(
-        "insert into incident as i (id, group_key, cluster, namespace, severity, began_at, taken_by,
-             doc, handling, revision, signature, ended_at, opened_at, due_at)
-         select id, group_key, cluster, namespace, severity, began_at, taken_by,
-             doc::json, handling::json, revision, signature, ended_at, $2, $2
-         from json_to_recordset($1::text::json) as given (
-             id uuid, group_key text, cluster text, namespace text, severity smallint, began_at timestamptz,
-             taken_by text[], doc text, handling text, revision bigint, signature text, ended_at timestamptz)
-         on conflict (id) do update set doc = excluded.doc, severity = excluded.severity,
-             began_at = excluded.began_at, taken_by = excluded.taken_by, ended_at = excluded.ended_at,
-             due_at = least(i.due_at, excluded.due_at), revision = excluded.revision, signature = excluded.signature",
+        "with written as (
+             insert into incident as i (id, group_key, cluster, namespace, severity, began_at, taken_by,
+                 doc, handling, revision, signature, ended_at, opened_at, due_at)
+             select id, group_key, cluster, namespace, severity, began_at, taken_by,
+                 doc::json, handling::json, revision, signature, ended_at, $2, $2
+             from json_to_recordset($1::text::json) as given (
+                 id uuid, group_key text, cluster text, namespace text, severity smallint, began_at timestamptz,
+                 taken_by text[], doc text, handling text, revision bigint, signature text, ended_at timestamptz)
+             on conflict (id) do update set doc = excluded.doc, severity = excluded.severity,
+                 began_at = excluded.began_at, taken_by = excluded.taken_by, ended_at = excluded.ended_at,
+                 due_at = least(i.due_at, excluded.due_at), revision = excluded.revision, signature = excluded.signature
+             returning id)
+         -- Lock cards in the order of their ids, because votes and runs also change them.
+         update card set version = version + 1 where id = any (array(
+             select id from card where incident = any (array(select id from written)) order by id for no key update))",
         rows.to_string(),
         utc(now)
     );
     query.execute(&mut *tx).await.map_err(sql("write incidents"))?;
-    // Lock cards in the order of their ids, because votes and runs also change them.
-    let query = sqlx::query!(
-        "update card set version = version + 1
-         where id in (select id from card where incident = any ($1) order by id for no key update)",
-        &ids
-    );
-    query.execute(&mut *tx).await.map_err(sql("redraw incidents"))?;
     show_incidents(tx, updates).await
 }
 
@@ -291,6 +280,9 @@ async fn show_incidents(tx: &mut PgConnection, updates: &[IncidentUpdate]) -> Re
             incidents.push(update.incident.id.0);
             rooms.push(room.0.clone());
         }
+    }
+    if cards.is_empty() {
+        return Ok(());
     }
     let query = sqlx::query!(
         "with given as (select * from unnest($1::uuid[], $2::uuid[], $3::text[]) as g (card, incident, room)),

@@ -114,12 +114,15 @@ impl Incidents<'_> {
     }
 
     pub async fn incident(self, id: IncidentId) -> Result<Option<(Incident, Handling)>> {
+        Ok(self.signed_incidents(self.incident_row(id).await?).pop())
+    }
+
+    pub(super) async fn incident_row(self, id: IncidentId) -> Result<Option<Signed<IncidentRow>>> {
         let query = sqlx::query_scalar!(
             r#"select i as "incident!: Signed<IncidentRow>" from incident i where id = $1"#,
             id.0
         );
-        let row = query.fetch_optional(&self.pool).await.map_err(sql("read an incident"))?;
-        Ok(self.signed_incidents(row).pop())
+        query.fetch_optional(&self.pool).await.map_err(sql("read an incident"))
     }
 
     /// Returns the newest incidents, either all or only open ones.

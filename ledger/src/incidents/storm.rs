@@ -11,8 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use model::RoomId;
 use model::incident::{Storm, StormCounts};
 use serde_json::Value;
-use sqlx::PgConnection;
-use std::collections::BTreeSet;
+use sqlx::{PgConnection, PgExecutor};
 
 /// The numbers that decide whether a cluster is in an alert storm.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -78,14 +77,34 @@ impl Incidents<'_> {
         cluster: Option<&str>,
         now: Timestamp,
     ) -> Result<StormState> {
+        let calm = StormState { storm: Storm::Calm, load: StormCounts::default() };
+        let Some(cluster) = cluster else { return Ok(calm) };
+        Ok(self.storm_states_of(tx, Some(cluster), now).await?.pop().map_or(calm, |(_, state)| state))
+    }
+
+    /// Returns the state of each cluster that has open incidents or an alert storm.
+    pub async fn storm_states(self, now: Timestamp) -> Result<Vec<(String, StormState)>> {
+        self.storm_states_of(&self.pool, None, now).await
+    }
+
+    async fn storm_states_of(
+        self,
+        executor: impl PgExecutor<'_>,
+        only: Option<&str>,
+        now: Timestamp,
+    ) -> Result<Vec<(String, StormState)>> {
         let query = sqlx::query!(
-            r#"select
-                (select s from storm s where cluster = $1) as "storm: Signed<StormRow>",
-                (select count(*) from (select from incident where cluster = $1 and opened_at between $4 and $3
+            r#"select c.cluster as "cluster!",
+                (select s from storm s where cluster = c.cluster) as "storm: Signed<StormRow>",
+                (select count(*) from (select from incident where cluster = c.cluster and opened_at between $4 and $3
                     and began_at >= $5 limit $6) i) as "opened!",
                 (select count(*) from (select from alert
-                    where cluster = $1 and began_at between $2 and $3 limit $6) a) as "arrivals!""#,
-            cluster,
+                    where cluster = c.cluster and began_at between $2 and $3 limit $6) a) as "arrivals!"
+               from (select $1::text as cluster
+                     union select cluster from incident where $1 is null and ended_at is null
+                     union select cluster from storm where $1 is null and is_active) c
+               where c.cluster is not null"#,
+            only,
             utc(now - SignedDuration::from_mins(1)),
             // Also count alerts that begin in the near future, because the clocks of replicas
             // differ.
@@ -94,10 +113,12 @@ impl Incidents<'_> {
             utc(now - StormCounts::STANDING_AFTER),
             StormCounts::ENOUGH as i64
         );
-        let row = query.fetch_one(tx).await.map_err(sql("check for an alert storm"))?;
-        let storm = self.signed_storm(row.storm);
-        let load = StormCounts { opened: row.opened as usize, arrivals: row.arrivals as usize };
-        Ok(StormState { storm, load })
+        let rows = query.fetch_all(executor).await.map_err(sql("check for an alert storm"))?;
+        let states = rows.into_iter().map(|row| {
+            let load = StormCounts { opened: row.opened as usize, arrivals: row.arrivals as usize };
+            (row.cluster, StormState { storm: self.signed_storm(row.storm), load })
+        });
+        Ok(states.collect())
     }
 
     fn signed_storm(self, row: Option<Signed<StormRow>>) -> Storm {
@@ -112,19 +133,5 @@ impl Incidents<'_> {
         );
         let row = query.fetch_optional(&self.pool).await.map_err(sql("check for an alert storm"))?;
         Ok(self.signed_storm(row))
-    }
-
-    /// Lists clusters with open incidents or an alert storm.
-    pub async fn unhealthy_clusters(self) -> Result<Vec<String>> {
-        let db_error = sql("list unhealthy clusters");
-        let query =
-            sqlx::query_scalar!(r#"select s as "storm!: Signed<StormRow>" from storm s where is_active"#);
-        let storms = query.fetch_all(&self.pool).await.map_err(db_error)?;
-        let storms = self.verified(storms).into_iter().map(|storm| storm.cluster);
-        let query = sqlx::query_scalar!(
-            r#"select distinct cluster as "cluster!" from incident where ended_at is null and cluster is not null"#
-        );
-        let clusters = query.fetch_all(&self.pool).await.map_err(db_error)?;
-        Ok(clusters.into_iter().chain(storms).collect::<BTreeSet<_>>().into_iter().collect())
     }
 }

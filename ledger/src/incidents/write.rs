@@ -10,7 +10,7 @@ use crate::signed::Document;
 use crate::{Incidents, NewEvent, Result, Wake, sql};
 use jiff::Timestamp;
 use model::incident::{CircuitBreaker, Handling, HealingAttempt, HealingResult, Incident, Silence};
-use model::{Keys, RequestId, RequestState, RoomId};
+use model::{IncidentId, Keys, RequestId, RequestState, RoomId};
 use serde_json::Value;
 use sqlx::PgConnection;
 use std::collections::HashMap;
@@ -66,7 +66,6 @@ pub(super) async fn write_change(
     now: Timestamp,
 ) -> Result<()> {
     let incident = incident.next(&change.incident, JsonText::of(&change.handling));
-    write_incident(tx, keys, &incident, change).await?;
     if let Some(breaker) = &change.breaker {
         let revision = breakers.get(&breaker.rule).map_or(0, |revision| revision.saturating_add(1));
         write_breaker(tx, keys, &incident, breaker, revision).await?;
@@ -84,13 +83,30 @@ pub(super) async fn write_change(
         post_card(&mut *tx, keys, FixedCard { key, room, only_for: None, content: card }).await?;
     }
     record_all(tx, &change.entries, now).await?;
-    let query = sqlx::query!(
-        "/* incident.change */ update card set version = version + 1 where incident = $1",
-        incident.id
-    );
-    query.execute(tx).await.map(drop).map_err(sql("redraw an incident"))
+    write_incident(tx, keys, &incident, change).await
 }
 
+/// Only sets when an incident is due again. Returns whether its card was redrawn, which is
+/// necessary because silences begin and end without a change of the incident.
+pub(super) async fn postpone(
+    tx: &mut PgConnection,
+    id: IncidentId,
+    due_at: Timestamp,
+    now: Timestamp,
+) -> Result<bool> {
+    let query = sqlx::query!(
+        "/* incident.postpone */ with postponed as (
+             update incident set due_at = $2, request = null, request_state = null where id = $1)
+         update card set version = version + 1
+         where incident = $1 and exists (select from silence where until > $3::timestamptz - interval '1 hour')",
+        id.0,
+        utc(due_at),
+        utc(now)
+    );
+    Ok(query.execute(tx).await.map_err(sql("postpone an incident"))?.rows_affected() > 0)
+}
+
+/// Writes the incident, and redraws its card.
 async fn write_incident(
     tx: &mut PgConnection,
     keys: &Keys,
@@ -99,10 +115,12 @@ async fn write_incident(
 ) -> Result<()> {
     let state = change.waits_for.and_then(|(_, state)| state);
     let query = sqlx::query!(
-        "update incident
-         set doc = $2::text::json, handling = $3::text::json, revision = $4, signature = $5, ended_at = $6, request = $7,
-             request_state = $8, due_at = $9, severity = $10, began_at = $11, taken_by = $12
-         where id = $1",
+        "/* incident.change */ with changed as (
+             update incident
+             set doc = $2::text::json, handling = $3::text::json, revision = $4, signature = $5, ended_at = $6,
+                 request = $7, request_state = $8, due_at = $9, severity = $10, began_at = $11, taken_by = $12
+             where id = $1)
+         update card set version = version + 1 where incident = $1",
         incident.id,
         incident.doc.0,
         incident.handling.0,

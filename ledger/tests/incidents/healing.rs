@@ -218,6 +218,37 @@ async fn an_incident_is_claimed_after_a_wake_about_its_request() {
 }
 
 #[tokio::test]
+async fn a_change_of_only_the_due_time_redraws_no_card() {
+    let (ledger, sql) = fresh_with_sql("healing_postponed").await;
+    let (incident, _) = opened("web");
+    let mut update = incident_update(&incident);
+    update.rooms = vec![model::RoomId("console:ops".into())];
+    let changes = BatchChanges { incidents: vec![update], ..BatchChanges::default() };
+    ledger
+        .incidents()
+        .apply_event_batch(&BatchKeys::default(), at(0), |_| changes)
+        .await
+        .expect("an incident");
+    let mut versions: Vec<i64> = Vec::new();
+    for (second, note) in [(60, "waits"), (120, "waits"), (180, "waits longer")] {
+        let decide = |mut state: ledger::HealingState| {
+            state.handling.note = Some(note.into());
+            (Some(HealingChange::new(state.incident, state.handling, at(second))), ())
+        };
+        ledger
+            .incidents()
+            .change_incident(incident.id, &HistoryWindow::default(), at(0), decide)
+            .await
+            .unwrap();
+        let due =
+            sqlx::query_scalar("select extract(epoch from due_at)::bigint from incident").fetch_one(&sql);
+        assert_eq!(due.await.ok(), Some(at(second).as_second()));
+        versions.push(sqlx::query_scalar("select version::bigint from card").fetch_one(&sql).await.unwrap());
+    }
+    assert_eq!([versions[1] - versions[0], versions[2] - versions[1]], [0, 1]);
+}
+
+#[tokio::test]
 async fn the_incidents_of_one_cluster_cannot_take_all_claims() {
     let (ledger, owner_url) = fresh("healing_fair").await;
     let sql = owner(&owner_url).await;

@@ -5,13 +5,14 @@
 //! share one machine. For comparison, plain inserts into the same Postgres show how fast the
 //! machine is.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use heal::intake::{AllowedClusters, IntakeContext, read};
 use heal::rules::{RuleFile, Rules};
 use jiff::Timestamp;
 use language::StepCatalogue;
 use serde_json::{Value, json};
 use sqlx::{PgPool, postgres::PgListener};
+use standins::wait;
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::hint::black_box;
@@ -32,8 +33,14 @@ const CLUSTERS: usize = 34;
 const WORKLOADS: usize = 9;
 /// Number of warm-up alerts, which open connections and prepare SQL statements.
 const WARM_UP: usize = 3 * CLUSTERS;
+/// Alerts per second.
+const RATE: u64 = 100;
+const BURST: usize = 5_000;
+const OPEN: usize = 2_000;
 const RULES: usize = 1_000;
 const ROUNDS: usize = 5_001;
+const RAW_TABLE: &str = "create table raw (id bigint generated always as identity, body text)";
+const RAW_INSERT: &str = "insert into raw (body) values ('x')";
 
 pub async fn measure(only: Option<&String>) -> Result<()> {
     let wanted = |name: &str| only.is_none_or(|only| only == name);
@@ -42,8 +49,16 @@ pub async fn measure(only: Option<&String>) -> Result<()> {
         matching();
     }
     if wanted("propose") {
-        proposing(100, "<= 30 ms").await?;
-        proposing(20, "").await?;
+        proposing().await?;
+    }
+    if wanted("burst") {
+        burst().await?;
+    }
+    if wanted("open") {
+        // Both run at the same time, because they mostly wait and only CPU time counts.
+        let (few, many) = tokio::try_join!(open_incidents(OPEN / 4), open_incidents(OPEN))?;
+        few.rows("");
+        many.rows("<= 2 %");
     }
     if wanted("intake") {
         intake().await?;
@@ -104,16 +119,16 @@ fn matching() {
     row("1,000 rules, one event: p99", format!("{:.1} us", percentile(&micros, 0.99)), "");
 }
 
+fn scaling_rule(cluster: &str) -> String {
+    format!(
+        "rule \"more in {cluster}\" {{\n on alert \"Sick\" where cluster == \"{cluster}\"\n then [ scale(workload, replicas: +1, max: 50) ]\n verify within 1m {{ alert resolved }}\n}}\n"
+    )
+}
+
 /// Measures the time from an alert until its request is in the database, at a steady rate. Each
 /// alert opens an incident, and each request waits for approval.
-async fn proposing(rate: u64, target: &str) -> Result<()> {
-    let mut rules = String::new();
-    for n in 0..CLUSTERS {
-        writeln!(
-            rules,
-            "rule \"more in c{n}\" {{\n on alert \"Sick\" where cluster == \"c{n}\"\n then [ scale(workload, replicas: +1, max: 50) ]\n verify within 1m {{ alert resolved }}\n}}"
-        )?;
-    }
+async fn proposing() -> Result<()> {
+    let rules: String = (0..CLUSTERS).map(|n| scaling_rule(&format!("c{n}"))).collect();
     let env = environment(&rules, CLUSTERS).await?;
     for n in 0..WORKLOADS {
         env.cluster.deployment(&format!("w{n}"), 1).await?;
@@ -123,14 +138,18 @@ async fn proposing(rate: u64, target: &str) -> Result<()> {
     }
     let (hook, namespace) = (hook(&env)?, env.cluster.namespace.clone());
     let pool = PgPool::connect(&env.owner_url).await?;
+    until_inventory_has(&pool, (CLUSTERS + 1) * WORKLOADS, &namespace).await;
     // Do not measure the first alert, because it is slower.
     hook.tell(&[alert(json!({"alertname": "Noise", "cluster": "c0"}), Timestamp::now(), None)]).await?;
     let mut sent: HashMap<String, Instant> = HashMap::new();
     let mut tasks = JoinSet::new();
-    let mut tick = tokio::time::interval(Duration::from_micros(1_000_000 / rate));
+    let mut tick = tokio::time::interval(Duration::from_micros(1_000_000 / RATE));
     let machine = Machine::begin();
     let heard = told_of_requests(&pool).await?;
-    let (done, seen) = (CLUSTERS * WORKLOADS, tokio::spawn(listen(heard, pool, CLUSTERS * WORKLOADS)));
+    let done = CLUSTERS * WORKLOADS;
+    let plain = tokio::spawn(plain_inserts(pool.clone(), done));
+    let seen = tokio::spawn(listen(heard, pool, done));
+    tick.reset();
     for n in 0..done {
         tick.tick().await;
         let (cluster, workload) = (format!("c{}", n % CLUSTERS), format!("w{}", n / CLUSTERS));
@@ -146,14 +165,174 @@ async fn proposing(rate: u64, target: &str) -> Result<()> {
         ensure!(told??.0.is_success(), "an alert was refused");
     }
     let (seen, machine) = (seen.await??, machine.end());
-    let late: Vec<f64> = sent
+    let mut late: Vec<f64> = sent
         .iter()
         .filter_map(|(target, sent)| Some(seen.get(target)?.duration_since(*sent).as_secs_f64() * 1000.0))
         .collect();
     ensure!(seen.len() == done, "{} of {done} alerts led to a request", seen.len());
-    latencies(&format!("alert sent to request submitted, {rate} alerts/s"), late, target);
+    let mut plain = plain.await??.split_off(WARM_UP);
+    late.sort_by(f64::total_cmp);
+    plain.sort_by(f64::total_cmp);
+    let ratio = percentile(&late, 0.5) / percentile(&plain, 0.5);
+    latencies(&format!("alert to request, {RATE} alerts/s"), late, "");
+    latencies("  for comparison: a durable insert of one row, same rate", plain, "");
+    row("  ratio of the medians", format!("{ratio:.1}"), "<= 20");
     machine.row();
     Ok(())
+}
+
+/// Waits until the watchers have read all clusters, because that would disturb the measurement.
+async fn until_inventory_has(pool: &PgPool, pods: usize, namespace: &str) {
+    let count = "select count(*) from known_object
+        where kind = 'Pod' and namespace = $1 and cluster in (select cluster from watched_cluster)";
+    wait::until("the inventory", || async {
+        let count: i64 = sqlx::query_scalar(count).bind(namespace).fetch_one(pool).await.ok()?;
+        (count >= pods as i64).then_some(())
+    })
+    .await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+}
+
+/// Returns the milliseconds of single inserts, at the rate of the alerts.
+async fn plain_inserts(pool: PgPool, count: usize) -> Result<Vec<f64>> {
+    sqlx::query(RAW_TABLE).execute(&pool).await?;
+    let mut connection = pool.acquire().await?;
+    let mut tick = tokio::time::interval(Duration::from_micros(1_000_000 / RATE));
+    let mut ms = Vec::new();
+    for _ in 0..count {
+        tick.tick().await;
+        let began = Instant::now();
+        sqlx::query(RAW_INSERT).execute(&mut *connection).await?;
+        ms.push(began.elapsed().as_secs_f64() * 1000.0);
+    }
+    Ok(ms)
+}
+
+/// Sends one warning for each of the first workloads. No rule matches these alerts.
+async fn warn(env: &Environment, workloads: usize) -> Result<()> {
+    let warning = |n| {
+        let labels = json!({"alertname": "Noise", "namespace": env.cluster.namespace,
+            "deployment": format!("w{n}"), "severity": "warning"});
+        alert(labels, Timestamp::now(), None)
+    };
+    let (hook, alerts) = (hook(env)?, Vec::from_iter((0..workloads).map(warning)));
+    for message in alerts.chunks(500) {
+        let (status, answer) = hook.tell(message).await?;
+        ensure!(answer["new"] == message.len(), "{status}: {answer}");
+    }
+    Ok(())
+}
+
+/// Measures the time from a critical alert until its request, right after a burst of warnings in the
+/// same cluster. Each warning opens an incident.
+async fn burst() -> Result<()> {
+    let env = environment(&scaling_rule("test"), 0).await?;
+    env.cluster.deployment("urgent", 1).await?;
+    env.cluster.ready("Deployment", "urgent", 1).await;
+    let pool = PgPool::connect(&env.owner_url).await?;
+    let heard = told_of_requests(&pool).await?;
+    warn(&env, BURST).await?;
+    let labels = json!({"alertname": "Sick", "namespace": env.cluster.namespace, "deployment": "urgent",
+        "severity": "critical"});
+    let sent = Instant::now();
+    hook(&env)?.tell(&[alert(labels, Timestamp::now(), None)]).await?;
+    let asked = listen(heard, pool, 1).await?.into_values().next().context("no request within a minute")?;
+    let took = format!("{:.2} s", (asked - sent).as_secs_f64());
+    row(&format!("critical alert to request, behind a burst of {BURST}"), took, "<= 2 s");
+    Ok(())
+}
+
+/// The CPU time that Petrel and its database sessions spend on open incidents.
+struct OpenCost {
+    incidents: usize,
+    /// The share of a core between two looks at an incident.
+    resting: f64,
+    seconds_per_look: f64,
+    looks_per_second: f64,
+}
+
+impl OpenCost {
+    fn rows(&self, target: &str) {
+        let percent = |share: f64| format!("{:.2} %", 100.0 * share);
+        let total = self.resting + self.seconds_per_look * self.looks_per_second;
+        row(
+            &format!("{} open incidents: share of a core, with Postgres", self.incidents),
+            percent(total),
+            target,
+        );
+        row("  between looks", percent(self.resting), "");
+        let looks = format!("{:.1} ms, {:.1}/s", 1000.0 * self.seconds_per_look, self.looks_per_second);
+        row("  one look at an incident; looks that Petrel has scheduled", looks, "");
+    }
+}
+
+/// Measures the cost of incidents that no rule matches. They rest for up to half an hour, so this
+/// forces one look at each, and weights its cost by the schedule that Petrel then sets.
+async fn open_incidents(incidents: usize) -> Result<OpenCost> {
+    const RESTING: Duration = Duration::from_secs(20);
+    /// Petrel looks for a cause again only after this time.
+    const CAUSE_AGE: Duration = Duration::from_secs(51);
+    let env = environment("", 0).await?;
+    for n in 0..incidents {
+        env.cluster.deployment(&format!("w{n}"), 1).await?;
+    }
+    env.cluster.ready("Deployment", &format!("w{}", incidents - 1), 1).await;
+    let pool = PgPool::connect(&env.owner_url).await?;
+    let pid = env.replicas[0].process.pid().context("a pid")?;
+    until_inventory_has(&pool, incidents, &env.cluster.namespace).await;
+    warn(&env, incidents).await?;
+    until_all_rest(&pool, incidents, Timestamp::UNIX_EPOCH).await?;
+    tokio::time::sleep(CAUSE_AGE - RESTING).await;
+    let before = CpuTimes::read(pid, &pool).await?;
+    tokio::time::sleep(RESTING).await;
+    let (rested, began) = (CpuTimes::read(pid, &pool).await?, Timestamp::now());
+    let resting = rested.since(&before) / RESTING.as_secs_f64();
+    sqlx::query("update incident set due_at = now()").execute(&pool).await?;
+    until_all_rest(&pool, incidents, began).await?;
+    let meanwhile = resting * Timestamp::now().duration_since(began).as_secs_f64();
+    let seconds_per_look = (CpuTimes::read(pid, &pool).await?.since(&rested) - meanwhile) / incidents as f64;
+    let schedule =
+        "select sum(1 / extract(epoch from due_at - (handling -> 'diagnosis' ->> 'at')::timestamptz))::float8
+        from incident where ended_at is null";
+    let looks_per_second = sqlx::query_scalar(schedule).fetch_one(&pool).await?;
+    Ok(OpenCost { incidents, resting, seconds_per_look, looks_per_second })
+}
+
+/// Waits until Petrel has looked at each incident after `since`.
+async fn until_all_rest(pool: &PgPool, incidents: usize, since: Timestamp) -> Result<()> {
+    let resting =
+        "select count(*) from incident, cast(handling -> 'diagnosis' ->> 'at' as timestamptz) looked_at
+        where looked_at > $1::timestamptz and due_at > looked_at + interval '45 seconds'";
+    for _ in 0..300 {
+        let count: i64 = sqlx::query_scalar(resting).bind(since.to_string()).fetch_one(pool).await?;
+        if count >= incidents as i64 {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    bail!("the incidents do not come to rest")
+}
+
+/// The CPU seconds of Petrel and of each of its database sessions, by process id.
+struct CpuTimes(HashMap<i32, f64>);
+
+impl CpuTimes {
+    async fn read(petrel: u32, pool: &PgPool) -> Result<CpuTimes> {
+        let sessions = sqlx::query_scalar("select pid from pg_stat_activity where application_name like $1");
+        let sessions: Vec<i32> = sessions.bind(format!("petrel-{petrel}-%")).fetch_all(pool).await?;
+        ensure!(!sessions.is_empty(), "Petrel has no database sessions");
+        let seconds = |pid: i32| {
+            let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+            // `utime` and `stime`, in hundredths of a second.
+            let ticks = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(2);
+            Some((pid, ticks.filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / 100.0))
+        };
+        Ok(CpuTimes(sessions.into_iter().chain([petrel as i32]).filter_map(seconds).collect()))
+    }
+
+    fn since(&self, earlier: &CpuTimes) -> f64 {
+        self.0.iter().map(|(pid, seconds)| seconds - earlier.0.get(pid).unwrap_or(&0.0)).sum()
+    }
 }
 
 /// Creates a trigger that announces each request immediately. Petrel's own notifications are
@@ -236,14 +415,14 @@ fn noise(n: usize) -> Value {
 
 /// Inserts single rows from eight connections, which measures the speed of disk and Postgres.
 async fn raw(pool: &PgPool) -> Result<()> {
-    sqlx::query("create table raw (id bigint generated always as identity, body text)").execute(pool).await?;
+    sqlx::query(RAW_TABLE).execute(pool).await?;
     let began = Instant::now();
     let mut tasks = JoinSet::new();
     for _ in 0..SENDERS {
         let pool = pool.clone();
         tasks.spawn(async move {
             for _ in 0..200 {
-                sqlx::query("insert into raw (body) values ('x')").execute(&pool).await?;
+                sqlx::query(RAW_INSERT).execute(&pool).await?;
             }
             anyhow::Ok(())
         });

@@ -99,10 +99,14 @@ async fn page_if_needed(
             draw::notice(&HealingNotice::escalation(&incident, &escalation.why), |name| app.labels(name));
         tell_on_call(app, &format!("{}:{}", incident.id, escalation.key), &card, now).await?;
     }
+    let is_harmless = incident.severity < Severity::CRITICAL && incident.escalated.is_none();
+    let key = due.sent.as_ref().or(due.page.as_ref());
+    if is_harmless && key.is_none() {
+        return Ok(Some(IDLE));
+    }
     let Some(pager) = pager else { return Ok(Some(RECHECK_WITHOUT_PAGER)) };
     // The problem behind the page has ended, and only lesser alerts keep the incident open.
-    let is_harmless = incident.severity < Severity::CRITICAL && incident.escalated.is_none();
-    if let Some(key) = due.sent.as_ref().or(due.page.as_ref()).filter(|_| is_harmless) {
+    if let Some(key) = key.filter(|_| is_harmless) {
         if !app.ledger.incidents().is_paged_for_others(due, key).await? {
             open_pages.remove(key);
             if !succeeded(app, due, pager.resolve(key).await) {
