@@ -43,8 +43,9 @@ pub(super) fn quotas(facts: &ClusterFacts) -> Vec<InspectionFinding> {
 
 pub(super) fn addresses(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let mut pods: BTreeMap<&str, usize> = BTreeMap::new();
-    for pod in facts.pods.all().filter(|pod| pod.spec.host_network != Some(true) && pod.is_live()) {
-        *pods.entry(pod.node().unwrap_or_default()).or_default() += 1;
+    let with_address = facts.pods.all().filter(|pods| !pods.example.details.uses_host_network);
+    for node in with_address.flat_map(|pods| &pods.nodes) {
+        *pods.entry(node).or_default() += 1;
     }
     let services = facts.services.all().filter_map(|service| service.spec.as_ref()?.cluster_ips.as_ref());
     let services: Vec<IpAddr> = services.flatten().filter_map(|address| address.parse().ok()).collect();

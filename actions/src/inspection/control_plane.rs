@@ -3,8 +3,9 @@
 use super::facts::{ClusterFacts, ENDPOINTS, ETCD_SPACE, OLD_APIS};
 use super::finding::{Advice, Inspected, InspectionFinding, advice};
 use cluster::objects::text;
-use cluster::views::{Pod, View};
+use cluster::views::View;
 use jiff::SignedDuration;
+use model::KnownObject;
 use serde_json::Value;
 
 /// An etcd backup counts as recent for this time.
@@ -56,12 +57,15 @@ static SILENT: Advice = advice(
 
 /// Checks the etcd pods and their backups. Managed clusters show no etcd pods.
 pub(super) fn etcd(facts: &ClusterFacts) -> Vec<InspectionFinding> {
-    let is_etcd =
-        |pod: &&Pod| pod.namespace() == Some("kube-system") && pod.label("component") == Some("etcd");
-    let members: Vec<&Pod> = facts.pods.all().filter(is_etcd).collect();
-    let down = members.iter().filter(|pod| !pod.has_condition("Ready"));
+    let is_etcd = |pod: &&KnownObject| {
+        pod.namespace.as_deref() == Some("kube-system")
+            && pod.labels.get("component").is_some_and(|name| name == "etcd")
+    };
+    let members: Vec<&KnownObject> = facts.pods.all().map(|pods| &pods.example).filter(is_etcd).collect();
+    let down = members.iter().filter(|pod| pod.details.is_unready);
+    let down = down.map(|pod| Inspected::new("Pod", pod.namespace.as_deref(), &pod.name));
     let mut found: Vec<InspectionFinding> =
-        down.map(|pod| ETCD_DOWN.at(Inspected::of(*pod), "the pod is not ready")).collect();
+        down.map(|pod| ETCD_DOWN.at(pod, "the pod is not ready")).collect();
     for object in facts.others(ETCD_SPACE) {
         let share = object["sample"]["value"].as_f64().unwrap_or(0.0);
         if share >= FULL {
@@ -81,7 +85,7 @@ pub(super) fn etcd(facts: &ClusterFacts) -> Vec<InspectionFinding> {
         let detail = newest.map_or("no CronJob for backups has succeeded".into(), |at| {
             format!("the last backup is from {}", model::format_minute(at))
         });
-        let node = Inspected::new("Node", None, member.node().unwrap_or_default());
+        let node = Inspected::new("Node", None, member.details.node.as_deref().unwrap_or_default());
         found.push(NO_BACKUP.at(node, detail));
     }
     found

@@ -1,17 +1,18 @@
 //! Reads the objects and metrics that the inspection checks need.
 
 use super::period;
+use crate::nodes::alike_pods;
 use cluster::objects::node_access;
 use cluster::views::core::{Namespace, ResourceQuota, Service};
 use cluster::views::networking::ServiceCIDR;
 use cluster::views::rbac::{ClusterRole, ClusterRoleBinding};
-use cluster::views::{Budget, Hpa, Node, Pod, View, Workload, WorkloadKind, typed};
+use cluster::views::{Budget, Hpa, Node, View, Workload, WorkloadKind, typed};
 use cluster::{Cluster, ClusterError, ListMemory, RbacResource, Right, Verb, may, may_be_shortened};
 use connect::outside::CallError;
 use futures::future::join_all;
 use jiff::Timestamp;
 use ledger::{Drift, DriftFilter, Ledger};
-use model::ObjectVersion;
+use model::{AlikePods, ObjectVersion};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -66,7 +67,7 @@ pub(super) struct ClusterFacts {
     pub version: String,
     pub nodes: Vec<Node>,
     pub namespaces: Vec<Namespace>,
-    pub pods: ByNamespace<Pod>,
+    pub pods: ByNamespace<AlikePods>,
     pub services: ByNamespace<Service>,
     pub budgets: ByNamespace<Budget>,
     pub quotas: Vec<ResourceQuota>,
@@ -85,8 +86,30 @@ pub(super) struct InspectedWorkload {
     pub node_access: Option<Vec<String>>,
 }
 
+/// The facts of one kind.
+pub(super) enum FactsOfKind {
+    Objects(Vec<Value>),
+    Pods(Vec<AlikePods>),
+}
+
 impl ClusterFacts {
-    pub fn add(&mut self, kind: &'static str, objects: Vec<Value>) {
+    pub fn add(&mut self, kind: &'static str, facts: FactsOfKind) {
+        match facts {
+            FactsOfKind::Objects(objects) => self.add_objects(kind, objects),
+            FactsOfKind::Pods(mut all) => {
+                all.sort_by(|a, b| a.example.name.cmp(&b.example.name));
+                for pods in all {
+                    self.pods
+                        .0
+                        .entry(pods.example.namespace.clone().unwrap_or_default())
+                        .or_default()
+                        .push(pods);
+                }
+            }
+        }
+    }
+
+    fn add_objects(&mut self, kind: &'static str, objects: Vec<Value>) {
         for object in objects {
             match (kind, WorkloadKind::of("", kind)) {
                 (_, Some(kind)) => self.workloads.push(InspectedWorkload {
@@ -95,7 +118,6 @@ impl ClusterFacts {
                 }),
                 ("Node", _) => self.nodes.push((&object).into()),
                 ("Namespace", _) => self.namespaces.push(typed(&object)),
-                ("Pod", _) => self.pods.add((&object).into()),
                 ("Service", _) => self.services.add(typed(&object)),
                 ("PodDisruptionBudget", _) => self.budgets.add((&object).into()),
                 ("ResourceQuota", _) => self.quotas.push(typed(&object)),
@@ -125,7 +147,9 @@ impl<T: View> ByNamespace<T> {
     fn add(&mut self, object: T) {
         self.0.entry(object.namespace().unwrap_or_default().into()).or_default().push(object);
     }
+}
 
+impl<T> ByNamespace<T> {
     pub fn all(&self) -> impl Iterator<Item = &T> {
         self.0.values().flatten()
     }
@@ -136,8 +160,29 @@ impl<T: View> ByNamespace<T> {
     }
 }
 
-/// Reads all objects of a kind. Returns an empty list if the cluster does not have this kind.
+/// Reads all objects of a kind. Pods come from the inventory, if that is current.
 pub(super) async fn read(
+    cluster: &Cluster,
+    ledger: Option<&Ledger>,
+    kind: &'static str,
+    now: Timestamp,
+    memory: &ListMemory<'static>,
+) -> Result<FactsOfKind, String> {
+    let reading = async {
+        match kind {
+            "Pod" => {
+                alike_pods(cluster, ledger).await.map(FactsOfKind::Pods).map_err(|error| error.to_string())
+            }
+            _ => read_objects(cluster, ledger, kind, now, memory).await.map(FactsOfKind::Objects),
+        }
+    };
+    tokio::time::timeout(LIST_TIMEOUT, reading).await.unwrap_or_else(|_| {
+        Err(format!("reading all objects of kind {kind} takes longer than {} s", LIST_TIMEOUT.as_secs()))
+    })
+}
+
+/// Returns an empty list if the cluster does not have this kind.
+async fn read_objects(
     cluster: &Cluster,
     ledger: Option<&Ledger>,
     kind: &'static str,
@@ -166,22 +211,16 @@ pub(super) async fn read(
     }
     let version = KINDS.iter().find(|(known, ..)| *known == kind).map_or("v1", |(_, version, _)| version);
     let fields = (kind == "Secret").then_some("type=kubernetes.io/tls");
-    let listing =
-        cluster.list_selected(version, kind, None, fields, memory, |object| Some(part(kind, object)));
-    match tokio::time::timeout(LIST_TIMEOUT, listing).await {
-        Ok(Ok(objects)) => Ok(objects),
-        Ok(Err(ClusterError::NotFound { .. })) => Ok(Vec::new()),
+    match cluster.list_selected(version, kind, None, fields, memory, |object| Some(part(kind, object))).await
+    {
+        Err(ClusterError::NotFound { .. }) => Ok(Vec::new()),
         // Without permission to list Secrets, the certificate check skips them.
-        Ok(Err(ClusterError::Forbidden { .. })) if kind == "Secret" => Ok(Vec::new()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => {
-            Err(format!("reading all objects of kind {kind} takes longer than {} s", LIST_TIMEOUT.as_secs()))
-        }
+        Err(ClusterError::Forbidden { .. }) if kind == "Secret" => Ok(Vec::new()),
+        listed => listed.map_err(|error| error.to_string()),
     }
 }
 
-/// Keeps only the fields that checks need, because a cluster can have 100,000 pods.
-/// The result contains no data of Secrets.
+/// Keeps only the fields that checks need. The result contains no data of Secrets.
 fn part(kind: &'static str, object: Value) -> Value {
     let Value::Object(mut object) = object else { return Value::Null };
     match kind {
@@ -189,13 +228,6 @@ fn part(kind: &'static str, object: Value) -> Value {
             let status = period::of_secret(&Value::Object(object.clone()));
             object.retain(|name, _| name == "metadata");
             object.insert("status".into(), status);
-        }
-        "Pod" => {
-            retain_fields(object.get_mut("spec"), &["nodeName", "hostNetwork"]);
-            retain_fields(
-                object.get_mut("status"),
-                &["phase", "conditions", "containerStatuses", "initContainerStatuses"],
-            );
         }
         "Node" => retain_fields(object.get_mut("status"), &["conditions", "nodeInfo"]),
         _ => {}

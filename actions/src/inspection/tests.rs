@@ -10,11 +10,17 @@ fn found(check: &str, objects: &[(&'static str, Value)]) -> Vec<String> {
         version: "v1.36.1".into(),
         ..ClusterFacts::default()
     };
+    let mut pods = std::collections::HashMap::new();
     for (kind, object) in objects {
         let mut object = object.clone();
         object["kind"] = json!(kind);
-        facts.add(kind, vec![object]);
+        object["metadata"]["uid"] = json!(uuid::Uuid::nil());
+        match *kind {
+            "Pod" => crate::nodes::add_pod(&mut pods, &object),
+            _ => facts.add(kind, facts::FactsOfKind::Objects(vec![object])),
+        }
     }
+    facts.add("Pod", facts::FactsOfKind::Pods(pods.into_values().collect()));
     let findings = (super::check(check).unwrap().find)(&facts);
     findings.iter().map(|one| format!("{} {}: {}", one.advice.name, one.name, one.detail)).collect()
 }
@@ -104,6 +110,7 @@ fn images_need_a_version_and_a_registry_that_has_them() {
     let owner = json!([{"kind": "ReplicaSet", "name": "cart-6f7c9d5b8", "controller": true}]);
     let mut stuck = named("cart-6f7c9d5b8-2xk4p", json!({"status": {"containerStatuses": waiting}}));
     stuck["metadata"]["ownerReferences"] = owner;
+    stuck["metadata"]["labels"] = json!({"pod-template-hash": "6f7c9d5b8"});
     let objects = [
         deployment("a", 1, image("registry:5000/app")),
         deployment("b", 1, image("app:latest")),
@@ -119,6 +126,19 @@ fn images_need_a_version_and_a_registry_that_has_them() {
             "ImageCannotBePulled cart: not found"
         ]
     );
+}
+
+#[test]
+fn a_service_that_selects_one_pod_of_a_set_depends_on_that_pod() {
+    let label = |name: &str| json!({"statefulset.kubernetes.io/pod-name": name});
+    let objects = [("db-0", true), ("db-1", true), ("db-2", false)].map(|(name, is_ready)| {
+        let (kind, mut member) = pod(name, is_ready);
+        member["metadata"]["labels"] = label(name);
+        member["metadata"]["ownerReferences"] =
+            json!([{"kind": "StatefulSet", "name": "db", "controller": true}]);
+        [(kind, member), ("Service", named(name, json!({"spec": {"selector": label(name)}})))]
+    });
+    assert_eq!(found("services", &objects.concat()), ["ServiceWithoutPods db-2: none of its pods is ready"]);
 }
 
 #[test]
@@ -312,7 +332,7 @@ fn similar_objects_do_not_mislead_the_checks() {
     stuck["metadata"]["ownerReferences"] =
         json!([{"kind": "ReplicaSet", "name": "cart-6f7", "controller": true}]);
     stuck["metadata"]["labels"] = json!({"rollouts-pod-template-hash": "6f7"});
-    assert_eq!(workload::workload_of(&(&stuck).into()).kind, "Rollout");
+    assert_eq!(found("images", &[("Pod", stuck)]), ["ImageCannotBePulled cart: not found"]);
 
     let rule = json!({"verbs": ["*"], "resources": ["*"], "apiGroups": ["*"]});
     let role = ("ClusterRole", json!({"metadata": {"name": "boss"}, "rules": [rule]}));
@@ -333,7 +353,8 @@ fn similar_objects_do_not_mislead_the_checks() {
     let job = ("CronJob", named("etcd-defrag", job));
     assert_eq!(found("replicas", &[job.clone(), service("web")]), [""; 0]);
     let (_, mut member) = pod("etcd-1", true);
-    member["metadata"] = json!({"namespace": "kube-system", "labels": {"component": "etcd"}});
+    member["metadata"] =
+        json!({"name": "etcd-1", "namespace": "kube-system", "labels": {"component": "etcd"}});
     assert!(found("etcd", &[job, ("Pod", member)])[0].starts_with("NoRecentEtcdBackup"));
 
     let conditions =

@@ -4,8 +4,9 @@ use super::facts::ClusterFacts;
 use super::finding::{Advice, Inspected, InspectionFinding, advice};
 use cluster::objects::Selector;
 use cluster::views::core::{Container, PodSpec, Service};
-use cluster::views::{Bound, Budget, Pod, View, Workload, WorkloadKind};
-use model::action_name;
+use cluster::views::{Bound, Budget, View, Workload, WorkloadKind};
+use model::{KnownObject, action_name};
+use std::collections::BTreeMap;
 
 /// Namespaces that the Kubernetes distribution manages. People can change little there.
 const SYSTEM: [&str; 3] = ["kube-system", "kube-public", "kube-node-lease"];
@@ -96,8 +97,12 @@ fn workloads(facts: &ClusterFacts) -> impl Iterator<Item = &Workload> {
 
 /// Returns the workloads that receive requests from a Service.
 fn served(facts: &ClusterFacts) -> impl Iterator<Item = &Workload> {
-    workloads(facts).filter(|workload| {
-        let mut selectors = facts.services.beside(*workload).iter().filter_map(Selector::of_service);
+    let mut by_namespace: BTreeMap<_, Vec<Selector>> = BTreeMap::new();
+    for service in facts.services.all() {
+        by_namespace.entry(service.namespace()).or_default().extend(Selector::of_service(service));
+    }
+    workloads(facts).filter(move |workload| {
+        let mut selectors = by_namespace.get(&workload.namespace()).into_iter().flatten();
         workload.kind != WorkloadKind::CronJob && selectors.any(|one| one.selects(&workload.pod_metadata))
     })
 }
@@ -167,13 +172,8 @@ pub(super) fn images(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let mut found = containers(workloads(facts), &NO_VERSION, |_, container| {
         Some(container.image.clone().unwrap_or_default()).filter(|image| !has_version(image))
     });
-    for pod in facts.pods.all() {
-        let mut waiting = pod.containers().filter_map(|one| one.status.state.as_ref()?.waiting.as_ref());
-        let is_stuck =
-            |reason: &str| matches!(reason, "ImagePullBackOff" | "ErrImagePull" | "InvalidImageName");
-        if let Some(why) = waiting.find(|why| why.reason.as_deref().is_some_and(is_stuck)) {
-            found.push(CANNOT_PULL.at(workload_of(pod), why.message.as_deref().unwrap_or_default()));
-        }
+    for pod in facts.pods.all().map(|pods| &pods.example) {
+        found.extend(pod.details.pull_error.as_ref().map(|why| CANNOT_PULL.at(workload_of(pod), why)));
     }
     found
 }
@@ -183,28 +183,21 @@ fn has_version(image: &str) -> bool {
     image.contains('@') || tag.is_some_and(|(_, tag)| tag != "latest")
 }
 
-/// Returns the workload that owns a pod, according to the pod's owner reference.
 /// Findings name workloads, because pod names change with each rollout.
-pub(super) fn workload_of(pod: &Pod) -> Inspected {
-    let Some(owner) = pod.controller() else { return Inspected::of(pod) };
-    let (kind, name) = match (owner.kind.as_str(), owner.name.rsplit_once('-')) {
-        ("ReplicaSet", Some((name, _))) if pod.label("rollouts-pod-template-hash").is_some() => {
-            ("Rollout", name)
-        }
-        ("ReplicaSet", Some((name, _))) => ("Deployment", name),
-        (kind, _) => (kind, owner.name.as_str()),
-    };
-    Inspected::new(kind, pod.namespace(), name)
+fn workload_of(pod: &KnownObject) -> Inspected {
+    let (kind, name) =
+        pod.owner.as_deref().and_then(|owner| owner.split_once('/')).unwrap_or(("Pod", &pod.name));
+    Inspected::new(kind, pod.namespace.as_deref(), name)
 }
 
 pub(super) fn services(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let finding = |service: &Service| {
         let selector = Selector::of_service(service)?;
-        let mut pods =
-            facts.pods.beside(service).iter().filter(|pod| selector.selects(&pod.metadata)).peekable();
+        let pods = facts.pods.beside(service).iter().map(|pods| &pods.example);
+        let mut pods = pods.filter(|pod| selector.matches_map(&pod.labels)).peekable();
         let why =
             if pods.peek().is_none() { "no pod matches its selector" } else { "none of its pods is ready" };
-        (!pods.any(|pod| pod.has_condition("Ready"))).then(|| NO_POD.at(Inspected::of(service), why))
+        pods.all(|pod| pod.details.is_unready).then(|| NO_POD.at(Inspected::of(service), why))
     };
     facts.services.all().filter_map(finding).collect()
 }

@@ -81,7 +81,7 @@ pub(super) struct PodGroup {
 
 impl Layout {
     /// `objects` are the nodes and the PersistentVolumes.
-    pub fn new(objects: Vec<KnownObject>, pods: Vec<AlikePods>) -> Layout {
+    pub fn new(objects: Vec<KnownObject>, mut pods: Vec<AlikePods>) -> Layout {
         let (nodes, volumes): (Vec<_>, Vec<_>) = objects.into_iter().partition(|one| one.kind == "Node");
         let mut nodes: Vec<ClusterNode> = nodes.into_iter().map(ClusterNode::from).collect();
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
@@ -92,12 +92,18 @@ impl Layout {
                 pods.nodes.iter().filter_map(|name| places.get(name.as_str()).copied()).collect();
             nodes.sort_unstable();
             let pending = pods.nodes.iter().filter(|name| name.is_empty()).count() as u32;
-            (pods.example.details.shape.clone(), PodGroup { shape: pods.example.into(), nodes, pending })
+            PodGroup { shape: pods.example.into(), nodes, pending }
         };
         // A fixed order makes each answer repeatable.
-        let mut groups: Vec<(Option<String>, PodGroup)> = pods.into_iter().map(group).collect();
-        groups.sort_by(|a, b| a.0.cmp(&b.0));
-        let mut groups: Vec<PodGroup> = groups.into_iter().map(|(_, group)| group).collect();
+        pods.sort_by(|a, b| a.scheduled_shape().cmp(b.scheduled_shape()));
+        pods.dedup_by(|next, first| {
+            let is_alike = next.scheduled_shape() == first.scheduled_shape();
+            if is_alike {
+                first.nodes.append(&mut next.nodes);
+            }
+            is_alike
+        });
+        let mut groups: Vec<PodGroup> = pods.into_iter().map(group).collect();
         for PodGroup { shape, nodes: places, .. } in &groups {
             let size = shape.size();
             for place in places {

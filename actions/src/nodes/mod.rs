@@ -26,6 +26,9 @@ pub use outlook::{pools_that_run_out, removable};
 pub use pool::Pool;
 pub use provider::{Autoscaler, PROVIDERS, Provider, providers};
 pub(crate) use provider::{karpenter_limits, karpenter_max_nodes};
+#[cfg(test)]
+pub(crate) use read::add_pod;
+pub(crate) use read::alike_pods;
 pub use shortage::Shortage;
 
 pub(crate) const MAX_SPARE_NODES: u32 = 100;

@@ -5,7 +5,7 @@ use crate::watcher::inventory_entry;
 use cluster::{Cluster, ClusterError};
 use futures::future::try_join;
 use jiff::Timestamp;
-use ledger::{InventoryFilter, Ledger, LedgerError};
+use ledger::{Inventory, InventoryFilter, Ledger, LedgerError};
 use model::{AlikePods, KnownObject};
 use serde_json::Value;
 use std::collections::HashMap;
@@ -15,24 +15,42 @@ const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
 impl Layout {
     pub async fn read(cluster: &Cluster, ledger: Option<&Ledger>) -> Result<Layout, ClusterError> {
-        // With impersonation, the cluster decides what a person may read.
-        if let Some(ledger) = ledger.filter(|_| cluster.user().is_none()) {
-            match Box::pin(stored(cluster.name(), ledger)).await {
-                Ok(Some(layout)) => return Ok(layout),
-                Ok(None) => {}
-                Err(error) => tracing::warn!(%error, "cannot read nodes and pods from the inventory"),
-            }
+        if let Some(inventory) = current_inventory(cluster, ledger).await
+            && let Some(layout) = logged(Box::pin(stored(cluster.name(), inventory)).await)
+        {
+            return Ok(layout);
         }
         Box::pin(live(cluster)).await
     }
 }
 
-/// Returns `None` if the inventory is outdated or incomplete.
-async fn stored(cluster: &str, ledger: &Ledger) -> Result<Option<Layout>, LedgerError> {
-    let inventory = ledger.inventory();
-    if !inventory.is_current(cluster, &["pods", "nodes"], Timestamp::now()).await? {
-        return Ok(None);
+/// Returns the pods of a cluster that have not ended.
+pub(crate) async fn alike_pods(
+    cluster: &Cluster,
+    ledger: Option<&Ledger>,
+) -> Result<Vec<AlikePods>, ClusterError> {
+    if let Some(inventory) = current_inventory(cluster, ledger).await
+        && let Some(pods) = logged(inventory.alike_pods(cluster.name()).await)
+    {
+        return Ok(pods);
     }
+    Box::pin(live_pods(cluster)).await
+}
+
+async fn current_inventory<'a>(cluster: &Cluster, ledger: Option<&'a Ledger>) -> Option<Inventory<'a>> {
+    // With impersonation, the cluster decides what a person may read.
+    let inventory = ledger.filter(|_| cluster.user().is_none())?.inventory();
+    let is_current = inventory.is_current(cluster.name(), &["pods", "nodes"], Timestamp::now()).await;
+    logged(is_current.map(|is_current| is_current.then_some(inventory)))
+}
+
+/// Turns an error into `None`, because the API server has the same objects.
+fn logged<T>(read: Result<Option<T>, LedgerError>) -> Option<T> {
+    read.inspect_err(|error| tracing::warn!(%error, "cannot read nodes and pods from the inventory")).ok()?
+}
+
+/// Returns `None` if the inventory is incomplete.
+async fn stored(cluster: &str, inventory: Inventory<'_>) -> Result<Option<Layout>, LedgerError> {
     let filter = InventoryFilter {
         clusters: vec![cluster.into()],
         kinds: vec!["Node".into(), "PersistentVolume".into()],
@@ -45,12 +63,7 @@ async fn stored(cluster: &str, ledger: &Ledger) -> Result<Option<Layout>, Ledger
 }
 
 async fn live(cluster: &Cluster) -> Result<Layout, ClusterError> {
-    let groups = Mutex::new(HashMap::new());
-    let add = |pod: Value| add_pod(&mut groups.lock().unwrap_or_else(PoisonError::into_inner), &pod);
-    let pods = cluster.list_parts("v1", "Pod", None, None, Some(NOT_ENDED), add);
-    let (mut objects, _) = try_join(list(cluster, "Node"), pods).await?;
-    let pods: Vec<AlikePods> =
-        groups.into_inner().unwrap_or_else(PoisonError::into_inner).into_values().collect();
+    let (mut objects, pods) = try_join(list(cluster, "Node"), live_pods(cluster)).await?;
     if pods.iter().any(|pods| !pods.example.details.claims.is_empty()) {
         match list(cluster, "PersistentVolume").await {
             Err(ClusterError::Forbidden { .. }) => {}
@@ -60,13 +73,20 @@ async fn live(cluster: &Cluster) -> Result<Layout, ClusterError> {
     Ok(Layout::new(objects, pods))
 }
 
+async fn live_pods(cluster: &Cluster) -> Result<Vec<AlikePods>, ClusterError> {
+    let groups = Mutex::new(HashMap::new());
+    let add = |pod: Value| add_pod(&mut groups.lock().unwrap_or_else(PoisonError::into_inner), &pod);
+    cluster.list_parts("v1", "Pod", None, None, Some(NOT_ENDED), add).await?;
+    Ok(groups.into_inner().unwrap_or_else(PoisonError::into_inner).into_values().collect())
+}
+
 async fn list(cluster: &Cluster, kind: &str) -> Result<Vec<KnownObject>, ClusterError> {
     let read = |object: Value| inventory_entry("", kind, &object);
     Ok(cluster.list_parts("v1", kind, None, None, None, read).await?.into_iter().flatten().collect())
 }
 
 /// Adds a pod to the group of its shape.
-pub(super) fn add_pod(groups: &mut HashMap<Option<String>, AlikePods>, pod: &Value) {
+pub(crate) fn add_pod(groups: &mut HashMap<Option<String>, AlikePods>, pod: &Value) {
     let Some(example) = inventory_entry("", "Pod", pod) else { return };
     let (shape, node) = (example.details.shape.clone(), example.details.node.clone().unwrap_or_default());
     groups.entry(shape).or_insert(AlikePods { example, nodes: Vec::new() }).nodes.push(node);

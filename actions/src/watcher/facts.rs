@@ -8,10 +8,11 @@ use cluster::views::{pod_rules, volume_rules};
 use cluster::{gitops::Owner, owner};
 use jiff::Timestamp;
 use model::{KnownObject, ObjectDetails};
-use serde_json::{Value, json};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use text::mask::{redact, redact_image};
+use text::secret::hide;
 use uuid::Uuid;
 
 /// Annotations that name the people responsible for an object, without their prefix:
@@ -19,6 +20,8 @@ use uuid::Uuid;
 pub const CONTACTS: [&str; 6] = ["team", "owner", "owners", "contact", "maintainer", "on-call"];
 /// Maximum length of a stored annotation in characters.
 const MAX_ANNOTATION_CHARS: usize = 200;
+/// Maximum length of a stored error in characters.
+const MAX_ERROR_CHARS: usize = 500;
 /// The ConfigMap that Kubernetes adds to each namespace and each pod.
 const OF_EVERY_POD: &str = "kube-root-ca.crt";
 /// Labels that differ between the pods of one workload.
@@ -31,30 +34,70 @@ const OF_ONE_POD: [&str; 3] = [
 /// Returns the inventory's entry for an object.
 /// Returns `None` if the object has no name or uid, which no API server returns.
 pub(crate) fn inventory_entry(cluster: &str, kind: &str, object: &Value) -> Option<KnownObject> {
-    // Any kind has the metadata of a pod. The spec is that of a pod or of a template, or else empty.
+    match kind {
+        "Pod" => pod_entry(cluster, object),
+        _ => other_entry(cluster, kind, object),
+    }
+}
+
+fn pod_entry(cluster: &str, object: &Value) -> Option<KnownObject> {
+    let pod = &Pod::from(object);
+    let details = ObjectDetails {
+        node: pod.node().map(String::from),
+        rules: pod_rules(&pod.metadata, &pod.spec),
+        is_unready: !pod.has_condition("Ready"),
+        uses_host_network: pod.spec.host_network == Some(true),
+        pull_error: pull_error(pod),
+        ..managed_by(Owner::of(object))
+    };
+    let mut known = entry(cluster, "Pod", object, pod, details)?;
+    known.details.shape = Some(shape(&known));
+    Some(known)
+}
+
+fn other_entry(cluster: &str, kind: &str, object: &Value) -> Option<KnownObject> {
+    // Any kind has the metadata of a pod. The spec is that of a template, or else empty.
     let mut pod = Pod { metadata: typed(&object["metadata"]), ..Pod::default() };
-    let mut details = ObjectDetails::default();
     let workload = WorkloadKind::of("", kind).map(|kind| Workload::of(kind, object));
     let manager =
         workload.as_ref().map_or_else(|| Owner::of(object), |workload| workload.manifest_owner.clone());
-    if let Some(manager) = manager.filter(|manager| manager.is_certain) {
-        (details.managed_by, details.helm_release) = (Some(manager.to_string()), manager.helm_release());
-    }
+    let mut details = managed_by(manager);
     if let Some(workload) = workload {
         (details.ready, details.desired) = counts(&workload);
         if cluster::objects::WORKLOADS.contains(&kind) {
             details.containers = container_sizes(&workload);
         }
         pod.spec = workload.pod_spec;
-    } else if kind == "Pod" {
-        pod.spec = typed(&object["spec"]);
-        details.node = pod.node().map(String::from);
-        details.rules = pod_rules(&pod.metadata, &pod.spec);
     }
+    entry(cluster, kind, object, &pod, details)
+}
+
+fn managed_by(manager: Option<Owner>) -> ObjectDetails {
+    let manager = manager.filter(|manager| manager.is_certain);
+    ObjectDetails {
+        managed_by: manager.as_ref().map(Owner::to_string),
+        helm_release: manager.and_then(|manager| manager.helm_release()),
+        ..ObjectDetails::default()
+    }
+}
+
+fn pull_error(pod: &Pod) -> Option<String> {
+    let mut waiting = pod.containers().filter_map(|one| one.status.state.as_ref()?.waiting.as_ref());
+    let is_stuck = |reason: &str| matches!(reason, "ImagePullBackOff" | "ErrImagePull" | "InvalidImageName");
+    let why = waiting.find(|why| why.reason.as_deref().is_some_and(is_stuck))?;
+    Some(hide(why.message.as_deref().unwrap_or_default()).chars().take(MAX_ERROR_CHARS).collect())
+}
+
+/// Adds what all kinds have to `details`.
+fn entry(
+    cluster: &str,
+    kind: &str,
+    object: &Value,
+    pod: &Pod,
+    mut details: ObjectDetails,
+) -> Option<KnownObject> {
     add_pod_spec(&pod.spec, &mut details);
     add_state(kind, object, &mut details);
-    let owner = owner_of(kind, &pod);
-    details.shape = (kind == "Pod").then(|| shape(&pod, owner.as_deref(), &details));
     let annotations = pod.metadata.annotations.iter().flatten();
     let contacts =
         annotations.filter(|(key, _)| CONTACTS.contains(&key.rsplit('/').next().unwrap_or_default()));
@@ -67,7 +110,7 @@ pub(crate) fn inventory_entry(cluster: &str, kind: &str, object: &Value) -> Opti
         namespace: pod.metadata.namespace.clone(),
         name: pod.metadata.name.clone().filter(|name| name.len() <= LONGEST_NAME)?,
         uid: pod.uid()?.parse::<Uuid>().ok()?,
-        owner,
+        owner: owner_of(kind, pod),
         labels: pod.metadata.labels.clone().unwrap_or_default(),
         images: images.into_iter().map(redact_image).collect(),
         details,
@@ -78,12 +121,19 @@ pub(crate) fn inventory_entry(cluster: &str, kind: &str, object: &Value) -> Opti
 }
 
 /// See [`ObjectDetails::shape`].
-fn shape(pod: &Pod, owner: Option<&str>, details: &ObjectDetails) -> String {
-    let labels = pod.metadata.labels.iter().flatten();
-    let labels: Vec<_> = labels.filter(|(key, _)| !OF_ONE_POD.contains(&key.as_str())).collect();
-    let owner = owner.unwrap_or(pod.name());
-    let all = json!([pod.namespace(), owner, labels, details.requests, details.rules, details.claims]);
-    hex::encode(&Sha256::digest(all.to_string())[..8])
+fn shape(KnownObject { namespace, name, owner, labels, details, .. }: &KnownObject) -> String {
+    let (own, shared): (Vec<_>, Vec<_>) =
+        labels.iter().partition(|(key, _)| OF_ONE_POD.contains(&key.as_str()));
+    let ObjectDetails { requests, rules, claims, .. } = details;
+    let scheduled = digest((namespace, owner.as_ref().unwrap_or(name), shared, requests, rules, claims));
+    // A Service can select one pod by its own labels.
+    let inspected =
+        digest((own, details.is_unready, details.uses_host_network, details.pull_error.is_some()));
+    format!("{scheduled}/{inspected}")
+}
+
+fn digest(facts: impl serde::Serialize) -> String {
+    hex::encode(&Sha256::digest(serde_json::to_vec(&facts).unwrap_or_default())[..8])
 }
 
 /// Returns the topmost owner of an object, such as the Deployment or the CronJob of a pod.
@@ -190,6 +240,7 @@ fn amounts(quantities: &Amounts) -> BTreeMap<String, f64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     const UID: &str = "2f0b7d5e-8f0a-4f57-9d5c-7d0a9c1b2e3f";
 

@@ -79,7 +79,17 @@ pub struct ObjectDetails {
     /// Where a pod can run, or a volume can be attached.
     #[serde(skip_serializing_if = "PodRules::is_empty")]
     pub rules: PodRules,
-    /// A digest that is equal for pods that the scheduler cannot tell apart.
+    /// True for a pod without the condition `Ready`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unready: bool,
+    /// True for a pod that needs no address of its own.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub uses_host_network: bool,
+    /// Why the node of a pod cannot pull one of its images.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pull_error: Option<String>,
+    /// Two digests, joined by a slash. The first is equal for pods that the scheduler cannot tell
+    /// apart. Both are equal for pods that an inspection cannot tell apart either.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shape: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -98,6 +108,13 @@ pub struct AlikePods {
     pub example: KnownObject,
     /// The node of each pod. The name is empty for a pod that waits for a node.
     pub nodes: Vec<String>,
+}
+
+impl AlikePods {
+    /// Returns the part of the shape that matters to the scheduler.
+    pub fn scheduled_shape(&self) -> &str {
+        self.example.details.shape.as_deref().and_then(|shape| shape.split('/').next()).unwrap_or_default()
+    }
 }
 
 /// Objects that a watcher has seen since its last batch.
