@@ -8,6 +8,7 @@ use kube::runtime::watcher::Event;
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::Value;
 use std::borrow::Cow;
+use text::json::retain_fields;
 
 /// The usual limit of Kubernetes for names, in bytes. The inventory omits objects with longer ones.
 pub(super) const LONGEST_NAME: usize = 253;
@@ -19,6 +20,10 @@ pub(super) struct WatchedObject(DynamicObject);
 impl<'de> Deserialize<'de> for WatchedObject {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<WatchedObject, D::Error> {
         let mut data = Value::deserialize(from)?;
+        // Of the watched kinds, only pods have this field.
+        if data["spec"]["containers"].is_array() {
+            shrink_pod(&mut data);
+        }
         let fields = data.as_object_mut().ok_or_else(|| D::Error::custom("expected an object"))?;
         let mut metadata = fields.remove("metadata").unwrap_or_default();
         fields.retain(|name, _| name != "apiVersion" && name != "kind");
@@ -36,8 +41,26 @@ impl<'de> Deserialize<'de> for WatchedObject {
     }
 }
 
-fn entries<'a>(metadata: &'a mut Value, list: &str) -> impl Iterator<Item = &'a mut Value> {
-    metadata.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
+/// Removes what neither the inventory nor the search for problems reads. That is most of a pod,
+/// and a list holds hundreds of pods in memory.
+fn shrink_pod(pod: &mut Value) {
+    for entry in pod.get_mut("metadata").into_iter().flat_map(|metadata| entries(metadata, "managedFields")) {
+        retain_fields(Some(entry), &["manager", "operation", "subresource", "time"]);
+    }
+    for list in ["containers", "initContainers"] {
+        for container in entries(&mut pod["spec"], list) {
+            let read = ["name", "image", "resources", "restartPolicy", "ports", "env", "envFrom"];
+            retain_fields(Some(container), &read);
+            if let Some(Value::Array(variables)) = container.get_mut("env") {
+                variables.retain(|variable| variable["valueFrom"]["configMapKeyRef"].is_object());
+                variables.shrink_to_fit();
+            }
+        }
+    }
+}
+
+fn entries<'a>(parent: &'a mut Value, list: &str) -> impl Iterator<Item = &'a mut Value> {
+    parent.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
 }
 
 /// Shortens the texts in a reference to another object.
@@ -92,6 +115,22 @@ impl Resource for WatchedObject {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_pod_loses_only_what_the_inventory_does_not_read() {
+        let from_map =
+            json!({"name": "B", "valueFrom": {"configMapKeyRef": {"name": "settings", "key": "b"}}});
+        let container = json!({"name": "app", "image": "app:1", "restartPolicy": "Always", "args": ["-v"],
+            "resources": {"requests": {"cpu": "1"}}, "ports": [{"containerPort": 80, "hostPort": 80}],
+            "env": [{"name": "A", "value": "a"}, from_map], "envFrom": [{"configMapRef": {"name": "all"}}]});
+        let pod = json!({"metadata": {"name": "a", "uid": uuid::Uuid::nil()},
+            "spec": {"containers": [container], "initContainers": [container]}});
+        let shrunk = crate::watcher::to_json(WatchedObject::deserialize(&pod).unwrap().0);
+        assert_eq!(shrunk["spec"]["containers"][0]["env"], json!([from_map]));
+        let [shrunk, whole] =
+            [&shrunk, &pod].map(|pod| crate::watcher::inventory_entry("", "Pod", pod).unwrap());
+        assert_eq!(shrunk, whole);
+    }
 
     #[test]
     fn odd_times_and_overlong_names_do_no_harm() {
