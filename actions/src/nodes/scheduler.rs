@@ -193,7 +193,7 @@ impl<'a> Rules<'a> {
     }
 
     fn empty_slot(&self, node: usize, is_new: bool, role: Role) -> Slot {
-        Slot { node, is_new, role, free: self.offers[node].clone(), workloads: Vec::new() }
+        Slot { node, is_new, role, free: self.offers[node].clone() }
     }
 
     fn new_slot(&self, like: usize) -> Slot {
@@ -251,8 +251,6 @@ struct Slot {
     is_new: bool,
     role: Role,
     free: Vec<f64>,
-    /// The workload of each of its pods.
-    workloads: Vec<usize>,
 }
 
 impl Slot {
@@ -262,7 +260,6 @@ impl Slot {
 
     fn take(&mut self, kind: &PodKind<'_>) {
         kind.needs.iter().for_each(|(resource, amount)| self.free[*resource] -= amount);
-        self.workloads.push(kind.workload);
     }
 }
 
@@ -275,6 +272,8 @@ pub(super) struct Scheduler<'r> {
     open: Vec<usize>,
     /// The number of attempts to place a pod. It decides between equally good nodes.
     turn: usize,
+    /// For each workload, the slots that have its pods and their numbers, sorted by slot.
+    in_slots: Vec<Vec<(usize, u32)>>,
     /// The number of pods for each workload and zone.
     in_zones: Vec<u32>,
     /// For each counter, the number of pods in each domain that has any.
@@ -285,8 +284,9 @@ impl<'r> Scheduler<'r> {
     pub fn new(rules: &'r Rules<'r>, role_of: impl Fn(usize) -> Role) -> Scheduler<'r> {
         let counts = vec![HashMap::new(); rules.counters.len()];
         let in_zones = vec![0; rules.workload_count * rules.zone_count];
+        let in_slots = vec![Vec::new(); rules.workload_count];
         let mut scheduler =
-            Scheduler { rules, slots: Vec::new(), open: Vec::new(), turn: 0, in_zones, counts };
+            Scheduler { rules, slots: Vec::new(), open: Vec::new(), turn: 0, in_slots, in_zones, counts };
         for (node, residents) in rules.residents.iter().enumerate() {
             let role = role_of(node);
             let stays = |kind: &usize| match role {
@@ -355,6 +355,11 @@ impl<'r> Scheduler<'r> {
     fn bind(&mut self, kind: usize, place: usize) {
         let rules = self.rules;
         self.slots[place].take(&rules.kinds[kind]);
+        let slots = &mut self.in_slots[rules.kinds[kind].workload];
+        match slots.binary_search_by_key(&place, |(slot, _)| *slot) {
+            Ok(found) => slots[found].1 += 1,
+            Err(missing) => slots.insert(missing, (place, 1)),
+        }
         if let Some(zone) = rules.zones[self.slots[place].node] {
             self.in_zones[rules.kinds[kind].workload * rules.zone_count + zone] += 1;
         }
@@ -371,10 +376,13 @@ impl<'r> Scheduler<'r> {
             let need = pod.needs.iter().find(|(own, _)| *own == resource).map_or(0.0, |(_, need)| *need);
             (1.0 - (slot.free[resource] - need) / rules.offers[slot.node][resource].max(1.0)).min(1.0)
         };
+        let siblings = &self.in_slots[pod.workload];
         Candidate {
             place,
             shares: [share(CPU), share(MEMORY)],
-            on_node: slot.workloads.iter().filter(|own| **own == pod.workload).count() as u32,
+            on_node: siblings
+                .binary_search_by_key(&place, |(slot, _)| *slot)
+                .map_or(0, |found| siblings[found].1),
             zone: rules.zones[slot.node]
                 .map(|zone| (zone, self.in_zones[pod.workload * rules.zone_count + zone])),
         }
