@@ -1,7 +1,8 @@
 //! Reads Kubernetes events about an object and the objects it owns.
 
 use crate::views::{Listing, Pod, View, Workload, WorkloadKind};
-use crate::{Cluster, ClusterError, PartialList};
+use crate::{Cluster, ClusterError, PartialList, is_dns_subdomain};
+use futures::future::{join, try_join};
 use jiff::Timestamp;
 use model::{ClusterEvent, ObjectRef};
 use serde_json::Value;
@@ -48,13 +49,20 @@ async fn select(
         Some(target) => target.namespace.as_deref().or(Some("default")),
         None => namespace,
     };
-    let mut events = cluster.list("v1", "Event", namespace, None, fields, MAX_EVENTS_READ).await?;
+    // A selector can name only one object, so the events of a workload need the whole namespace.
+    let is_alone = |one: &&ObjectRef| {
+        WorkloadKind::of(&one.api_version, &one.kind).is_none() && is_dns_subdomain(&one.name)
+    };
+    let name = target.filter(is_alone).map(|one| format!("involvedObject.name={}", one.name));
+    let fields = Vec::from_iter(fields.into_iter().chain(name.as_deref())).join(",");
+    let fields = (!fields.is_empty()).then_some(fields.as_str());
     let mut unknown = Vec::new();
+    let listed = cluster.list("v1", "Event", namespace, None, fields, MAX_EVENTS_READ);
+    let (mut events, owned) = try_join(listed, Box::pin(owned(cluster, target, &mut unknown))).await?;
     if events.len() >= MAX_EVENTS_READ as usize {
         unknown.push(format!("Petrel has read only {MAX_EVENTS_READ} events, so newer ones can be missing"));
     }
     if let Some(target) = target {
-        let owned = owned(cluster, target, &mut unknown).await?;
         events.retain(|event| {
             let about = &event["involvedObject"];
             let is = |kind: &str, name: &str| about["kind"] == kind && about["name"] == name;
@@ -73,9 +81,10 @@ async fn select(
 /// Adds a line to `unknown` for each kind that Petrel may not list.
 async fn owned(
     cluster: &Cluster,
-    target: &ObjectRef,
+    target: Option<&ObjectRef>,
     unknown: &mut Vec<String>,
 ) -> Result<Vec<(&'static str, String)>, ClusterError> {
+    let Some(target) = target else { return Ok(Vec::new()) };
     let Some(kind) = WorkloadKind::of(&target.api_version, &target.kind) else { return Ok(Vec::new()) };
     let workload = Workload::of(kind, &cluster.get(target).await?);
     let all = Listing::of(workload.namespace()).at_most(MAX_EVENTS_READ);
@@ -95,12 +104,16 @@ async fn owned(
             cluster.views_where("v1", "Pod", Listing { labels: Some("job-name"), ..all }, is_of_job).await;
         pods = or_unknown("pods", listed, unknown)?;
     } else if let Some(labels) = workload.selector.as_ref().map(ToString::to_string) {
-        if kind.has_replica_sets() {
-            let listing = Listing { labels: Some(&labels), ..all };
-            let listed = cluster.views_where("apps/v1", "ReplicaSet", listing, is_owned).await;
-            children = or_unknown("ReplicaSets", listed, unknown)?;
-        }
-        pods = or_unknown("pods", Ok(workload.pods(cluster).await?), unknown)?;
+        let listing = Listing { labels: Some(&labels), ..all };
+        let sets = async {
+            match kind.has_replica_sets() {
+                true => cluster.views_where("apps/v1", "ReplicaSet", listing, is_owned).await,
+                false => Ok(PartialList::default()),
+            }
+        };
+        let (sets, listed) = join(sets, workload.pods(cluster)).await;
+        children = or_unknown("ReplicaSets", sets, unknown)?;
+        pods = or_unknown("pods", Ok(listed?), unknown)?;
     }
     let children = children.iter().map(|child| (child.kind.name(), child.name().into()));
     Ok(children.chain(pods.iter().map(|pod| ("Pod", pod.name().into()))).collect())
