@@ -3,7 +3,7 @@
 use super::login::token;
 use anyhow::{Context, Result, bail, ensure};
 use app::cards::visible;
-use connect::outside::client_for;
+use connect::outside::{client_for, is_loopback};
 use reqwest::StatusCode;
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -39,10 +39,12 @@ impl PetrelClient {
     /// stored.
     pub fn new(url: &str) -> Result<PetrelClient> {
         let token = token(url).context(NO_TOKEN)?;
-        let http = client_for(url)
-            .timeout(Duration::from_secs(60))
-            .build()
-            .context("cannot create an HTTP client")?;
+        let mut http = client_for(url).timeout(Duration::from_secs(60));
+        if url.starts_with("http://") && is_loopback(url) {
+            // Reading the certificates of the system takes longer than most commands.
+            http = http.tls_certs_only([]);
+        }
+        let http = http.build().context("cannot create an HTTP client")?;
         Ok(PetrelClient { http, base: format!("{}/api/v1", url.trim_end_matches('/')), token })
     }
 
@@ -103,7 +105,10 @@ impl PetrelClient {
             if begun.elapsed() > RETRY_TIMEOUT {
                 break;
             }
-            tokio::time::sleep(Duration::from_millis(pause)).await;
+            // Even an empty pause lasts until the next tick of the timer.
+            if pause > 0 {
+                tokio::time::sleep(Duration::from_millis(pause)).await;
+            }
             match self
                 .call(
                     self.http.post(format!("{}{path}", self.base)).header("Idempotency-Key", key).json(body),
