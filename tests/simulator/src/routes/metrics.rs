@@ -11,6 +11,10 @@ use crate::resource::Resource;
 use crate::store::Store;
 use http::Method;
 use serde_json::{Value, json};
+use std::collections::HashMap;
+
+/// The cores and the bytes of memory that a node without pods uses.
+const IDLE_NODE: (f64, f64) = (0.15, 600.0 * 1_048_576.0);
 
 pub(crate) fn answer(cluster: &Cluster, call: &Call, rest: &[&str]) -> Result<Answer, Failure> {
     if call.method != Method::GET {
@@ -37,8 +41,11 @@ pub(crate) fn answer(cluster: &Cluster, call: &Call, rest: &[&str]) -> Result<An
     let verb = if name.is_empty() { "list" } else { "get" };
     call.user.check(Access { verb, group: &resource.group, plural, subresource: "", namespace, name })?;
     let filter = Filter::read(call, &resource, namespace)?;
-    let measured =
-        |object: &Value| if plural == "pods" { pod(store, object) } else { Some(node(store, object)) };
+    let used = (plural == "nodes").then(|| usage_by_node(store));
+    let measured = |object: &Value| match &used {
+        Some(used) => Some(node(object, used.get(object::name(object)).copied().unwrap_or(IDLE_NODE))),
+        None => pod(store, object),
+    };
     if !name.is_empty() {
         let found = store.get(plural, namespace, name).and_then(|object| measured(&object));
         return found.map(|value| Answer::Json(200, value)).ok_or_else(|| {
@@ -80,18 +87,20 @@ fn pod(store: &Store, pod: &Value) -> Option<Value> {
     Some(with_meta("PodMetrics", pod, json!({"containers": containers})))
 }
 
-fn node(store: &Store, node: &Value) -> Value {
-    let mut sum = (0.15, 600.0 * 1_048_576.0);
-    let here = store.list("pods", "").filter(|pod| {
-        text(pod, &["spec", "nodeName"]) == object::name(node) && text(pod, &["status", "phase"]) == "Running"
-    });
-    for (pod, container) in
-        here.flat_map(|pod| list(pod, &["spec", "containers"]).iter().map(move |container| (pod, container)))
-    {
-        let used = usage(store, pod, container);
-        sum = (sum.0 + used.0, sum.1 + used.1);
+fn usage_by_node(store: &Store) -> HashMap<&str, (f64, f64)> {
+    let mut nodes = HashMap::new();
+    for pod in store.list("pods", "").filter(|pod| text(pod, &["status", "phase"]) == "Running") {
+        let sum = nodes.entry(text(pod, &["spec", "nodeName"])).or_insert(IDLE_NODE);
+        for container in list(pod, &["spec", "containers"]) {
+            let used = usage(store, pod, container);
+            *sum = (sum.0 + used.0, sum.1 + used.1);
+        }
     }
-    with_meta("NodeMetrics", node, json!({"usage": amounts(sum)}))
+    nodes
+}
+
+fn node(node: &Value, used: (f64, f64)) -> Value {
+    with_meta("NodeMetrics", node, json!({"usage": amounts(used)}))
 }
 
 fn amounts((cpu, memory): (f64, f64)) -> Value {
