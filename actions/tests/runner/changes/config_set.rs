@@ -176,7 +176,8 @@ async fn a_new_value_neither_succeeds_nor_is_undone_if_somebody_pauses_a_reader_
     cordon_all(&env, false).await;
     let note = env.ends(id, RequestState::Failed).await;
     assert!(["Deployment b", "spec.paused", "type `undo "].iter().all(|part| note.contains(part)), "{note}");
-    assert_eq!(env.get("ConfigMap", "settings").expect("it")["data"]["LOG_LEVEL"], "debug");
+    let map = env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "settings").expect("it");
+    assert_eq!(map["data"]["LOG_LEVEL"], "debug");
     assert!(env.view(id).await.steps.iter().all(|step| step.phase != model::Phase::Undo), "{note}");
 }
 

@@ -332,12 +332,13 @@ async fn the_undo_replaces_the_pod_that_blocks_a_stateful_set() {
     env.practice.settled().await;
     let image = || Some(env.get("Pod", "checkout-0")?["spec"]["containers"][0]["image"].clone());
     let crash = set("it.spec.template.spec.containers.app.image", value("crash"));
-    let id = in_effect_on(&env, "StatefulSet", vec![crash]).await;
+    let boost = Runbook { lasts: Some(value(3600)), ..runbook("boost", "StatefulSet", vec![crash]) };
+    load_runbooks(vec![boost.load()]);
+    let id = env.ask("boost StatefulSet/checkout").await;
     let notes = env.view(id).await.request.plan.blast.notes;
     assert!(notes.iter().any(|note| note.starts_with("an undo deletes the pods")), "{notes:?}");
-    eventually("the broken pod", async || image() == Some(json!("crash"))).await;
-    env.cancel(id).await;
-    env.ends(id, RequestState::Succeeded).await;
+    let note = env.ends(id, RequestState::RolledBack).await;
+    assert!(note.contains("pod checkout-0"), "{note}");
     assert_eq!(image(), Some(json!("shop/app:1")));
 }
 
