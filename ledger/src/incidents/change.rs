@@ -207,9 +207,9 @@ impl Incidents<'_> {
         let query = sqlx::query!(
             "/* incident.seen */ with changed as (
                  update incident set handling = $2::text::json, revision = $3, signature = $4
-                 where id = $1 and revision = $6 and ended_at is null returning id
+                 where id = $1 and revision = $6 and num_nulls(ended_at) = 1 returning id
              ), redrawn as (
-                 update card set version = version + 1 from changed where card.incident = changed.id and $5)
+                 update card set version = version + 1 where incident = $1 and $5 and exists (select from changed))
              select set_config('synchronous_commit', 'off', true) from changed",
             incident.id,
             incident.handling.0,

@@ -78,11 +78,15 @@ impl Incidents<'_> {
         // and chooses nested loops, which take minutes for thousands of them.
         let query = sqlx::query_scalar!(
             r#"/* incident.claim */ with looked_at as materialized (
-                 select id, cluster, due_at, request, request_state, severity from incident
-                 where ended_at is null and (due_at <= $1 or request = any ($2) or id = any ($3))
+                 (select id, cluster, due_at, request, request_state, severity from incident
+                  where ended_at is null and due_at <= $1 order by due_at)
                  union all
                  select id, cluster, due_at, request, request_state, severity from incident
-                 where $9 and ended_at is null and (request is not null and due_at > $4 or due_at > $4::timestamptz + interval '30 days')
+                 where num_nulls(ended_at) = 1 and (due_at <= $1) is not true and id = any (
+                     array(select id from incident where cardinality($2::uuid[]) > 0 and ended_at is null and request = any ($2))
+                     || $3::uuid[]
+                     || array(select id from incident where $9 and ended_at is null
+                              and (request is not null or due_at > $4::timestamptz + interval '30 days')))
              ), ready as materialized (
                  select id, cluster, due_at, request_state,
                      due_at - case when severity = 5 then interval '5 minutes' else '0' end as turn

@@ -124,8 +124,11 @@ impl Incidents<'_> {
     ) -> Result<Vec<(IncidentRow, Incident)>> {
         let query = sqlx::query_scalar!(
             r#"select i as "incident!: Signed<IncidentRow>" from incident i
-               where ended_at is null and (group_key = any ($1) or id = any (array(
-                   select incident from alert where fingerprint = any ($2) or settle_at <= $3)))
+               where num_nulls(ended_at) = 1 and id = any (
+                   array(select (select id from incident where ended_at is null and group_key between key and key
+                                 order by group_key limit 1)
+                         from unnest($1::text[]) key)
+                   || array(select incident from alert where fingerprint = any ($2) or settle_at <= $3))
                order by id for no key update"#,
             &batch.groups.iter().map(Group::key).collect::<Vec<_>>(),
             &batch.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),

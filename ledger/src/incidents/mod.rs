@@ -5,6 +5,10 @@
 //! - [`crate::Incidents::apply_event_batch`] updates alerts and incidents, in one replica at a time.
 //! - [`crate::Incidents::change_incident`] changes one incident while holding a lock for its cluster,
 //!   because limits and alert storms count everything in the cluster.
+//!
+//! After quiet times, the planner takes the indexes of open incidents for empty, and scans any of
+//! them in full if it sees `ended_at is null`. So frequent statements hide this condition as
+//! `num_nulls(ended_at) = 1`, or choose their index with `order by`.
 
 mod breaker;
 pub(crate) mod call;
