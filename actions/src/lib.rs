@@ -5,6 +5,7 @@ pub mod account;
 pub mod catalogue;
 pub mod git;
 pub mod inspection;
+pub mod listed;
 pub mod load;
 pub mod manual_undo;
 pub mod nodes;

@@ -4,6 +4,7 @@ use super::manifest;
 use crate::catalogue::effect::{CONCURRENT_CALLS, Diff, Effect, Impact, Severity, count_objects, label};
 use crate::catalogue::workload::bounds::replicas_stay;
 use crate::catalogue::{change::undo_patch, draft::unblock, overlap, prelude::*};
+use crate::listed::{ListedObjects, version_of_all};
 use crate::policy::{Access, Scope};
 use cluster::objects::{can_adopt, configured, listed, text, would_adopt};
 use cluster::views::ReplicaOwner;
@@ -120,9 +121,15 @@ async fn read_changes(context: PlanContext<'_>) -> Result<Vec<FileObject>> {
     if objects.iter().map(name).collect::<BTreeSet<_>>().len() < objects.len() {
         return Err(invalid("the file contains the same object twice; remove one copy"));
     }
+    let reference = |object: &Value| {
+        let (kind, namespace, name) = name(object);
+        ObjectRef::new(&text(object, "/apiVersion"), &kind, Some(&namespace), &name)
+    };
+    let references: Vec<ObjectRef> = objects.iter().map(reference).collect();
+    let existing = Box::pin(ListedObjects::read(context.cluster, references.iter().collect())).await;
     let mut effects = Vec::new();
     for batch in objects.chunks(CONCURRENT_CALLS) {
-        let dry_runs = batch.iter().map(|object| dry_run(context, object, &objects));
+        let dry_runs = batch.iter().map(|object| dry_run(context, object, &objects, &existing));
         effects.extend(try_join_all(dry_runs).await?);
     }
     Ok(effects)
@@ -186,6 +193,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             ..Flow::default()
         },
         verify,
+        resource_version: version_of_all(effects.iter().map(|effect| &effect.before)),
         ..context.blank_plan(summary(&effects))
     }))
 }
@@ -271,7 +279,12 @@ async fn adoption_warning(context: &PlanContext<'_>, effect: &Effect) -> Result<
 }
 
 /// Tries to apply one object with a dry run. `file` has all objects of the request.
-async fn dry_run(context: PlanContext<'_>, manifest: &Value, file: &[Value]) -> Result<FileObject> {
+async fn dry_run(
+    context: PlanContext<'_>,
+    manifest: &Value,
+    file: &[Value],
+    existing: &ListedObjects,
+) -> Result<FileObject> {
     let (version, kind, name) =
         (text(manifest, "/apiVersion"), text(manifest, "/kind"), text(manifest, "/metadata/name"));
     let served = context.cluster.kind_in(&version, &kind).await?;
@@ -290,7 +303,7 @@ async fn dry_run(context: PlanContext<'_>, manifest: &Value, file: &[Value]) -> 
     let written = body.clone();
     manifest::encode_string_data(&mut body);
     let mut object = ObjectRef { api_version: version, kind, namespace, name, uid: None };
-    let Some(before) = context.cluster.find(&object).await? else {
+    let Some(before) = existing.find(context.cluster, &object).await? else {
         match context.cluster.create(&object, &body, WriteMode::DryRun).await {
             Err(ClusterError::NotFound { .. }) => {
                 if let Some(name) = object

@@ -54,6 +54,49 @@ pub fn data(env: &Environment) -> Option<Value> {
     Some(env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "settings")?["data"].clone())
 }
 
+/// Returns 30 ConfigMaps with this value.
+fn many_settings(level: &str) -> Vec<Value> {
+    let numbered = |number| {
+        let mut object = settings(json!({"level": level}));
+        object["metadata"] = json!({"name": format!("c{number}"), "namespace": NAMESPACE});
+        object
+    };
+    (0..30).map(numbered).collect()
+}
+
+#[tokio::test]
+async fn a_large_file_is_planned_once_and_read_with_lists() {
+    let env = Environment::new("runner_apply_calls").await;
+    let _runner = env.runner("w1").await;
+    assert_eq!(applied(&env, &many_settings("info")).await.1, RequestState::Succeeded);
+    let before = env.practice.faults().calls();
+    assert_eq!(applied(&env, &many_settings("debug")).await.1, RequestState::Succeeded);
+    let calls = env.practice.faults().calls() - before;
+    assert!(calls <= 3 * 30 + 15, "{calls} calls");
+}
+
+#[tokio::test]
+async fn a_large_file_keeps_a_value_that_somebody_changes_after_its_objects_were_listed() {
+    let env = Environment::new("runner_apply_listed").await;
+    for object in many_settings("info") {
+        env.practice.apply(object);
+    }
+    let SubmitOutcome::Request { request, .. } = apply(&env, &many_settings("debug")).await else {
+        panic!("no request")
+    };
+    let faults = env.practice.faults();
+    faults.fail_only("/c5");
+    faults.fail_share(1.0, 429);
+    let _runner = env.runner("w1").await;
+    ledger::testing::eventually("the run at the sixth object", async || faults.failures() > 0).await;
+    env.practice.apply(many_settings("by hand").remove(20));
+    faults.clear();
+    let (state, note) = env.end(request.id).await;
+    assert!(state != RequestState::Succeeded && note.contains("ConfigMap c20"), "{note}");
+    let kept = env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "c20").unwrap();
+    assert_eq!(kept["data"]["level"], "by hand");
+}
+
 #[tokio::test]
 async fn the_error_of_a_dry_run_quotes_no_secret_of_the_change() {
     let env = Environment::new("runner_apply_quoted").await;

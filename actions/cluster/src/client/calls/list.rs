@@ -102,6 +102,19 @@ impl Cluster {
         Ok(self.pages(OBJECTS, &path, kind, selectors, limit, keep).await?.1)
     }
 
+    /// Like [`Cluster::list`]. Each object counts as a read for [`crate::remembering_reads`].
+    pub async fn list_remembered(
+        &self,
+        api_version: &str,
+        kind: &str,
+        namespace: Option<&str>,
+        limit: u32,
+    ) -> Result<Vec<Value>> {
+        let all = self.list(api_version, kind, namespace, None, None, limit).await?;
+        all.iter().for_each(|seen| self.remember_read(&ObjectRef::of(seen), seen));
+        Ok(all)
+    }
+
     /// Lists all objects of a kind, and keeps what `select` returns. The result counts towards
     /// the budget of all lists until the caller drops `memory`. Treats huge objects like
     /// [`Cluster::list`].

@@ -8,13 +8,16 @@ use crate::runner::retry::{Retry, Setback, is_transient};
 use crate::runner::steps::act;
 use crate::{gate, identity};
 use actions::catalogue::{self, PlanContext, PlanError};
+use actions::listed::{ListedObjects, version_of_all};
 use actions::policy::{Facts, RequestFacts, refused_by};
 use cluster::objects::{STEP_ANNOTATION, annotation, request_of_key, resource_version};
 use cluster::{ClusterError, gitops, readiness};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Activity, Replan, ReplanOutcome};
 use model::outcome::{Advice, Reason, Veto, plain};
-use model::{BlastRadius, Decision, Keys, MaskedPlan, Outcome, Phase, Plan, Request, Step, StepState};
+use model::{
+    BlastRadius, Decision, Keys, MaskedPlan, ObjectRef, Outcome, Phase, Plan, Request, Step, StepState,
+};
 use serde_json::Value;
 use text::secret::hide;
 
@@ -235,6 +238,12 @@ async fn check_plan(attempt: &mut Attempt<'_>, step: &Step) -> Result<Recheck, P
     if is_unchanged && is_fresh && !must_yield {
         return Ok(Recheck::Holds(seen));
     }
+    if attempt.applies_file() {
+        let listed = Box::pin(list_file(attempt)).await;
+        if is_fresh && Box::pin(is_file_as_planned(attempt, &listed)).await? {
+            return Ok(Recheck::Holds(seen));
+        }
+    }
     // Do not render a chart again, because it can contain random values.
     // Compare the approved manifests with the cluster, unless somebody has changed the release.
     let mut approved = plan.flow.basis.as_ref();
@@ -291,6 +300,38 @@ async fn check_plan(attempt: &mut Attempt<'_>, step: &Step) -> Result<Recheck, P
     cluster::add_warnings(&mut new_plan, warnings);
     gitops::warn(context.cluster, &mut new_plan).await;
     Ok(Recheck::Differs(Box::new(new_plan)))
+}
+
+/// Returns the objects of a file that the plan creates or changes, in the order of their steps.
+fn objects_of_file(plan: &Plan) -> Vec<&ObjectRef> {
+    let writes = plan.steps.iter().filter(|step| matches!(step, Step::Create { .. } | Step::Patch { .. }));
+    writes.filter_map(Step::object).collect()
+}
+
+/// Lists the objects of a file, and remembers them for the run's next calls.
+pub(crate) async fn list_file(attempt: &Attempt<'_>) -> ListedObjects {
+    let objects = objects_of_file(attempt.plan());
+    let listed = ListedObjects::read(&attempt.cluster, objects.clone()).await;
+    for object in objects {
+        if let Some(seen) = listed.get(object) {
+            attempt.with_known(object, |known| known.seen = Some(seen.clone()));
+        }
+    }
+    listed
+}
+
+/// Returns true if no object that a file creates or changes has changed since the plan was made.
+async fn is_file_as_planned(attempt: &Attempt<'_>, listed: &ListedObjects) -> Result<bool, ClusterError> {
+    let mut all = Vec::new();
+    for object in objects_of_file(attempt.plan()) {
+        match listed.find(&attempt.cluster, object).await {
+            Ok(seen) => all.push(seen.unwrap_or_default()),
+            Err(error) if is_transient(&error) => return Err(error),
+            // A new plan finds out what the error means.
+            Err(_) => return Ok(false),
+        }
+    }
+    Ok(version_of_all(all.iter()) == attempt.plan().resource_version)
 }
 
 /// Returns true if the object shows a change of which the database has no record, by this

@@ -2,6 +2,7 @@
 //! complete after `kubectl rollout undo`, and when they are paused. The run's footprints decide.
 
 use crate::runner::attempt::Attempt;
+use crate::runner::checks::recheck::list_file;
 use crate::runner::release::fixes::{foreign_fields, read_manifests, release_footprint};
 use crate::runner::release::history::is_uninstall;
 use crate::runner::retry::is_transient;
@@ -95,10 +96,11 @@ async fn in_release(attempt: &Attempt<'_>, release: &ObjectRef) -> Result<Option
 }
 
 async fn in_file(attempt: &Attempt<'_>) -> Result<Option<Interference>> {
-    let keys = attempt.runner.ledger.keys();
+    let (keys, listed) = (attempt.runner.ledger.keys(), Box::pin(list_file(attempt)).await);
     for step in &attempt.plan().steps {
         let (Step::Create { object, body } | Step::Patch { object, body, .. }) = step else { continue };
-        let Some(seen) = attempt.cluster.find(object).await?.filter(|seen| !is_terminating(seen)) else {
+        let Some(seen) = listed.find(&attempt.cluster, object).await?.filter(|seen| !is_terminating(seen))
+        else {
             if may_disappear(object) {
                 continue;
             }

@@ -11,6 +11,7 @@ use crate::runner::queue::lease::Result;
 use crate::runner::records::recorded_result;
 use crate::runner::release::command::wait_for_helm;
 use crate::runner::retry::{Retry, Setback};
+use actions::listed::MIN_LISTED;
 use cluster::readiness;
 use jiff::Timestamp;
 use model::{Phase, Step, StepState};
@@ -61,7 +62,7 @@ async fn execute_step(attempt: &mut Attempt<'_>, index: u32, step: &Step) -> Res
             if let Some(by) = attempt.lease.cancelled() {
                 return Ok(StepResult::Cancelled(by));
             }
-            let seen = match attempt.read(step).await? {
+            let seen = match read_before(attempt, step).await? {
                 ObjectState::Object(seen) => Some(seen),
                 ObjectState::Missing => None,
                 ObjectState::Unreadable(why) => return give_up(attempt, index, why).await,
@@ -114,6 +115,25 @@ async fn execute_step(attempt: &mut Attempt<'_>, index: u32, step: &Step) -> Res
             };
         }
     }
+}
+
+/// Reads the object of a step. A large file saves this call where the write itself fails after any
+/// change by others (G7): for a new object, and for a listed one without a spec. The step would
+/// take a conflict that leaves a spec as it was for a change of the status, and send again.
+async fn read_before(attempt: &Attempt<'_>, step: &Step) -> Result<ObjectState> {
+    if attempt.applies_file() && attempt.plan().steps.len() >= MIN_LISTED {
+        let listed = step.object().and_then(|object| attempt.with_known(object, |known| known.seen.take()));
+        match (step, listed) {
+            (Step::Create { .. }, _) => return Ok(ObjectState::Missing),
+            (Step::Patch { .. }, Some(seen))
+                if seen["spec"].is_null() && readiness::generation(&seen).is_none() =>
+            {
+                return Ok(ObjectState::Object(seen));
+            }
+            _ => {}
+        }
+    }
+    attempt.read(step).await
 }
 
 /// Retries a failed step.
