@@ -14,12 +14,16 @@ const WORDS: &str = "array_to_tsvector(array_remove(regexp_split_to_array(lower(
     left(coalesce(r.why, ''), 2000) || ' ' || left(coalesce(r.note, ''), 2000)), '[^a-z0-9]+'), ''))";
 /// If more requests have a word, reading the newest requests finds it sooner than the index.
 const MAX_INDEXED_HITS: usize = 5_000;
+/// A word counts as common if one of this many newest requests has it.
+const SAMPLE: usize = 50;
+/// Joins the terms of a `tsquery`.
+const AND: &str = " & ";
 
 /// Returns a `tsquery` for the beginnings of all words, or `None` if the text has no words.
 fn beginnings(text: &str) -> Option<String> {
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let terms: Vec<String> = words.map(|word| format!("{:.100}:*", word.to_ascii_lowercase())).collect();
-    (!terms.is_empty()).then(|| terms.join(" & "))
+    (!terms.is_empty()).then(|| terms.join(AND))
 }
 
 /// Adds the condition that the request `r` has each word of `text` at the beginning of a word.
@@ -82,6 +86,29 @@ impl Requests<'_> {
     /// Returns all requests that can have the words of a text, or `None` if there are many.
     pub(crate) async fn with_words(self, text: &str) -> Result<Option<Vec<Uuid>>> {
         let Some(terms) = beginnings(text) else { return Ok(None) };
+        // The index reads all hits of each word, even if another word has none.
+        if terms.contains(AND)
+            && let Some(rare) = self.rare_terms(&terms).await?.filter(|rare| *rare != terms)
+            && let Some(ids) = self.with_terms(rare).await?
+        {
+            return Ok(Some(ids));
+        }
+        self.with_terms(terms).await
+    }
+
+    /// Returns a `tsquery` without its common words, or `None` if all are common.
+    async fn rare_terms(self, terms: &str) -> Result<Option<String>> {
+        let query = sqlx::query_scalar(AssertSqlSafe(format!(
+            "with newest as materialized (
+                 select {WORDS} as words from (select * from request order by created_at desc limit {SAMPLE}) r)
+             select string_agg(term, $2 order by place)
+             from unnest(string_to_array($1, $2)) with ordinality as typed (term, place)
+             where not exists (select from newest where words @@ term::tsquery)"
+        )));
+        query.bind(terms).bind(AND).fetch_one(&self.pool).await.map_err(sql("search requests"))
+    }
+
+    async fn with_terms(self, terms: String) -> Result<Option<Vec<Uuid>>> {
         // With the limit inside, Postgres would read the table and hope for early hits.
         let query = sqlx::query_scalar(AssertSqlSafe(format!(
             "with found as materialized (select id from request r where {WORDS} @@ $1::text::tsquery)
