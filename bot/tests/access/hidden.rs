@@ -262,7 +262,8 @@ async fn the_policy_page_explains_for_others_only_what_its_reader_may_read() {
     let rule = r#"{ name = "no billing", action = "query", decide = "refuse",
         when = '"leads" in actor.groups && target.namespace == "billing"' },"#;
     let policy = POLICY.replace("rule = [", &format!("rule = [\n{rule}"));
-    let env = Environment::under(&policy, "access_explain", CONFIG).await;
+    let config = CONFIG.replace("person = [", r#"person = [{ person = "lea", token_env = "lea" },"#);
+    let env = Environment::under(&policy, "access_explain", &config).await;
     let restart = "restart deploy/checkout -n shop -c prod-eu";
     for (reader, other, command, expected) in [
         ("lea", "console:ann", restart, "decision: needs 1 approval from sre within"),

@@ -93,6 +93,11 @@ impl Browser {
         self.post_to_session("permissions", permission).await;
     }
 
+    pub async fn set_time_zone(&self, name: &str) {
+        let command = json!({"cmd": "Emulation.setTimezoneOverride", "params": {"timezoneId": name}});
+        self.post_to_session("goog/cdp/execute", command).await;
+    }
+
     pub async fn hide_tab(&self) {
         self.client.minimize_window().await.expect("a hidden tab");
     }
@@ -153,6 +158,34 @@ impl Browser {
 
     pub async fn text_of(&self, css: &str) -> String {
         self.find(css).await.text().await.expect("a text")
+    }
+
+    /// Waits until an element contains a text, also in a folded part.
+    pub async fn wait_for_text(&self, css: &str, text: &str) {
+        self.wait_for_text_after(css, text, async || {}).await;
+    }
+
+    /// Opens a page again and again, until it contains a text.
+    pub async fn open_until(&self, url: &str, text: &str) {
+        self.wait_for_text_after("main", text, async || self.open(url).await).await;
+    }
+
+    async fn wait_for_text_after(&self, css: &str, text: &str, step: impl AsyncFn()) {
+        let read = async || self.try_find(css).await?.prop("textContent").await.ok()?;
+        let found = wait::within(wait::PATIENCE, || async {
+            step().await;
+            read().await.filter(|all| all.contains(text))
+        });
+        assert!(found.await.is_some(), "{css} lacks '{text}': {:?}", read().await);
+    }
+
+    /// Clicks the link or button with this text in the main part of the page.
+    pub async fn click_on(&self, text: &str) {
+        let path = format!("(//main//*[self::a or self::button][normalize-space()='{text}'])[last()]");
+        wait::until(&format!("a click on {text}"), || async {
+            self.client.find(Locator::XPath(&path)).await.ok()?.click().await.ok()
+        })
+        .await;
     }
 
     pub async fn value_of(&self, css: &str) -> String {

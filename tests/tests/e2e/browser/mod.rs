@@ -1,12 +1,14 @@
 //! Tests the console in headless Chromium, through WebDriver.
 
 mod approvals;
+mod changes;
 mod charts;
 mod driver;
 mod keyboard;
 mod pages;
 mod room;
 mod undo;
+mod workloads;
 
 use driver::{Browser, Screen};
 use tests::environment::Environment;
