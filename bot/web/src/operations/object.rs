@@ -177,8 +177,6 @@ fn line(catalogue: &Catalogue, object: &Value, cluster: &str) -> Result<String, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster::objects::{annotation, namespace};
-    use cluster::views::{ObjectMeta, OfKind, Unreadable, View, typed};
     use model::examples::test_keys;
 
     fn object() -> Value {
