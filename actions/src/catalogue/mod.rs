@@ -26,6 +26,7 @@ mod pool;
 mod prelude;
 mod previous_release;
 mod registry;
+pub mod relative;
 mod room;
 mod rotate_logs;
 mod run_job;

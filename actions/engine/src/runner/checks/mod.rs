@@ -5,5 +5,4 @@ pub(super) mod overtaken;
 pub(super) mod permit;
 pub(super) mod recheck;
 pub(super) mod requirement;
-pub(super) mod rollback;
 pub(super) mod waiting;

@@ -1,13 +1,13 @@
 //! Checks right before the first change that a request may still run (G2, G3).
 //! The approval has not expired, no freeze is active, and the plan is still the approved one.
 
-use super::{approvers, overtaken, permit, rollback, waiting};
+use super::{approvers, overtaken, permit, waiting};
 use crate::runner::attempt::Attempt;
 use crate::runner::queue::lease::{Exit, Result};
 use crate::runner::retry::{Retry, Setback, is_transient};
 use crate::runner::steps::act;
 use crate::{gate, identity};
-use actions::catalogue::{self, PlanContext, PlanError};
+use actions::catalogue::{self, PlanContext, PlanError, relative};
 use actions::listed::{ListedObjects, version_of_all};
 use actions::policy::{Facts, RequestFacts, refused_by};
 use cluster::objects::{STEP_ANNOTATION, annotation, request_of_key, resource_version};
@@ -38,7 +38,7 @@ enum Recheck {
     Holds(Option<Value>),
     /// The plan would be different now.
     Differs(Box<Plan>),
-    /// The target of a rollback has changed, so the request is cancelled. Contains the reason.
+    /// The target of a relative request has changed, so it is cancelled. Contains the reason.
     Outdated(String),
     /// This object shows a change by Petrel, but the database has no record of it.
     Forgotten(String),
@@ -280,7 +280,7 @@ async fn check_plan(attempt: &mut Attempt<'_>, step: &Step) -> Result<Recheck, P
     let (new_plan, warnings) = cluster::with_warnings(catalogue::plan_with_warnings(action, context)).await;
     if action.is_relative(&plan.parameters)
         && !is_unchanged
-        && let Some(why) = rollback::why_outdated(context, plan, &new_plan, seen.as_ref()).await?
+        && let Some(why) = relative::why_outdated(context, plan, &new_plan, seen.as_ref()).await?
     {
         return Ok(Recheck::Outdated(why));
     }

@@ -3,10 +3,8 @@
 //! before its first change.
 
 use super::worker::Runner;
-use crate::runner::checks::rollback::are_same_rollback;
 use crate::{gate, identity};
-use actions::catalogue;
-use actions::catalogue::{PlanContext, PlanError};
+use actions::catalogue::{self, PlanContext, PlanError, relative};
 use jiff::Timestamp;
 use ledger::{LedgerError, RequestFilter};
 use model::outcome::{Advice, Outcome, Reason};
@@ -103,7 +101,7 @@ async fn why_obsolete(runner: &Runner, waiting: &Request, done: &Request) -> Opt
         // One step back would now lead to the release that the rollback was meant to remove.
         Ok(anew) if is_relative(plan) => {
             let anew = catalogue::masked_plan(&anew, runner.ledger.keys()).plan;
-            (!are_same_rollback(plan, &anew)).then(|| {
+            (!relative::have_same_goal(plan, &anew)).then(|| {
                 Outcome::nothing_done(Reason::ReleaseChanged(done.id), Advice::ChooseRevision).to_string()
             })
         }

@@ -10,7 +10,7 @@ use crate::runner::checks::{permit, requirement};
 use crate::runner::queue::lease::Result;
 use crate::runner::retry::{Retry, Setback};
 use cluster::footprint::{Comparison, changed_by, fit_undo, patched, with_missing_maps};
-use cluster::objects::{WORKLOADS, spec::has_same_spec};
+use cluster::objects::{WORKLOADS, spec::has_same_spec, template};
 use cluster::views::{Pod, Replicas};
 use cluster::{Cluster, ClusterError, DataConsent, KnownObject, WriteMode};
 use connect::host::ExecLimits;
@@ -332,7 +332,7 @@ async fn send_change(
     .await;
     let keeps_template = match (&sent, before, step) {
         (Ok(Some(stored)), Some(before), Step::Patch { .. }) => {
-            patched(&to_send, before)["spec"]["template"] == stored["spec"]["template"]
+            template(&patched(&to_send, before)) == template(stored)
         }
         _ => false,
     };

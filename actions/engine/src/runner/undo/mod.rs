@@ -1,7 +1,6 @@
 //! Takes back the changes of a run, and cleans up after it.
 
 pub(super) mod data;
-pub(super) mod drill;
 pub(super) mod phase;
 pub(super) mod remaining;
 pub(super) mod rollout;

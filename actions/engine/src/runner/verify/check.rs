@@ -7,13 +7,13 @@ use crate::runner::foreign::interference::{halted, in_manifests};
 use crate::runner::queue::lease::Result;
 use crate::runner::steps::effect::RolloutControls;
 use crate::runner::steps::live;
-use crate::runner::undo::drill::with_broken_container_only;
+use cluster::objects::with_patched_container_only;
 use cluster::readiness::{
     ChangeContext, ContainerCheck, Facts, ReadFailure, Readiness, RolloutWork, Sightings, Unready, evaluate,
     subject_of,
 };
 use jiff::Timestamp;
-use model::{Condition, ObjectRef};
+use model::{Condition, ObjectRef, Step};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -165,7 +165,11 @@ async fn readiness(
             Readiness::Current
         }
         (Condition::Changed { .. }, found) => {
-            let narrowed = seen.and_then(|seen| with_broken_container_only(attempt.plan(), seen));
+            // Another container can have the same value as the patched one, such as an 8Mi limit.
+            let narrowed = match (attempt.plan().steps.first(), seen) {
+                (Some(Step::Patch { body, .. }), Some(seen)) => with_patched_container_only(seen, body),
+                _ => None,
+            };
             narrowed.map_or(found, |narrowed| evaluate(condition, Some(&narrowed), None))
         }
         (Condition::ScalingActive { .. }, found) => {

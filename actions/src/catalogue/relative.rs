@@ -1,7 +1,8 @@
-//! Checks whether a rollback without `--to` may get a new plan after its target has changed.
+//! Checks whether a relative request, such as a rollback without `--to`, may get a new plan after
+//! its target has changed.
 //! If another rollback has run first, going back once more would restore the broken release.
 
-use actions::catalogue::{PlanContext, PlanError, has_temporary_change};
+use super::{PlanContext, PlanError, has_temporary_change};
 use cluster::footprint::changed_by;
 use cluster::objects::{RESTARTED_AT, template, without_restart};
 use model::{Plan, Step, Target};
@@ -12,14 +13,14 @@ use serde_json::Value;
 ///
 /// Never says that the rollback is no longer needed. The broken release may still run, for example
 /// in the pods of a paused Deployment.
-pub(crate) async fn why_outdated(
+pub async fn why_outdated(
     context: PlanContext<'_>,
     approved: &Plan,
     new_plan: &Result<Plan, PlanError>,
     seen: Option<&Value>,
 ) -> Result<Option<String>, PlanError> {
     let has_changed = match new_plan {
-        Ok(new_plan) => !are_same_rollback(approved, new_plan),
+        Ok(new_plan) => !have_same_goal(approved, new_plan),
         // Planning fails if the workload is paused or has no earlier release. The request then
         // fails too, unless the template is already restored.
         Err(PlanError::Invalid(_)) => is_restored(approved, seen),
@@ -37,7 +38,7 @@ pub(crate) async fn why_outdated(
 }
 
 /// Returns true if two rollbacks have the same steps and undo steps, ignoring restarts.
-pub(crate) fn are_same_rollback<S: AsRef<Step>>(one: &Plan<S>, other: &Plan<S>) -> bool {
+pub fn have_same_goal<S: AsRef<Step>>(one: &Plan<S>, other: &Plan<S>) -> bool {
     let comparable = |step: &Step| {
         let mut step = step.clone();
         if let Step::Patch { body, .. } = &mut step {
