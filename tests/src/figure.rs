@@ -1,6 +1,7 @@
 //! Prints benchmark results with their targets, and the load of the machine.
 
 use anyhow::{Context, Result};
+use std::time::Duration;
 
 pub fn head() {
     println!("{:<70} {:>14} {:>14}", "figure", "measured", "target");
@@ -24,6 +25,15 @@ fn megabytes(pid: u32, field: &'static str) -> Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let size = status.lines().find_map(|line| line.strip_prefix(field)).context(field)?;
     Ok(size.trim().trim_end_matches(" kB").trim().parse::<f64>()? / 1024.0)
+}
+
+/// Returns the CPU time that the present threads of a process have used.
+pub fn cpu_time(pid: u32) -> Result<Duration> {
+    let of_thread = |thread: std::fs::DirEntry| {
+        let times = std::fs::read_to_string(thread.path().join("schedstat")).ok()?;
+        times.split(' ').next()?.parse().ok().map(Duration::from_nanos)
+    };
+    Ok(std::fs::read_dir(format!("/proc/{pid}/task"))?.flatten().filter_map(of_thread).sum())
 }
 
 /// Returns a percentile, with `p` from 0 to 1. `sorted` must be in ascending order.

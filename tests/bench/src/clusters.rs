@@ -9,10 +9,10 @@ use simulator::{Practice, PracticeConfig};
 use standins::wait;
 use std::time::{Duration, Instant};
 use tests::environment::Environment;
-use tests::figure::{self, memory, peak_memory, row};
+use tests::figure::{self, cpu_time, memory, peak_memory, row};
 
 const CLUSTERS: usize = 30;
-const PODS: usize = 1_000;
+const PODS: usize = 5_000;
 const WITHIN: Duration = Duration::from_secs(1800);
 
 pub async fn measure(pods: Option<&String>) -> Result<()> {
@@ -39,8 +39,9 @@ pub async fn measure(pods: Option<&String>) -> Result<()> {
     });
     filled.await.context("the inventories are not complete")?;
     let what = format!("{CLUSTERS} clusters with {pods} pods of {} kB", pod(0).to_string().len() / 1000);
-    row(&format!("{what}: first fill"), format!("{:.0} s", started.elapsed().as_secs_f64()), "");
-    row("resident memory: peak", format!("{:.0} MB", peak_memory(pid)?), "<= 512 MB");
+    row(&format!("{what}: first fill"), format!("{:.0} s", started.elapsed().as_secs_f64()), "<= 60 s");
+    row("  CPU time of Petrel", format!("{:.0} s", cpu_time(pid)?.as_secs_f64()), "");
+    row("resident memory: peak", format!("{:.0} MB", peak_memory(pid)?), "<= 300 MB");
     row("resident memory: afterwards", format!("{:.0} MB", memory(pid)?), "");
     Ok(())
 }

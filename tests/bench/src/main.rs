@@ -1,5 +1,6 @@
 //! Runs the benchmarks that docs/reference/BENCHMARKS.md describes: `./dev bench NAME`.
 
+mod ask;
 mod chat;
 mod clusters;
 mod drill;
@@ -8,11 +9,12 @@ mod first_day;
 mod fleet;
 mod heal;
 mod ledger;
-mod nodes;
 mod patrol;
 mod runbook;
 mod sandbox;
+mod search;
 mod spine;
+mod wide;
 
 use ::ledger::private::{PrivatePostgres, test_dir};
 use anyhow::{Result, bail};
@@ -25,6 +27,7 @@ async fn main() -> Result<()> {
     // tests, which does not wait for the disk.
     drop(PrivatePostgres::start(&test_dir()).await?);
     match name.as_str() {
+        "ask" => ask::measure().await,
         "chat" => chat::measure().await,
         "clusters" => clusters::measure(more.first()).await,
         "drill" => drill::measure().await,
@@ -33,11 +36,12 @@ async fn main() -> Result<()> {
         "fleet" => fleet::measure(more.first()).await,
         "heal" => heal::measure(more.first()).await,
         "ledger" => ledger::measure().await,
-        "nodes" => nodes::measure().await,
         "patrol" => patrol::measure().await,
         "runbook" => runbook::measure().await,
         "sandbox" => sandbox::measure().await,
+        "search" => search::measure(more.first()).await,
         "spine" => spine::measure(more.first()).await,
+        "wide" => wide::measure(more.first()).await,
         _ => bail!("there is no benchmark {name}"),
     }
 }
