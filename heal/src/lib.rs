@@ -24,6 +24,7 @@ pub mod react;
 pub mod rules;
 mod turns;
 
+pub use cause::cause_last_seen;
 pub use healer::{Healer, Rooms};
 pub use turns::{Turns, Work};
 

@@ -10,6 +10,7 @@ mod investigate;
 mod limits;
 mod maintenance;
 mod objectives;
+mod proposals;
 mod replay;
 mod resting;
 mod rules;

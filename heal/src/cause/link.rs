@@ -17,9 +17,12 @@ pub(super) fn conclude(
 ) -> Diagnosis {
     let alert = handling.leading_event().map(|event| event.fingerprint);
     let last = Diagnosis { at: now, alert, ..handling.diagnosis.clone().unwrap_or_default() };
-    let Some(cause) = found else {
-        let is_recent = last.last_found.as_ref().is_some_and(|(at, _)| now.duration_since(*at) < AFTERMATH);
-        let is_aftermath = is_recent && handling.is_symptom(&own.group);
+    let last_seen = last.last_found.as_ref().map(|(at, _)| *at);
+    let is_recent = last_seen.is_some_and(|at| now.duration_since(at) < AFTERMATH);
+    let is_aftermath = is_recent && handling.is_symptom(&own.group);
+    // An earlier change does not become the cause only because the alerts outlast the real one.
+    let is_earlier_change = |cause: &Cause| matches!(cause, Cause::Release { at, .. } | Cause::Configuration { at, .. } if Some(*at) <= last_seen);
+    let Some(cause) = found.filter(|cause| !(is_aftermath && is_earlier_change(cause))) else {
         return if is_aftermath { last } else { Diagnosis { cause: None, parent: None, ..last } };
     };
     let parent = parent(own, &cause, related);

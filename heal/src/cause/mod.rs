@@ -5,15 +5,19 @@
 //! | `read` | reads facts from the cluster, the inventory and Prometheus |
 //! | `own` | finds a cause in the workload itself, or in its nodes |
 //! | `hosts`, `calls` | find the services that it calls, and the one to blame |
+//! | `harm` | decides which alerts a change can explain |
 //! | `link` | joins the incidents that have one cause |
 //! | `chart` | finds the signal that is wrong, for the incident's card |
 
 mod calls;
 pub mod chart;
+mod harm;
 mod hosts;
 mod link;
 mod own;
 mod read;
+
+pub use harm::{reports_harm, symptom};
 
 use crate::Healer;
 use jiff::{SignedDuration, Timestamp};
@@ -50,6 +54,12 @@ pub async fn diagnose(
         link::conclude(own, handling, found, related, now)
     };
     healer.ledger.incidents().store_diagnosis(incident.id, source.as_ref(), decide).await
+}
+
+/// Returns when Petrel last saw the cause of a symptom, if it has not found that cause since.
+pub fn cause_last_seen(handling: &Handling) -> Option<Timestamp> {
+    let diagnosis = handling.diagnosis.as_ref().filter(|diagnosis| diagnosis.cause.is_some())?;
+    diagnosis.last_found.as_ref().map(|(at, _)| *at).filter(|at| *at < diagnosis.at)
 }
 
 fn is_due(incident: &Incident, handling: &Handling, now: Timestamp) -> bool {

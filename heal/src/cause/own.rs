@@ -15,7 +15,7 @@ use text::mask::redact_image;
 /// A change at most this long before an alert can be its cause. The usual alerts wait 15 minutes.
 pub(super) const SHORTLY_BEFORE: SignedDuration = SignedDuration::from_mins(30);
 /// The clocks of Prometheus and of the API server can differ by this much.
-const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(10);
+pub(super) const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(10);
 /// A pod that is still not ready after this time has a problem.
 const START_TAKES: SignedDuration = SignedDuration::from_mins(5);
 /// The threshold of the alert `CPUThrottlingHigh`.
@@ -43,6 +43,8 @@ pub(super) struct WorkloadFacts {
     pub alert: String,
     pub alert_node: Option<String>,
     pub began: Timestamp,
+    /// See [`super::reports_harm`].
+    pub alert_reports_harm: bool,
     pub now: Timestamp,
 }
 
@@ -53,6 +55,8 @@ pub(super) struct Strain {
     pub throttling: Vec<(String, f64)>,
     /// See [`load`].
     pub load: Option<Cause>,
+    /// Whether clearly more requests fail, or take longer.
+    pub serves_badly: bool,
 }
 
 /// The newest revision that is more than a restart.
@@ -105,11 +109,20 @@ impl WorkloadFacts {
             .iter()
             .map(|(at, name)| (*at, Cause::Configuration { at: *at, config_map: name.clone() }));
         let changes = maps.chain(release).filter(|(at, _)| self.is_shortly_before(*at));
-        let change = changes.max_by_key(|(at, _)| *at).map(|(_, cause)| cause);
+        let change =
+            changes.max_by_key(|(at, _)| *at).map(|(_, cause)| cause).filter(|_| self.is_harmed(strain));
         // More replicas or more CPU repair no pod that crashes.
         let is_running = !self.pods.iter().any(|pod| pod.in_trouble());
         let limit = self.replica_limit().or_else(|| strain.load.clone()).or_else(|| self.cpu_limit(strain));
         stuck.or(change).or(limit.filter(|_| is_running))
+    }
+
+    /// Whether anything shows that the workload does not do its job. Pods that are only starting do not.
+    fn is_harmed(&self, strain: &Strain) -> bool {
+        let is_stuck = self.workload.condition("Progressing").is_some_and(|one| one.status == "False");
+        let is_down = self.workload.replicas() > 0 && !self.pods.iter().any(Pod::is_ready);
+        let fails = |pod: &Pod| !pod.is_terminating() && (pod.in_trouble() || self.is_late(pod));
+        self.alert_reports_harm || strain.serves_badly || is_stuck || is_down || self.pods.iter().any(fails)
     }
 
     fn is_shortly_before(&self, at: Timestamp) -> bool {

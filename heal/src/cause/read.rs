@@ -3,7 +3,7 @@
 //! Metrics and warnings are optional. Objects are not: a callee that Petrel could not read would
 //! leave the blame to a harmless release.
 
-use super::calls::{Member, blame};
+use super::calls::{Member, Signal, blame};
 use super::hosts::{is_label, named_services};
 use super::own::{SHORTLY_BEFORE, Strain, WorkloadFacts, is_name, load, node_trouble, references};
 use crate::Healer;
@@ -182,6 +182,7 @@ impl Reader<'_> {
             alert: event.name.clone(),
             alert_node: event.subject.node.clone(),
             began: self.began,
+            alert_reports_harm: super::reports_harm(event),
             now: self.now,
         }
     }
@@ -227,8 +228,9 @@ impl Reader<'_> {
             reader.traffic(workload),
             reader.optional(prometheus.throttling(workload, self.now))
         );
-        let mut strain = Strain { throttling: throttling.unwrap_or_default(), load: None };
+        let mut strain = Strain { throttling: throttling.unwrap_or_default(), ..Strain::default() };
         if let Some(traffic) = &traffic {
+            strain.serves_badly = Signal::risen(traffic).is_some();
             let usual = reader.optional(prometheus.usual_requests(workload, traffic, self.now)).await;
             strain.load = usual.and_then(|usual| load(traffic, usual));
         }

@@ -52,6 +52,11 @@ impl fmt::Display for ExceededCap {
 }
 
 impl Caps {
+    /// Beyond the default limits, shipped rules still ask people. These limits bound their cards.
+    pub fn of_proposals() -> Caps {
+        Caps { namespace: 30, cluster: 60, ..Caps::default() }
+    }
+
     /// Returns the limit that one more healing would exceed. Of several, returns the one that
     /// blocks longest. `attempts` must include all recent attempts in this cluster.
     pub fn reached(
@@ -77,6 +82,11 @@ impl Caps {
         });
         capped.max_by_key(|capped| capped.until.unwrap_or(Timestamp::MAX))
     }
+}
+
+/// Gives back the place that an attempt has held in all limits, by moving it out of their windows.
+pub fn uncounted(attempt: HealingAttempt) -> HealingAttempt {
+    HealingAttempt { at: Timestamp::UNIX_EPOCH, ..attempt }
 }
 
 /// Whether a healing attempt counts towards the limit for `scope`.

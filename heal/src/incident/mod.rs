@@ -14,6 +14,6 @@ mod caps;
 mod inhibit;
 mod react;
 
-pub use caps::{Caps, ExceededCap, rule_history};
+pub use caps::{Caps, ExceededCap, rule_history, uncounted};
 pub use inhibit::{NODE_DOWN, hides};
 pub use react::{Reaction, Reason, Situation, react};

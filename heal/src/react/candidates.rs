@@ -1,9 +1,10 @@
 //! Selects and orders the rules that may handle an incident. People's own rules come first.
 
-use crate::rules::{Rule, Rules, Symptom};
+use crate::cause::symptom;
+use crate::rules::{Rule, Rules};
 use jiff::{SignedDuration, Timestamp};
 use model::event::Event;
-use model::incident::{Alert, Handling, HealingResult, Incident};
+use model::incident::{Alert, Handling, HealingResult, Incident, RuleExecution};
 use model::pack;
 
 /// Alerts that begin this close to each other report one problem. The usual alerts wait 15 minutes.
@@ -37,7 +38,7 @@ pub(super) fn find<'a>(
             found.note.get_or_insert_with(|| format!("rule \"{rule}\" has notified people"));
             continue;
         }
-        for rule in rules.for_symptom(Symptom { event, cause: handling.cause() }) {
+        for rule in rules.for_symptom(symptom(event, handling)) {
             let objection = match &handling.stop_reason {
                 _ if !rule.is_shipped() => None,
                 Some(why) => Some(why.clone()),
@@ -86,9 +87,28 @@ pub(super) fn has_newer_own_rule(
     proposed: Timestamp,
 ) -> bool {
     let mut newer = alerts.iter().filter(|(alert, _)| alert.turns.last().is_some_and(|at| *at > proposed));
-    newer.any(|(_, event)| {
-        rules.for_symptom(Symptom { event, cause: handling.cause() }).iter().any(|rule| !rule.is_shipped())
-    })
+    newer.any(|(_, event)| rules.for_symptom(symptom(event, handling)).iter().any(|rule| !rule.is_shipped()))
+}
+
+/// Whether the running rule is in the way of the leading alert: another rule answers that alert, or
+/// its cause leaves a shipped proposal nothing to answer.
+pub(super) fn is_in_the_way(
+    rules: &Rules,
+    execution: &RuleExecution,
+    handling: &Handling,
+    alerts: &[(Alert, Event)],
+) -> bool {
+    let matching = |event| rules.for_symptom(symptom(event, handling));
+    let is_running = |rule: &&Rule| rule.title == execution.rule;
+    let is_shipped = pack::is_shipped(&execution.rule);
+    match handling.leading_event().and_then(|lead| matching(lead).first().copied()) {
+        // An own rule that has not acted would start again before any shipped one.
+        Some(first) => !is_running(&first) && (is_shipped || execution.acted || !first.is_shipped()),
+        None => {
+            let still_applies = alerts.iter().any(|(_, event)| matching(event).iter().any(is_running));
+            is_shipped && !execution.acted && handling.cause().is_some() && !still_applies
+        }
+    }
 }
 
 /// Returns an active alert for which a shipped rule would make the same proposal as for `ended`.
@@ -102,7 +122,7 @@ pub(super) fn successor<'a>(
     alerts: &'a [(Alert, Event)],
 ) -> Option<&'a Alert> {
     let matches = |event| {
-        let found = rules.for_symptom(Symptom { event, cause: handling.cause() });
+        let found = rules.for_symptom(symptom(event, handling));
         found.iter().any(|rule| rule.is_shipped() && rule.title == title && rule.text.when.is_empty())
     };
     let is_same_problem = |alert: &Alert| alert.since.duration_since(ended.since).abs() <= SAME_PROBLEM;

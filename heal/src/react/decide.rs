@@ -8,9 +8,9 @@ use super::candidates::{self, Candidate, Candidates};
 use super::escalation;
 use super::update::{await_next_request, escalate, escalate_block};
 use crate::healer::Rooms;
-use crate::incident::{Caps, Reaction, Reason, Situation, hides, react, rule_history};
+use crate::incident::{Caps, ExceededCap, Reaction, Reason, Situation, hides, react, rule_history};
 use crate::rules::{
-    ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, RuleVerdict, Rules, Symptom, Truth,
+    ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, RuleVerdict, Rules, Truth, unmet_condition,
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingChange, HealingEntry, HealingState};
@@ -138,13 +138,25 @@ impl Decider<'_> {
         }
         // Evaluate the conditions of new alerts at once.
         let wait = if unjudged.is_empty() { pause } else { SignedDuration::ZERO };
-        let note = note.unwrap_or_else(|| match alerts.len() {
+        let note = self.symptom_note().or(note).unwrap_or_else(|| match alerts.len() {
             checked if checked < incident.active as usize => {
                 format!("no healing rule matches the {checked} alerts that Petrel has checked")
             }
             _ => "no healing rule matches the alerts so far".into(),
         });
         HealingDecision::Wait(self.change(Handling { note: Some(note), ..handling.clone() }, wait))
+    }
+
+    /// Says where the fix for a symptom is. Returns `None` for other incidents.
+    fn symptom_note(&self) -> Option<String> {
+        let HealingState { incident, handling, .. } = self.state;
+        handling.is_symptom(&incident.group).then(|| match handling.parent() {
+            _ if crate::cause_last_seen(handling).is_some() => {
+                "Petrel no longer sees the cause, and gives the alerts a few minutes to end".into()
+            }
+            Some(parent) => format!("{}; `incident {}` shows it", Reason::Symptom, parent.short()),
+            None => Reason::Symptom.to_string(),
+        })
     }
 
     /// Adds an entry for the audit log if the decision blocks a rule.
@@ -172,7 +184,7 @@ impl Decider<'_> {
         let key = (event.fingerprint, rule.title.clone());
         let answers = self.facts.answers.get(&key)?;
         let replicas = self.facts.replicas.get(&event.fingerprint).copied();
-        let symptom = Symptom { event, cause: self.state.handling.cause() };
+        let symptom = crate::cause::symptom(event, &self.state.handling);
         Some(rule.judge(symptom, RuleFacts { answers, past: &past, replicas, now: self.now }))
     }
 
@@ -188,7 +200,8 @@ impl Decider<'_> {
         // Proposals of shipped rules must not use up the caps of people's own rules.
         let counts = |attempt: &&HealingAttempt| pack::is_shipped(rule) || !pack::is_shipped(&attempt.rule);
         let attempts: Vec<HealingAttempt> = state.attempts.iter().filter(counts).cloned().collect();
-        let capped = Caps::default().reached(&incident.group, &attempts, now);
+        let reached = |caps: Caps| caps.reached(&incident.group, &attempts, now);
+        let capped = reached(if pack::is_shipped(rule) { Caps::of_proposals() } else { Caps::default() });
         let node_down = state.nodes_down.iter().find(|node| hides(node, event));
         let silence = self.silence(event);
         let (storm, _) = state.storm.storm.update(state.storm.load, now);
@@ -226,6 +239,9 @@ impl Decider<'_> {
             }
             Reaction::Propose { proposal, approval_reasons } => {
                 let mut reasons: Vec<String> = approval_reasons.iter().map(Reason::to_string).collect();
+                reasons.extend(reached(Caps::default()).map(|ExceededCap { scope, count, .. }| {
+                    format!("the {} has reached its limit of {count} automatic fixes per hour", scope.word())
+                }));
                 // Blocks, limits and takeovers belong to the group of an incident (G8).
                 if !matches!(incident.group, Group::Workload { .. }) && event.subject.workload.is_some() {
                     reasons.push(UNKNOWN_HISTORY.into());
@@ -237,7 +253,7 @@ impl Decider<'_> {
                 let must_wait = |execution: &RuleExecution| is_skipped || execution.heals();
                 match self.execution(rule, alert, proposal, approval_reason).begin(now) {
                     Next::Go(execution) if execution.heals() && handling.is_symptom(&incident.group) => {
-                        let note = Some(format!("rule \"{rule}\" waits: {}", Reason::Symptom));
+                        let note = self.symptom_note();
                         HealingDecision::Wait(self.change(Handling { note, ..handling }, RETRY))
                     }
                     Next::Go(execution) => match inherited.filter(|_| must_wait(&execution)) {
@@ -366,9 +382,13 @@ impl Decider<'_> {
 
 fn why_not(judgement: &Judgement) -> String {
     let miss = judgement.clauses.iter().find(|clause| clause.outcome == Truth::No);
-    let miss = miss.map_or_else(String::new, |clause| match clause.why.as_str() {
-        "" => format!(": {} is false", clause.text),
-        why => format!(": {} is false ({why})", clause.text),
+    let miss = miss.map_or_else(String::new, |clause| {
+        let words = unmet_condition(&judgement.rule).filter(|_| clause.text.starts_with("when "));
+        match (words, clause.why.as_str()) {
+            (Some(words), _) => format!(": {words}"),
+            (None, "") => format!(": {} is false", clause.text),
+            (None, why) => format!(": {} is false ({why})", clause.text),
+        }
     });
     format!("rule \"{}\" does not apply{miss}", judgement.rule)
 }
@@ -389,5 +409,27 @@ fn reason_key(reason: &Reason, rule: &str) -> String {
     match reason {
         Reason::CircuitBreaker(_) => format!("{rule}: blocked"),
         other => format!("{rule}: {other}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rules::{EvaluatedPart, Pack};
+    use language::{StepCatalogue, expression_text};
+
+    #[test]
+    fn the_card_quotes_no_query_of_a_shipped_rule() {
+        let rules = Rules::load(&[], &StepCatalogue::standard()).unwrap().with_pack(&Pack::all()).unwrap();
+        let mut notes = Vec::new();
+        for rule in rules.all() {
+            notes.extend(rule.text.when.iter().map(|when| {
+                let text = format!("when {}", expression_text(&when.value));
+                let clauses = vec![EvaluatedPart { text, outcome: Truth::No, why: "0.05".into() }];
+                let (rule, place) = (rule.title.clone(), rule.place.clone());
+                why_not(&Judgement { rule, place, clauses, verdict: RuleVerdict::NoMatch })
+            }));
+        }
+        assert!(!notes.is_empty() && notes.iter().all(|note| !note.contains("promql")), "{notes:?}");
     }
 }

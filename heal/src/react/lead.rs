@@ -4,11 +4,12 @@
 //! join that incident, and must not be hidden by what happened to earlier ones (G14).
 
 use super::notice::HealingNotice;
+use crate::cause::reports_harm;
 use crate::healer::Rooms;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingChange, HealingState};
 use model::event::{Event, Severity};
-use model::incident::{Alert, Handling};
+use model::incident::{Alert, Handling, Incident};
 use serde_json::json;
 
 /// An alert of the same severity that begins this much later is a new problem, not a symptom.
@@ -16,32 +17,59 @@ const UNRELATED_AFTER: SignedDuration = SignedDuration::from_hours(1);
 /// For this long, the card of a new incident is the message about all its alerts.
 const CARD_IS_NEW: SignedDuration = SignedDuration::from_mins(1);
 
-/// An alert that replaces the leading one.
-pub(super) struct NextLead<'a> {
-    alert: &'a Alert,
-    event: &'a Event,
-    /// False if the alert only remains after the leading one has ended.
-    is_new_problem: bool,
+/// Why an alert replaces the leading one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Succession {
+    NewProblem,
+    /// It is as severe, and only this one reports harm, such as crashes beside a full autoscaler.
+    ShowsHarm,
+    /// It remains after the leading alert has ended.
+    Remains,
 }
 
-pub(super) fn next<'a>(handling: &Handling, alerts: &'a [(Alert, Event)]) -> Option<NextLead<'a>> {
+/// Returns the alert that replaces the leading one.
+pub(super) fn next<'a>(
+    incident: &Incident,
+    handling: &Handling,
+    alerts: &'a [(Alert, Event)],
+) -> Option<(&'a (Alert, Event), Succession)> {
     let lead = handling.leading_event()?;
-    let (alert, event) = alerts.iter().max_by_key(|(_, event)| (event.severity, event.started))?;
-    let is_unrelated =
-        event.name != lead.name && event.started.duration_since(lead.started) > UNRELATED_AFTER;
-    let is_new_problem = event.severity > lead.severity || event.severity == lead.severity && is_unrelated;
-    let has_ended = alerts.iter().all(|(alert, _)| alert.name != lead.name);
-    (is_new_problem || has_ended).then_some(NextLead { alert, event, is_new_problem })
+    let is_running = handling.execution.is_some();
+    // A new problem would end the effect of a takeover on the running rule.
+    if incident.end.is_some() || is_running && incident.taken.is_some() {
+        return None;
+    }
+    let is_unrelated = |earlier: &Event, later: &Event| {
+        later.name != earlier.name && later.started.duration_since(earlier.started) > UNRELATED_AFTER
+    };
+    let worst @ (_, event) = alerts.iter().max_by_key(|(_, event)| (event.severity, event.started))?;
+    if event.severity > lead.severity || event.severity == lead.severity && is_unrelated(lead, event) {
+        return Some((worst, Succession::NewProblem));
+    }
+    if !is_running && alerts.iter().all(|(alert, _)| alert.name != lead.name) {
+        return Some((worst, Succession::Remains));
+    }
+    let shows_harm = |(_, event): &&(Alert, Event)| {
+        event.severity == lead.severity && reports_harm(event) && !is_unrelated(event, lead)
+    };
+    Some((alerts.iter().find(shows_harm).filter(|_| !reports_harm(lead))?, Succession::ShowsHarm))
+}
+
+/// Whether the leading alert has arrived after the start of the running fix.
+pub(super) fn is_newer_than_fix(incident: &Incident, handling: &Handling, alerts: &[(Alert, Event)]) -> bool {
+    let fix = incident.healings.last().filter(|healing| healing.result.is_none());
+    let Some((fix, lead)) = fix.zip(handling.leading_event()) else { return false };
+    let is_newer = |alert: &Alert| alert.turns.last().copied().max(alert.critical_since) > Some(fix.asked);
+    handling.execution.as_ref().is_some_and(|execution| execution.fingerprint != lead.fingerprint)
+        && alerts.iter().any(|(alert, _)| alert.fingerprint == lead.fingerprint && is_newer(alert))
 }
 
 /// Changes the leading alert. Rules then start afresh, and an escalation ends with its alert. A new
 /// problem gets new evidence and a new message, and an earlier takeover does not attend to it.
 pub(super) fn follow(state: &HealingState, rooms: &Rooms, now: Timestamp) -> Option<HealingChange> {
     let (mut incident, mut handling) = (state.incident.clone(), state.handling.clone());
-    let NextLead { alert, event, is_new_problem } = next(&handling, &state.alerts)?;
-    if incident.end.is_some() || handling.execution.is_some() {
-        return None;
-    }
+    let ((alert, event), why) = next(&incident, &handling, &state.alerts)?;
+    let is_new_problem = why == Succession::NewProblem;
     let is_other_alert = handling.leading_event().is_some_and(|lead| lead.name != event.name);
     incident.peak_severity = incident.peak_severity.max(Some(incident.severity));
     incident.severity = event.severity;
@@ -49,7 +77,7 @@ pub(super) fn follow(state: &HealingState, rooms: &Rooms, now: Timestamp) -> Opt
     if is_other_alert && !incident.denied {
         (handling.stop_reason, handling.unplanned, handling.plan_error) = (None, None, None);
     }
-    if !is_new_problem {
+    if why == Succession::Remains {
         incident.escalated = None;
     }
     if is_new_problem && is_other_alert {

@@ -7,11 +7,12 @@ use super::since::history_window;
 use super::update::{await_next_request, escalate, escalate_block};
 use super::{drill, trust};
 use crate::healer::{Healer, Rooms};
+use crate::incident::uncounted;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingChange, HealingEntry, HealingState, RequestView, Result};
 use model::incident::{
-    AwaitedEnd, Handling, HealingAttempt, HealingResult, Incident, Next, ProposedStep, RuleExecution,
-    Silence, StepEnd, Task,
+    AwaitedEnd, CircuitBreaker, Handling, HealingAttempt, HealingResult, Incident, Next, ProposedStep,
+    RuleExecution, Silence, StepEnd, Task,
 };
 use model::{Decision, IncidentId, RequestId, RequestState, StepState, Target, Verdict, entry_kind, pack};
 use serde_json::{Value, json};
@@ -95,7 +96,12 @@ impl StepEvent {
             }
             StepEvent::Abandoned { .. } => Next::Over(HealingResult::NotDone),
             StepEvent::Notify => execution.after_step(StepEnd::Done, fresh, now),
-            StepEvent::Verified { failed } => execution.after_verification(failed.is_empty(), fresh, now),
+            // The result is final, even if the time of `verify` is not up.
+            StepEvent::Verified { failed } if !failed.is_empty() => {
+                RuleExecution { task: Task::Verify { until: now }, ..execution }
+                    .after_verification(false, fresh, now)
+            }
+            StepEvent::Verified { .. } => execution.after_verification(true, fresh, now),
         };
         match next {
             Next::Go(next) if is_held => next.stop_for_people(now),
@@ -259,7 +265,15 @@ fn follow_up(
             handling.execution = Some(next);
             await_next_request(HealingChange::new(state.incident, handling, now), now)
         }
-        Next::Over(result) => conclude(rooms, state, handling, &ending, result, now),
+        Next::Over(result) => {
+            let has_run = ending.acted
+                || matches!(&event, StepEvent::RequestEnded { view, .. } if !view.steps.is_empty());
+            let is_unused = pack::is_shipped(&execution.rule)
+                && result == HealingResult::NotDone
+                && !has_run
+                && !state.incident.denied;
+            conclude(rooms, state, handling, &ending, result, is_unused, now)
+        }
     };
     if allows_more_rules {
         change.handling.stop_reason = None;
@@ -344,13 +358,15 @@ fn with_times(incident: Incident, execution: &RuleExecution, view: &RequestView)
     }
 }
 
-/// Ends the rule with this result.
+/// Ends the rule with this result. A proposal that `is_unused` has neither run nor been denied. It
+/// starts no pause, and counts towards no limit.
 fn conclude(
     rooms: &Rooms,
     state: HealingState,
     mut handling: Handling,
     execution: &RuleExecution,
     result: HealingResult,
+    is_unused: bool,
     now: Timestamp,
 ) -> HealingChange {
     let rule = &execution.rule;
@@ -367,6 +383,7 @@ fn conclude(
     let before = state.breaker(rule);
     let was_blocked = before.blocked.is_some();
     let breaker = match result {
+        _ if is_unused => Ok(CircuitBreaker { under_way: None, ..before }),
         HealingResult::NotDone => before.abandon(now),
         other => before.end(other == HealingResult::Effective, now),
     };
@@ -382,6 +399,7 @@ fn conclude(
     }
     let incident = incident.clone().record_result(execution.id, result, now).unwrap_or(incident);
     let attempt = ended_attempt(state.attempts, &incident, execution, result, now);
+    let attempt = if is_unused { uncounted(attempt) } else { attempt };
     let entries = conclusion_entries(&incident, &handling, execution, result, blocked.is_some());
     let change = HealingChange {
         breaker,

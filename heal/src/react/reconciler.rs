@@ -5,6 +5,7 @@ use super::candidates::{self, Candidate};
 use super::decide::{Decider, HealingDecision, HealingFacts};
 use super::outcome::NextMove;
 use super::since::history_window;
+use super::step::Standing;
 use super::update::LEASE;
 use super::{condition, escalation, evidence, lead, step};
 use crate::healer::Healer;
@@ -17,7 +18,7 @@ use ledger::{
     CLAIMS_PER_CLUSTER, HealingChange, HealingState, HistoryWindow, Queue, Result, Ticker, Wake, Wakeups,
 };
 use model::event::Event;
-use model::incident::{Group, Handling, Incident};
+use model::incident::{Alert, Group, Handling, Incident, RuleExecution};
 use model::{IncidentId, RequestId};
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -183,11 +184,18 @@ pub async fn reconcile(
                 Box::pin(try_rules(healer, &incident, &handling, now)).await?
             }
             Some(execution) => {
-                let step = step::run(healer, &incident, execution, std::mem::take(&mut is_new), now);
-                match Box::pin(step).await? {
-                    NextMove::Wait => None,
-                    NextMove::Continue => healer.ledger.incidents().incident(incident.id).await?,
+                let standing = match std::mem::take(&mut is_new) {
+                    true => Some(Standing::New),
+                    false if incident.alerts == 1 => Some(Standing::Running),
+                    false => Box::pin(standing_of_rule(healer, &incident, &handling, execution, now)).await?,
+                };
+                if let Some(standing) = standing
+                    && Box::pin(step::run(healer, &incident, execution, standing, now)).await?
+                        == NextMove::Wait
+                {
+                    return Ok(());
                 }
+                healer.ledger.incidents().incident(incident.id).await?
             }
         };
         match next {
@@ -196,6 +204,49 @@ pub async fn reconcile(
         }
     }
     Ok(())
+}
+
+/// Lets another alert lead the incident if one should. Returns the incident if it has changed.
+async fn follow_lead(
+    healer: &Healer,
+    incident: &Incident,
+    handling: &Handling,
+    alerts: &[(Alert, Event)],
+    now: Timestamp,
+) -> Result<Option<(Incident, Handling)>> {
+    if lead::next(incident, handling, alerts).is_none() {
+        return Ok(None);
+    }
+    let follow = |state| {
+        let change = lead::follow(&state, &healer.rooms, now);
+        let next = change.as_ref().map(|change| (change.incident.clone(), change.handling.clone()));
+        (change, next)
+    };
+    let none = HistoryWindow::default();
+    let next = healer.ledger.incidents().change_incident(incident.id, &none, now, follow).await?.flatten();
+    Ok(next.inspect(|(incident, handling)| evidence::collect(healer, incident, handling, now)))
+}
+
+/// Gives the lead and its own cause to a worse alert that has arrived while a rule runs. Returns
+/// `None` if the incident has changed, so that the caller must read it again.
+async fn standing_of_rule(
+    healer: &Healer,
+    incident: &Incident,
+    handling: &Handling,
+    execution: &RuleExecution,
+    now: Timestamp,
+) -> Result<Option<Standing>> {
+    let alerts = healer.ledger.incidents().alerts(incident.id).await?;
+    if Box::pin(follow_lead(healer, incident, handling, &alerts, now)).await?.is_some() {
+        return Ok(None);
+    }
+    if !lead::is_newer_than_fix(incident, handling, &alerts) {
+        return Ok(Some(Standing::Running));
+    }
+    let diagnosed = Box::pin(crate::cause::diagnose(healer, incident, handling, now)).await?;
+    let handling = diagnosed.as_ref().map_or(handling, |(_, handling)| handling);
+    let is_in_the_way = candidates::is_in_the_way(&healer.rules.current(), execution, handling, &alerts);
+    Ok(Some(if is_in_the_way { Standing::Overtaken } else { Standing::Running }))
 }
 
 /// Tries the rules for an incident. If a rule has started, or another alert leads now, returns the
@@ -208,18 +259,8 @@ async fn try_rules(
 ) -> Result<Option<(Incident, Handling)>> {
     let id = incident.id;
     let alerts = healer.ledger.incidents().alerts(id).await?;
-    if lead::next(handling, &alerts).is_some() {
-        let follow = |state| {
-            let change = lead::follow(&state, &healer.rooms, now);
-            let next = change.as_ref().map(|change| (change.incident.clone(), change.handling.clone()));
-            (change, next)
-        };
-        let next =
-            healer.ledger.incidents().change_incident(id, &HistoryWindow::default(), now, follow).await?;
-        if let Some((incident, handling)) = next.flatten() {
-            evidence::collect(healer, &incident, &handling, now);
-            return Ok(Some((incident, handling)));
-        }
+    if let Some(next) = Box::pin(follow_lead(healer, incident, handling, &alerts, now)).await? {
+        return Ok(Some(next));
     }
     let diagnosed = Box::pin(crate::cause::diagnose(healer, incident, handling, now)).await?;
     let (incident, handling) =

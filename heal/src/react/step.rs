@@ -25,20 +25,32 @@ use serde_json::{Map, Value};
 const USUAL_CLAIM_DELAY: SignedDuration = SignedDuration::from_secs(5);
 const IN_MAINTENANCE: &str = "a maintenance has begun";
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// The rule has just started, so its request cannot exist yet.
+    New,
+    Running,
+    /// A worse alert needs another fix. The rule waits neither for a first approval nor for `verify`.
+    Overtaken,
+}
+
 /// Runs the current step.
-/// `is_new` means that the rule has just started, so its request cannot exist yet.
 pub async fn run(
     healer: &Healer,
     incident: &Incident,
     execution: &RuleExecution,
-    is_new: bool,
+    standing: Standing,
     now: Timestamp,
 ) -> Result<NextMove> {
+    let (is_new, is_overtaken) = (standing == Standing::New, standing == Standing::Overtaken);
     let done = |end| StepEvent::Ended { end, note: None, about: None };
     match execution.task {
         Task::Ask { request } => {
             let view = if is_new { None } else { healer.ledger.requests().view(request).await? };
             if let Some(view) = view {
+                if is_overtaken && !execution.acted && view.request.state == RequestState::Awaiting {
+                    return withdraw(healer, &view.request, "a worse alert needs another fix", now).await;
+                }
                 return follow(healer, incident, execution, view, now).await;
             }
             let is_stopped = !is_new && is_in_maintenance(healer, incident, now).await?;
@@ -56,7 +68,7 @@ pub async fn run(
         }
         Task::Wait { .. } => record(healer, incident, execution, done(StepEnd::Done), now).await,
         Task::Verify { .. } | Task::AwaitEnd { .. } => {
-            Box::pin(verify::run(healer, incident, execution, now)).await
+            Box::pin(verify::run(healer, incident, execution, is_overtaken, now)).await
         }
     }
 }
@@ -131,8 +143,8 @@ async fn submit(
     let (id, actor) = (incident.id, actor(name));
     let note = asked.basis.as_ref().unwrap_or(note);
     let note = if note.is_empty() { String::new() } else { format!(" ({note})") };
-    let why =
-        format!("incident {}: {name} at {}, rule \"{}\"{note}", id.short(), incident.group, execution.rule);
+    let (place, rule, later) = (&incident.group, &execution.rule, later_requests(execution));
+    let why = format!("incident {}: {name} at {place}, rule \"{rule}\"{note}{later}", id.short());
     let ask = Ask {
         line: asked.line,
         parameters: asked.parameters,
@@ -176,6 +188,23 @@ async fn submit(
         SubmitOutcome::Rejected(Rejection::NoChange(why)) => ended(StepEnd::Nothing, why, about).await,
         SubmitOutcome::Rejected(Rejection::Refused(refusal)) => {
             ended(StepEnd::NotDone, refusal.to_string(), about).await
+        }
+    }
+}
+
+/// Tells approvers that the fix is not complete with this request. Names no target, because readers
+/// may not be allowed to see it (G13).
+fn later_requests(execution: &RuleExecution) -> String {
+    let later = execution.then.iter().skip(execution.step + 1).filter(|_| !execution.failed);
+    let actions = Vec::from_iter(later.filter_map(|step| match step {
+        ProposedStep::Action { action, target: Some(_), .. } => Some(action.replace('_', " ")),
+        _ => None,
+    }));
+    match actions.as_slice() {
+        [] => String::new(),
+        [one] => format!(". Next comes {one}, as a separate request that may need its own approval"),
+        all => {
+            format!(". Next come {}, as separate requests that may need their own approvals", all.join(", "))
         }
     }
 }

@@ -26,7 +26,7 @@ pub use folder::{RulesError, RulesHandle, read, standard_catalogue};
 pub use judge::{Judgement, RuleFacts, RuleHistory, RuleVerdict};
 pub use language::ast::ANY;
 pub use outcome::{ConditionResult, EvaluatedPart, Truth};
-pub use pack::Pack;
+pub use pack::{Pack, unmet_condition};
 pub use proposal::{ProposedSteps, UnresolvedStep};
 pub use rule::Rule;
 pub use runbook::compile as compile_runbook;

@@ -46,6 +46,12 @@ impl Pack {
     }
 }
 
+/// Says what it means that the `when` of a shipped rule is false. People have not written its query.
+pub fn unmet_condition(title: &str) -> Option<&'static str> {
+    (title.strip_prefix(PREFIX)? == "cpu-at-limit")
+        .then_some("the container uses at most 80 % of its CPU limit, so only short bursts are throttled")
+}
+
 fn find(name: &str) -> Result<&'static str, String> {
     let full = format!("{PREFIX}{}", name.strip_prefix(PREFIX).unwrap_or(name));
     RULES.into_iter().find(|known| *known == full).ok_or_else(|| {

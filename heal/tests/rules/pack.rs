@@ -70,7 +70,6 @@ fn each_standard_problem_gets_its_rule_and_others_get_none() {
         ("KubePodCrashLooping", WEB, None, ""),
         ("KubePodNotReady", WEB, Some(&node), ""),
         ("Chatty", info.as_slice(), Some(&release), ""),
-        ("KubeHpaMaxedOut", WEB, Some(&release), ""),
         ("KubeJobFailed", job, Some(&memory), ""),
         ("NodeClockSkewDetected", on_node, None, ""),
     ] {

@@ -18,7 +18,11 @@ pub fn sentence(incident: &Incident, handling: &Handling) -> Option<(String, Vec
     let callee = cause.elsewhere(&incident.group).filter(|_| matches!(cause, Cause::Service { .. }));
     needs.extend(callee.as_ref().map(guard::incident));
     let began = handling.leading_event().map_or(incident.times.began, |event| event.started);
-    Some((draw::cause(cause, &incident.group, began), needs))
+    let sentence = match cause.elsewhere(&incident.group).zip(heal::cause_last_seen(handling)) {
+        Some((source, last_seen)) => draw::past_cause(&source, last_seen),
+        None => draw::cause(cause, &incident.group, began),
+    };
+    Some((sentence, needs))
 }
 
 /// Returns the incidents that are linked to this one, or were so when they ended.

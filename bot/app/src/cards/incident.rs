@@ -116,7 +116,11 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
     // reason.
     let has_no_rule =
         handling.execution.is_none() && (handling.note.is_some() || handling.stop_reason.is_some());
-    let mut buttons = Vec::new();
+    let mut buttons = Vec::from_iter(handling.parent().map(|parent| Button {
+        link: Some(format!("/incidents/{parent}")),
+        part: Some(GuardedPart::Cause),
+        ..Button::new("cause", "Show cause", ButtonStyle::Primary)
+    }));
     if let Some(TimelineSubject {
         cluster,
         namespace: Some(namespace),

@@ -1,6 +1,7 @@
 //! The thread below the card of an incident. The settings of the card's room apply in it.
 
 use crate::App;
+use crate::commands::changes::waiting::SUGGEST;
 use crate::commands::grammar::{ParseContext, with_implied};
 use crate::commands::line::{command_in, context};
 use crate::timeline::TimelineSubject;
@@ -19,7 +20,16 @@ pub async fn complete(
 ) -> Result<(), LedgerError> {
     let (ChatEvent::Line { text } | ChatEvent::Files { text, .. }) = event else { return Ok(()) };
     let Some(who) = app.gate.who(actor).await? else { return Ok(()) };
-    let Some((incident, _)) = app.incident_for(&who, *id, now).await? else { return Ok(()) };
+    let Some((incident, handling)) = app.incident_for(&who, *id, now).await? else { return Ok(()) };
+    // A newer proposal may have replaced the one that the person has read. So a decision never
+    // gets its id from the thread, and the answer names the whole command instead (G3).
+    if let Some(verdict) = decision_without_id(command_in(text, Some(room)))
+        && let Some(request) = handling.request
+        && app.needs(&who, now).await?.approvals.iter().any(|one| one.id == request)
+    {
+        *text = format!("{verdict}{SUGGEST}{}", request.short());
+        return Ok(());
+    }
     let clusters = app.clusters_for(&who, now);
     let of_room = context(app, Some(room), &clusters);
     let context = ParseContext {
@@ -37,4 +47,10 @@ pub async fn complete(
         *text = completed;
     }
     Ok(())
+}
+
+/// Returns `approve` or `deny` if the line is that word, with at most a reason.
+fn decision_without_id(line: &str) -> Option<&'static str> {
+    let command = line.split_once(" --why").map_or(line, |(command, _)| command).trim();
+    ["approve", "deny"].into_iter().find(|verdict| command.eq_ignore_ascii_case(verdict))
 }

@@ -61,12 +61,13 @@ fn facts(minutes: i64, status: Value) -> WorkloadFacts {
         alert: "Sick".into(),
         alert_node: None,
         began: NOW,
+        alert_reports_harm: true,
         now: NOW,
     }
 }
 
 fn cause(facts: &WorkloadFacts, throttled: f64) -> &'static str {
-    let strain = Strain { throttling: vec![("app".into(), throttled)], load: None };
+    let strain = Strain { throttling: vec![("app".into(), throttled)], ..Strain::default() };
     let found = facts.evident_cause().or(facts.reported_limit(&strain)).or(facts.coinciding_cause(&strain));
     found.as_ref().map_or("", Cause::word)
 }
@@ -147,6 +148,23 @@ fn throttling_comes_before_a_release_only_if_the_alert_reports_it() {
     let reported = WorkloadFacts { alert: "CPUThrottlingHigh".into(), ..facts(5, ready()) };
     let found = [cause(&reported, 0.6), cause(&facts(5, ready()), 0.6), cause(&facts(300, ready()), 0.6)];
     assert_eq!((found, cause(&facts(300, ready()), 0.1)), (["cpu-limit", "release", "cpu-limit"], ""));
+}
+
+#[test]
+fn a_change_is_a_cause_only_with_a_sign_of_harm() {
+    let harmless = |status| WorkloadFacts { alert_reports_harm: false, ..facts(5, status) };
+    let starting =
+        WorkloadFacts { pods: vec![pod("h1", ready()), pod("h2", json!({}))], ..harmless(ready()) };
+    let changed = WorkloadFacts { map_changes: vec![(at(-60), "settings".into())], ..harmless(ready()) };
+    for facts in [&harmless(ready()), &starting, &changed] {
+        assert_eq!(cause(facts, 0.0), "");
+    }
+    let stuck = json!({"status": {"conditions": [{"type": "Progressing", "status": "False"}]}});
+    let stuck = WorkloadFacts { workload: Workload::of(WorkloadKind::Deployment, &stuck), ..starting };
+    for facts in [stuck, harmless(waiting("CrashLoopBackOff", "", "Error"))] {
+        assert_eq!(cause(&facts, 0.0), "release");
+    }
+    assert!(changed.coinciding_cause(&Strain { serves_badly: true, ..Strain::default() }).is_some());
 }
 
 #[test]

@@ -30,11 +30,13 @@ impl FailedChecks {
     }
 }
 
-/// Evaluates the checks once. Records the result, or schedules the next evaluation.
+/// Evaluates the checks once. Records the result, or schedules the next evaluation. If the rule
+/// `is_overtaken`, this evaluation is the last one.
 pub async fn run(
     healer: &Healer,
     incident: &Incident,
     execution: &RuleExecution,
+    is_overtaken: bool,
     now: Timestamp,
 ) -> Result<NextMove> {
     let event = healer.ledger.incidents().alert_event(execution.fingerprint).await?;
@@ -47,7 +49,9 @@ pub async fn run(
     }
     let failed = failed.words();
     match next.task {
-        Task::Verify { until } | Task::AwaitEnd { until } if !failed.is_empty() && now < until => {
+        Task::Verify { until } | Task::AwaitEnd { until }
+            if !failed.is_empty() && now < until && !is_overtaken =>
+        {
             pause(healer, incident.id, execution, next, (now + VERIFY_EVERY).min(until), now).await
         }
         _ => record(healer, incident, execution, StepEvent::Verified { failed }, now).await,

@@ -1,13 +1,22 @@
 //! The sentence about the likely cause of an incident.
 
-use super::{count, length};
+use super::{count, length, time};
 use jiff::Timestamp;
 use model::incident::{Cause, Group, NodeTrouble, ServiceSign};
+
+/// The clocks of Prometheus and of the API server can differ by this many seconds.
+const CLOCK_SKEW_S: i64 = 10;
+
+/// Describes the cause of a symptom that Petrel no longer finds.
+pub fn past_cause(source: &Group, last_seen: Timestamp) -> String {
+    format!("Likely cause: a problem of {}, last seen at {}.", source.place(), time(last_seen))
+}
 
 /// Describes the cause of a problem of `own` that `began`, with its evidence.
 pub fn cause(cause: &Cause, own: &Group, began: Timestamp) -> String {
     let when = |at: &Timestamp| match began.duration_since(*at).as_secs() {
-        ..=0 => "after the first alert".to_string(),
+        seconds if seconds < -CLOCK_SKEW_S => "after the first alert".to_string(),
+        ..=0 => "just before the alert".to_string(),
         seconds => format!("{} before the alert", length(seconds)),
     };
     let words = match cause {
@@ -58,4 +67,20 @@ pub fn cause(cause: &Cause, own: &Group, began: Timestamp) -> String {
         }
     };
     format!("Likely cause: {words}.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::examples::{NOW, at};
+
+    #[test]
+    fn a_release_that_fails_at_once_has_come_before_its_alert() {
+        let own = Group::Node { cluster: None, node: "n1".into() };
+        let sentence =
+            |second| cause(&Cause::Release { at: at(second), revision: 2, image: None }, &own, NOW);
+        assert_eq!(sentence(0), "Likely cause: the release of revision 2, just before the alert.");
+        assert_eq!(sentence(1), sentence(0));
+        assert!(sentence(60).ends_with("after the first alert."));
+    }
 }

@@ -129,7 +129,12 @@ async fn add_suggestions(
         return Ok(card);
     }
     if let Some(ids) = waiting::suggest_request_ids(app, caller, line).await? {
-        return Ok(Card { text: Some(ids), ..card });
+        return Ok(match line.split_once(waiting::SUGGEST) {
+            Some(_) => {
+                Card { text: Some(ids), ..Card::titled(card.tone, "Name the request that you have read") }
+            }
+            None => Card { text: Some(ids), ..card },
+        });
     }
     let card = locate(app, &caller.who, line, card, context, caller.now).await;
     Ok(with_reasons(app, caller, card))

@@ -16,6 +16,9 @@ const MAX_INCIDENTS: u32 = 50;
 const LISTED_INCIDENTS: usize = 10;
 /// Maximum number of commands to suggest for a command without its id.
 const MAX_SUGGESTIONS: usize = 3;
+/// Follows `approve` or `deny`, and names the only request to suggest. The parser refuses it, so
+/// such a line decides nothing.
+pub const SUGGEST: &str = " --suggest ";
 
 pub async fn list(app: &App, caller: &Caller) -> CommandResult {
     let needs = app.needs(&caller.who, caller.now).await?;
@@ -44,6 +47,7 @@ pub async fn suggest_request_ids(
     caller: &Caller,
     typed: &str,
 ) -> Result<Option<String>, LedgerError> {
+    let (typed, only) = typed.split_once(SUGGEST).map_or((typed, None), |(typed, id)| (typed, Some(id)));
     let lines: Vec<String> = match typed.trim().trim_start_matches('/').to_ascii_lowercase().as_str() {
         command @ ("approve" | "deny" | "reject") => {
             let (command, why) =
@@ -53,7 +57,7 @@ pub async fn suggest_request_ids(
                 let what = format!("{} on {}", draw::title(request), request.plan.target.cluster);
                 format!("`{command} {}{why}`: {}", request.id.short(), without_markup(&what))
             };
-            approvals.iter().map(line).collect()
+            approvals.iter().filter(|one| only.is_none_or(|id| id == one.id.short())).map(line).collect()
         }
         "take" | "ack" | "acknowledge" => {
             let filter = IncidentFilter { open: true, limit: MAX_INCIDENTS, ..IncidentFilter::default() };

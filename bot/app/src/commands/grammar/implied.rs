@@ -16,11 +16,11 @@ pub fn with_implied(
 ) -> Option<String> {
     let line = attached(text).line;
     let complete = |command: ParsedCommand| text.replacen(line, command.canonical(), 1);
-    match parse(line, context) {
+    let typed = match parse(line, context) {
         Ok(ParsedCommand::Own(own)) if !own.kind.wants_target() => return None,
-        Ok(command) => return Some(complete(command)),
-        Err(_) => {}
-    }
+        Ok(command) if !is_about_whole_namespace(&command, context) => return Some(complete(command)),
+        typed => typed.ok(),
+    };
     let words = split(line).ok()?;
     // The name of a command has one or two words, such as `break-glass restart`.
     let with = |word: &str| {
@@ -31,7 +31,14 @@ pub fn with_implied(
     let takes_object =
         |command: &ParsedCommand| !matches!(command, ParsedCommand::Own(own) if !own.kind.wants_target());
     let by_object = object.and_then(with).filter(takes_object);
-    by_object.or_else(|| with(incident).filter(takes_id)).map(complete)
+    by_object.or_else(|| with(incident).filter(takes_id)).or(typed).map(complete)
+}
+
+/// Whether the command is `events` without an object, in the namespace of the incident.
+fn is_about_whole_namespace(command: &ParsedCommand, context: &ParseContext<'_>) -> bool {
+    matches!(command, ParsedCommand::Query(line) if line.query.name() == "events"
+        && !line.matches.contains_id("target")
+        && (Some(line.cluster.as_str()), line.namespace.as_deref()) == (context.cluster, context.namespace))
 }
 
 #[cfg(test)]
@@ -59,6 +66,9 @@ mod tests {
             ("restart deploy/cart", Some("restart deploy/cart -n shop -c prod")),
             ("restart -c staging", Some("restart deployment/orders -n shop -c staging")),
             ("get pods", Some("get pods -n shop -c prod")),
+            ("events --since 1h", Some("events deployment/orders --since 1h -n shop -c prod")),
+            ("events deploy/cart", Some("events deploy/cart -n shop -c prod")),
+            ("events -n data", Some("events -n data -c prod")),
             ("take", Some("take 1f3c9a2b")),
             ("silence 2h", Some("silence 1f3c9a2b 2h")),
             ("whoami", None),

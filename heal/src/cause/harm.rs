@@ -1,0 +1,37 @@
+//! Decides which alerts a change can explain. Teams release several times a day, so most alerts
+//! begin shortly after some change.
+
+use super::own::CLOCK_SKEW;
+use crate::rules::Symptom;
+use model::event::{Event, Origin, Severity};
+use model::incident::{Cause, Handling};
+use regex::Regex;
+use std::sync::LazyLock;
+
+/// Parts of the names of alerts about errors, latency, objectives, and pods that do not run.
+static HARM: LazyLock<Regex> = LazyLock::new(|| {
+    let requests = "error|5xx|exception|failure|failing|latency|slow|timeout|burn";
+    let pods = "crash|panic|podnotready|containerwaiting|(deployment|set)replicasmismatch|stuck|notrolledout";
+    Regex::new(&format!("SLO|(?i-u:{requests}|{pods})")).expect("a constant")
+});
+
+/// Whether the alert itself says that a workload serves badly, or that its pods fail.
+pub fn reports_harm(event: &Event) -> bool {
+    event.severity == Severity::CRITICAL
+        || event.is_from_watcher()
+        || event.origin == Origin::Log
+        || HARM.is_match(&event.name)
+}
+
+/// Returns an alert with the cause of its incident, if that cause explains the alert. A change
+/// explains only later alerts: the one whose cause Petrel has looked for, and those that report harm.
+pub fn symptom<'a>(event: &'a Event, handling: &'a Handling) -> Symptom<'a> {
+    let is_diagnosed = handling.diagnosis.as_ref().is_some_and(|one| one.alert == Some(event.fingerprint));
+    let explains = |cause: &&Cause| match cause {
+        Cause::Release { at, .. } | Cause::Configuration { at, .. } => {
+            event.started.duration_since(*at) >= -CLOCK_SKEW && (is_diagnosed || reports_harm(event))
+        }
+        _ => true,
+    };
+    Symptom { event, cause: handling.cause().filter(explains) }
+}
