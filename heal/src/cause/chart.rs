@@ -42,6 +42,7 @@ fn choose(alert: &str, steps: &[Step], lacks_pods: bool) -> Plotted {
         ("CPUThrottlingHigh", _) => Plotted::Throttling,
         ("KubeHpaMaxedOut", _) => Plotted::Replicas,
         _ if alert == "OOMKilled" || problem.iter().any(|step| step.oom_kills > 0.0) => Plotted::Memory,
+        ("CrashLoopBackOff" | "KubePodCrashLooping", _) => Plotted::Restarts,
         _ if problem.iter().any(|step| step.restarts > 0.0) => Plotted::Restarts,
         (_, Some(Signal::Errors)) => Plotted::Errors,
         (_, Some(Signal::Latency)) => Plotted::Latency,
@@ -126,6 +127,7 @@ mod tests {
             ("Sick", Step { requests: 300.0, ..calm }, false, Plotted::Requests),
             ("Sick", calm, true, Plotted::ReadyPods),
             ("Sick", calm, false, Plotted::Cpu),
+            ("KubePodCrashLooping", calm, false, Plotted::Restarts),
             ("CPUThrottlingHigh", Step { seconds: 90.0, ..calm }, false, Plotted::Throttling),
         ] {
             let steps = [vec![calm; 50], vec![problem; 11]].concat();

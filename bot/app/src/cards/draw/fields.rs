@@ -99,8 +99,9 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     // The impact already names the objects if no pod changes.
     let objects = blast.objects.iter().filter(|_| blast.pods > 0);
     all.extend(objects.map(|objects| CardField::new("Objects", objects.clone())));
-    // The title of these requests names no workload, so their facts say what changes.
-    let are_key = matches!(plan.action.as_str(), model::action_name::PREPARE | model::action_name::RESIZE);
+    // The title of these requests does not say what people approve, but their facts do.
+    let are_key = !plan.flow.standing.is_empty()
+        || matches!(plan.action.as_str(), model::action_name::PREPARE | model::action_name::RESIZE);
     let fact = |(label, value): &(String, String)| match are_key {
         true => CardField::key(label, value.clone()),
         false => CardField::new(label, value.clone()),
