@@ -123,7 +123,7 @@ async fn read_changes(context: PlanContext<'_>) -> Result<Vec<FileObject>> {
     }
     let reference = |object: &Value| {
         let (kind, namespace, name) = name(object);
-        ObjectRef::new(&text(object, "/apiVersion"), &kind, Some(&namespace), &name)
+        ObjectRef::new(text(object, "/apiVersion"), &kind, Some(&namespace), &name)
     };
     let references: Vec<ObjectRef> = objects.iter().map(reference).collect();
     let existing = Box::pin(ListedObjects::read(context.cluster, references.iter().collect())).await;

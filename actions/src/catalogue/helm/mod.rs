@@ -34,7 +34,7 @@ const CHART_PARAMETERS: [Parameter; 5] = [
         Kind::Text,
         "A chart from an approved source, such as shop/checkout, or an upload",
     ),
-    Parameter::option("version", Kind::Text, "The version of the chart; by default the installed one"),
+    Parameter::option("version", Kind::Text, "The version of the chart; an upgrade keeps it by default"),
     Parameter::option("set", Kind::KeyValue("value", "text"), "Values that change: image.tag=1.5,replicas=3"),
     Parameter::option(
         "then",

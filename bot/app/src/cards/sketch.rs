@@ -55,6 +55,37 @@ impl Sketch {
     }
 }
 
+impl Drawing for Sketch {
+    const SIZE: (u32, u32) = (640, 230);
+    const IS_SMALL: bool = true;
+
+    fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, colours: &Colours) -> Drawn<B> {
+        let (first, last) = match (self.points.first(), self.points.last()) {
+            (Some(first), Some(last)) => (first.0, last.0.max(first.0 + 1)),
+            _ => (0, 1),
+        };
+        let (low, high) = self.range();
+        let time = |second: &i64| Self::time_label(*second, last - first, &self.zone);
+        let mut chart =
+            Self::axes(area, colours, &caption(&self.title, &self.zone), (first..last, (low, high)), &time)?;
+        if let Some(bound) = self.bound {
+            let line = vec![(first, bound), (last, bound)];
+            chart.draw_series(DashedLineSeries::new(line, 6, 4, colours.capacity.stroke_width(1)))?;
+        }
+        let (label, at) = self.mark;
+        if (first..=last).contains(&at) {
+            let line = vec![(at, low), (at, high)];
+            chart.draw_series(DashedLineSeries::new(line, 2, 4, colours.history.stroke_width(1)))?;
+            let (x, _) = chart.backend_coord(&(at, high));
+            area.draw_text(label, &colours.words(12).pos(Pos::new(HPos::Center, VPos::Top)), (x, LINE + 6))?;
+        }
+        for piece in self.points.split(|(_, value)| !value.is_finite()) {
+            chart.draw_series(LineSeries::new(piece.iter().copied(), colours.ahead.stroke_width(2)))?;
+        }
+        Ok(())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,36 +160,5 @@ mod tests {
     fn the_alternative_text_has_the_current_value_and_the_range() {
         let sketch = sketch(vec![(0, 1.0), (60, 4.0), (120, 2.5)]);
         assert_eq!(sketch.alt(), "errors: now 2.5, between 1 and 4 in the last hour");
-    }
-}
-
-impl Drawing for Sketch {
-    const SIZE: (u32, u32) = (640, 230);
-    const IS_SMALL: bool = true;
-
-    fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, colours: &Colours) -> Drawn<B> {
-        let (first, last) = match (self.points.first(), self.points.last()) {
-            (Some(first), Some(last)) => (first.0, last.0.max(first.0 + 1)),
-            _ => (0, 1),
-        };
-        let (low, high) = self.range();
-        let time = |second: &i64| Self::time_label(*second, last - first, &self.zone);
-        let mut chart =
-            Self::axes(area, colours, &caption(&self.title, &self.zone), (first..last, (low, high)), &time)?;
-        if let Some(bound) = self.bound {
-            let line = vec![(first, bound), (last, bound)];
-            chart.draw_series(DashedLineSeries::new(line, 6, 4, colours.capacity.stroke_width(1)))?;
-        }
-        let (label, at) = self.mark;
-        if (first..=last).contains(&at) {
-            let line = vec![(at, low), (at, high)];
-            chart.draw_series(DashedLineSeries::new(line, 2, 4, colours.history.stroke_width(1)))?;
-            let (x, _) = chart.backend_coord(&(at, high));
-            area.draw_text(label, &colours.words(12).pos(Pos::new(HPos::Center, VPos::Top)), (x, LINE + 6))?;
-        }
-        for piece in self.points.split(|(_, value)| !value.is_finite()) {
-            chart.draw_series(LineSeries::new(piece.iter().copied(), colours.ahead.stroke_width(2)))?;
-        }
-        Ok(())
     }
 }
