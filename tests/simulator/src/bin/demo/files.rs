@@ -119,7 +119,7 @@ impl Files {
              scale deploy/checkout 5 -n shop -c prod-eu --why \"a load test\"             (bob or cat approves)\n  \
              set-image deploy/cart cart=shop/cart:nope -n shop -c staging --why \"a typo\"  (Petrel undoes it)\n  \
              drill crash-loop deploy/cart -n shop -c staging --why \"a test\"            (after that undo; Petrel repairs it)\n\
-             \nIn half a minute, a release in prod-eu starts to crash. Stay in #ops, and repair it with one click.\n\
+             \nIn half a minute, a release in prod-eu starts to crash. Stay in #ops, and click Review, then Approve.\n\
              In staging, recommendations always crashes, and no rule repairs it. Use its incident to try logs, describe and events.\n",
         );
         text.push_str(&format!("\nAll data is in {}. Press Ctrl-C to stop.\n", self.folder.display()));
