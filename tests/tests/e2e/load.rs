@@ -45,8 +45,10 @@ fn past(namespace: &str, now: i64) -> String {
     series("container_cpu_cfs_throttled_periods_total", mailer, "", always, &|seconds| 5.0 * seconds);
     series("kube_pod_container_resource_limits", mailer, r#",resource="cpu""#, always, &|_| 0.2);
     series("kube_pod_container_resource_limits", mailer, r#",resource="memory""#, always, &|_| 128.0 * MIB);
+    // The restart lies between the last scrape of one hour and the first of the next.
+    let killed_after = (21 * HOUR - now % HOUR) as f64;
     series("kube_pod_container_status_restarts_total", mailer, "", always, &|seconds| {
-        (seconds / 72_000.0).floor()
+        f64::from(seconds > killed_after)
     });
     series(
         "kube_pod_container_status_last_terminated_reason",

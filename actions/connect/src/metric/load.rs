@@ -82,10 +82,11 @@ fn template(measure: LoadMeasure, is_for_one: bool) -> String {
             let reason = format!(
                 r#"kube_pod_container_status_last_terminated_reason{{$labels {pods}reason="OOMKilled"}}"#
             );
+            // The windows overlap, or none would contain a restart between the scrapes of two hours.
             (
                 "max",
                 format!(
-                    "{limit} {and} (increase({restarts}[1h]) > 0) {and} (max_over_time({reason}[1h]) == 1)"
+                    "{limit} {and} (increase({restarts}[65m]) > 0) {and} (max_over_time({reason}[1h]) == 1)"
                 ),
             )
         }
