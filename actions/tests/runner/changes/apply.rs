@@ -72,7 +72,7 @@ async fn a_large_file_is_planned_once_and_read_with_lists() {
     let before = env.practice.faults().calls();
     assert_eq!(applied(&env, &many_settings("debug")).await.1, RequestState::Succeeded);
     let calls = env.practice.faults().calls() - before;
-    assert!(calls <= 3 * 30 + 15, "{calls} calls");
+    assert!(calls <= 2 * 30 + 15, "{calls} calls");
 }
 
 #[tokio::test]

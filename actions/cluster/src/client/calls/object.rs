@@ -175,7 +175,7 @@ impl Cluster {
 
     /// Like [`Cluster::disown`]. Reads the object only if `known` is out of date.
     pub async fn disown_known(&self, object: &ObjectRef, created: bool, known: &KnownObject) -> Result<()> {
-        if let Some(seen) = known.seen.as_ref().filter(|seen| managers(seen, created).is_some()) {
+        if let Some(seen) = &known.seen {
             match self.write_managers(object, created, seen, known).await {
                 Err(ClusterError::Conflict { .. }) => {}
                 result => return result,
