@@ -188,13 +188,15 @@ async fn a_job_completes_or_fails_at_its_backoff_limit() {
 async fn a_job_that_never_ends_is_deleted_after_its_deadline() {
     let world = World::new().await;
     let mut endless = job("endless", "");
-    endless["spec"]["activeDeadlineSeconds"] = json!(1);
     endless["spec"]["ttlSecondsAfterFinished"] = json!(0);
     endless["spec"]["template"]["spec"]["containers"][0]["command"] = json!(["sleep", "infinity"]);
     world.api::<Job>().create(&PostParams::default(), &from(endless)).await.unwrap();
     world.practice.settled().await;
     let pods = async || world.api::<Pod>().list(&ListParams::default()).await.unwrap().items;
     assert_eq!(pods().await[0].status.as_ref().unwrap().phase.as_deref(), Some("Running"));
+    // Set the deadline only now. It counts whole seconds, so it can pass before the pod starts.
+    let deadline = Patch::Merge(json!({"spec": {"activeDeadlineSeconds": 1}}));
+    world.api::<Job>().patch("endless", &PatchParams::default(), &deadline).await.unwrap();
     until("the Job is gone with its pod", async || {
         pods().await.is_empty() && world.practice.get("batch/v1", "Job", Some("default"), "endless").is_none()
     })
