@@ -79,6 +79,32 @@ async fn a_pool_grows_to_what_its_pods_need_and_is_verified_by_its_own_status() 
 }
 
 #[tokio::test]
+async fn the_forecast_names_the_pools_without_nodes() {
+    let env = pool("runner_nodes_empty").await;
+    for definition in simulator::definitions(simulator::Product::Karpenter) {
+        env.practice.apply(definition);
+    }
+    env.practice.settled().await;
+    let mut node = env.practice.get("v1", "Node", None, "node-1").expect("a node");
+    node["metadata"]["labels"]["karpenter.sh/nodepool"] = "web".into();
+    env.practice.apply(node);
+    for name in ["web", "gpu"] {
+        env.practice
+            .apply(json!({"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "metadata": {"name": name},
+            "spec": {"limits": {"cpu": "50"}}}));
+    }
+    let command =
+        Catalogue::QUERIES.iter().find(|query| query.name() == "nodes-forecast").expect("the query");
+    let matches = command.command().try_get_matches_from(["nodes-forecast"]).expect("a line");
+    let told = command
+        .answer(QueryContext { cluster: &env.cluster(), namespace: None, matches: &matches, ledger: None })
+        .await
+        .expect("an answer");
+    let empty = ("pools without nodes".to_string(), "gpu".to_string());
+    assert!(told.fields.contains(&empty), "{:?}", told.fields);
+}
+
+#[tokio::test]
 async fn a_pool_keeps_its_new_nodes_if_an_old_one_stays_down() {
     let env = pool("runner_nodes_down").await;
     let report = |all: u32, ready: u32| {
