@@ -511,6 +511,21 @@ async fn a_rollback_after_a_failed_pull_needs_approval_if_other_pods_run_the_ima
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_after_a_crash_needs_approval_if_other_pods_of_the_release_are_ready() {
+    let (mut sim, shop) = (Simulation::new("healing_one_crash").await, Shop::start().await);
+    sim.rules = folder_with_rule(&ROLLBACK_RULE.replace("Sick", "KubePodCrashLooping"));
+    sim.now = Timestamp::now();
+    sim.use_cluster(shop.config());
+    let mut labels = alert_labels("prod-eu");
+    labels["alertname"] = json!("KubePodCrashLooping");
+    let alert = json!({"status": "firing", "startsAt": sim.now, "labels": labels});
+    environment::report(&sim.app, json!([alert]), sim.now).await;
+    // The policy has no rule that asks for approval, so it refuses the rollback.
+    let refusal = sim.reconciled_incident().await.1.stop_reason.unwrap_or_default();
+    assert!(refusal.contains("other pods run the current release"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rule_acts_as_its_own_alert_and_does_not_wait_for_the_end_of_its_temporary_change() {
     let rules = folder_with_rule(TEMPORARY_RULE);
     let env = Environment::under(POLICY, "healing_temporary", &heal_config(rules.path())).await;
