@@ -200,6 +200,18 @@ async fn people_see_who_can_approve_a_change_and_who_did() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_for_several_nodes_is_in_the_timeline_of_each() {
+    let env = Environment::new("timeline_several_nodes").await;
+    let card = env.ask("label node/node-1,node-2 --key tier --value fast").await;
+    env.approve(&card).await;
+    for line in ["timeline node/node-1", "timeline node/node-2"] {
+        env.answer("ann", line, &["ann, approved by bob"]).await;
+    }
+    let other = env.said("ann", "timeline node/node-3").await;
+    assert!(!other.contains("approved by bob"), "{other}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_timeline_contains_what_happened_to_a_node_that_is_gone() {
     let env = Environment::with("timeline_node", ROOM).await;
     let node = fail_node_of_checkout(&env).await;
