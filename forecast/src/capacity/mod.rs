@@ -3,7 +3,7 @@
 //! [`scaling`] renews the settings of an autoscaler every few minutes.
 //! [`replay`] simulates an autoscaler.
 //! [`nodes`] packs pods on nodes. Times are offsets from the current time.
-//! `docs/capacity/FORECAST.md` describes the formulas, their sources and their limits.
+//! `SIZES.md`, `POOLS.md` and `SCALING.md` in `docs/capacity/` describe the formulas.
 
 pub mod nodes;
 mod path;
