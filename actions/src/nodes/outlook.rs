@@ -29,6 +29,8 @@ const LEAD: SignedDuration = SignedDuration::from_mins(15);
 /// The forecast of all pools of a cluster.
 pub(crate) struct NodeForecast<'a> {
     pub pools: Vec<PoolOutlook<'a>>,
+    /// The names of the pools without nodes. They have no outlook, because their nodes are unknown.
+    pub empty_pools: Vec<String>,
     /// Why the growth is unknown.
     pub no_history: Option<String>,
     /// Why providers may be missing.
@@ -86,9 +88,10 @@ impl<'a> NodeForecast<'a> {
         let (history, sources) = tokio::join!(history, Box::pin(Sources::read(cluster)));
         let sources = sources?;
         let providers = sources.providers(cluster, &pools).await;
+        let empty_pools = sources.empty_pools(cluster, &pools);
         let no_history = history.as_ref().err().cloned();
         let pools = PoolOutlook::of_all(layout, pools, providers, history.unwrap_or_default(), ahead);
-        Ok(NodeForecast { pools, no_history, no_providers: sources.unknown })
+        Ok(NodeForecast { pools, empty_pools, no_history, no_providers: sources.unknown })
     }
 }
 

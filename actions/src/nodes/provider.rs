@@ -93,6 +93,16 @@ impl Sources {
         all
     }
 
+    /// Returns the sorted names of the pools that have no nodes, and so are missing from `pools`.
+    pub fn empty_pools(&self, cluster: &Cluster, pools: &[Pool<'_>]) -> Vec<String> {
+        let groups = self.groups.iter().filter(|group| group.is_scaled_to_zero());
+        let mut names: BTreeSet<&str> = groups.map(NodeGroup::short_name).collect();
+        names.extend(self.karpenter.iter().map(KarpenterPool::name));
+        names.extend(cluster.pools().iter().map(|config| config.name.as_str()));
+        names.retain(|name| pools.iter().all(|pool| pool.name != *name));
+        names.into_iter().map(String::from).collect()
+    }
+
     fn of_karpenter(&self, cluster: &Cluster, pool: &Pool<'_>) -> Option<Provider> {
         let name = pool.template().label(KARPENTER_LABEL)?;
         let found = self.karpenter.iter().find(|one| one.name() == name)?;

@@ -142,6 +142,9 @@ fn drawn(cluster: &str, days: u32, forecast: &NodeForecast<'_>, now: Timestamp) 
         let why = forecast.no_history.as_deref().unwrap_or("Petrel needs four days of history");
         fields.push(("growth".into(), format!("unknown: {why}")));
     }
+    if !forecast.empty_pools.is_empty() {
+        fields.push(("pools without nodes".into(), forecast.empty_pools.join(", ")));
+    }
     fields.extend(forecast.no_providers.clone().map(|why| ("node pools".to_string(), why)));
     let headroom = "enough for all pods after the loss of one node, and without an autoscaler also of a zone";
     fields.push(("headroom".into(), headroom.into()));

@@ -149,6 +149,8 @@ pub struct NodeGroup {
 #[serde(rename_all = "camelCase")]
 struct GroupHealth {
     max_size: u32,
+    /// The number of machines that the cloud should run.
+    cloud_provider_target: Option<u32>,
 }
 
 impl NodeGroup {
@@ -168,6 +170,15 @@ impl NodeGroup {
         serde_saphyr::from_str::<Status>(text).map(|status| status.node_groups).unwrap_or_default()
     }
 
+    /// Returns the cloud's name of the group, without the URL that GKE puts before it.
+    pub fn short_name(&self) -> &str {
+        self.name.rsplit('/').next().unwrap_or_default()
+    }
+
+    pub fn is_scaled_to_zero(&self) -> bool {
+        self.health.cloud_provider_target == Some(0)
+    }
+
     pub fn limit(&self) -> u32 {
         self.health.max_size
     }
@@ -175,7 +186,7 @@ impl NodeGroup {
     /// Returns true if the group belongs to the pool with these nodes. The status has only the
     /// cloud's name of the group. GKE and AKS name the nodes after it, and EKS names it after the pool.
     pub fn is_of<'a>(&self, pool: &str, mut nodes: impl Iterator<Item = &'a str>) -> bool {
-        let name = self.name.rsplit('/').next().unwrap_or_default();
+        let name = self.short_name();
         let id = name.strip_prefix("eks-").and_then(|rest| rest.strip_prefix(pool)?.strip_prefix('-'));
         let start = name.strip_suffix("grp").or(Some(name).filter(|name| name.ends_with("-vmss")));
         name == pool
