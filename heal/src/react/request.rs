@@ -20,6 +20,14 @@ const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(10);
 const PROVEN_AFTER: SignedDuration = SignedDuration::from_hours(24);
 /// An alert that begins this long after its incident counts as a separate problem.
 const SEPARATE_AFTER: SignedDuration = SignedDuration::from_hours(1);
+/// The alerts of kube-prometheus that one failing pod can cause.
+const POD_ALERTS: [&str; 5] = [
+    "KubePodCrashLooping",
+    "KubePodNotReady",
+    "KubeContainerWaiting",
+    "KubeDeploymentReplicasMismatch",
+    "KubeStatefulSetReplicasMismatch",
+];
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct StepRequest {
@@ -80,8 +88,8 @@ pub async fn rollback_approval_reason(
     let began = problem_start(incident.times.began, first);
     let CurrentRelease { first_run, is_serving } = current_release(&cluster, &asked.target).await?;
     let why = match first_run.map(|released| began.duration_since(released)) {
-        _ if is_serving && name == ProblemKind::ImagePullBackOff.name() => {
-            "other pods run the current release, so its image exists"
+        _ if is_serving && reports_failing_pods(name) => {
+            "other pods run the current release, so it may not be the cause"
         }
         Some(age) if age > PROVEN_AFTER => {
             "the current release is more than a day older than the incident, so it may not be the cause"
@@ -90,6 +98,12 @@ pub async fn rollback_approval_reason(
         _ => "the current release is newer than the incident, so the rollback may restore the faulty one",
     };
     Ok(Some(why.into()))
+}
+
+/// Whether an alert says that pods do not run. Ready pods of the same release speak against the
+/// release as its cause, whereas they can still answer with errors.
+fn reports_failing_pods(alert: &str) -> bool {
+    POD_ALERTS.contains(&alert) || ProblemKind::ALL.iter().any(|kind| kind.name() == alert)
 }
 
 /// Returns no alerts after a permanent error of the database, because a retry cannot help. The
