@@ -162,7 +162,7 @@ fn other_objects(request: &Request, targets: &[String]) -> Option<Vec<String>> {
 }
 
 /// Returns the objects to lock if the target names several, as in `node/a,b` or `node/pool=gpu`.
-fn single_targets(request: &Request) -> Option<Vec<String>> {
+pub(super) fn single_targets(request: &Request) -> Option<Vec<String>> {
     let Target { kind, name, .. } = &request.plan.target;
     if !name.contains([',', '=', '!', '(']) {
         return None;

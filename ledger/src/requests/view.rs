@@ -1,6 +1,7 @@
 //! Reads requests for cards, pages and the policy.
 
 use crate::database::time::utc;
+use crate::requests::change::single_targets;
 use crate::requests::outline::LISTED_ROW;
 use crate::requests::pull_request::PullRow;
 use crate::requests::request_row::RequestRow;
@@ -21,6 +22,8 @@ use sqlx::{AssertSqlSafe, FromRow, Postgres, QueryBuilder};
 
 /// Maximum number of undecided requests to return.
 const MAX_UNDECIDED: usize = 200;
+/// Maximum number of requests for several nodes that one search reads.
+const MAX_FOR_SEVERAL: u32 = 200;
 /// Maximum number of pages to read for one list. A list needs more than one page only if forged
 /// rows had to be skipped.
 pub(crate) const PAGES: usize = 20;
@@ -374,6 +377,34 @@ impl Requests<'_> {
         query.push(" order by created_at desc limit ").push(filter.limit);
         let query = query.build_query_as();
         query.fetch_all(&self.pool).await.map_err(sql("list requests"))
+    }
+
+    /// Returns the requests for a list or a selector of nodes that include one of these nodes, and
+    /// have not started or were updated since a time. `keys` are those of [`Target::key`].
+    pub async fn for_several_nodes(
+        self,
+        cluster: &str,
+        keys: &[String],
+        since: Timestamp,
+    ) -> Result<Vec<RequestId>> {
+        // See `helm_changes_ended_since` for the 40 days.
+        let query = sqlx::query_scalar(AssertSqlSafe(format!(
+            "/* request.several */ select {LISTED_ROW} from request r
+             where cluster = $1 and created_at > $2::timestamptz - interval '40 days'
+               and (updated_at >= $2 or expires_at is not null)
+               and kind = 'Node' and name ~ '[,=!(]' and not dry_run
+             order by created_at desc limit {MAX_FOR_SEVERAL}"
+        )));
+        let rows = query.bind(cluster).bind(utc(since)).fetch_all(&self.pool).await;
+        let rows: Vec<RequestRow> = rows.map_err(sql("list requests for several nodes"))?;
+        let mut found = Vec::new();
+        for row in rows {
+            let Some(request) = self.listed_request(row).await? else { continue };
+            if single_targets(&request).is_some_and(|nodes| nodes.iter().any(|node| keys.contains(node))) {
+                found.push(request.id);
+            }
+        }
+        Ok(found)
     }
 
     /// Returns the changes of Helm releases that ended after a time, oldest first, with the

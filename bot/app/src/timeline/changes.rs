@@ -47,7 +47,7 @@ pub(super) async fn read_changes(
         false => Dependencies::default(),
     };
     let versions = read_versions(ledger, subject, &dependencies.config_maps, since).await?;
-    let requests = read_requests(ledger, subject, &dependencies, &versions).await?;
+    let requests = read_requests(ledger, subject, &dependencies, &versions, since).await?;
     let requests = ListedRequest::read_all(ledger, requests, now).await?;
     let mut found = change_lines(subject, &requests, &versions);
     if !dependencies.nodes.is_empty() {
@@ -147,6 +147,7 @@ async fn read_requests(
     subject: &TimelineSubject,
     dependencies: &Dependencies,
     versions: &[ObjectVersion],
+    since: Timestamp,
 ) -> Result<Vec<Request>, LedgerError> {
     let mut targets = Vec::new();
     if let Some(TimelineObject { kind, name }) = &subject.object {
@@ -154,13 +155,17 @@ async fn read_requests(
         targets.extend(dependencies.config_maps.iter().map(|name| subject.target("ConfigMap", name).key()));
         targets.extend(dependencies.nodes.iter().map(|name| subject.target("Node", name).key()));
     }
+    let mut also: Vec<_> = versions.iter().filter_map(|version| version.request).collect();
+    if !dependencies.nodes.is_empty() {
+        also.extend(ledger.requests().for_several_nodes(&subject.cluster, &targets, since).await?);
+    }
     let filter = RequestFilter {
         states: SHOWN_STATES.to_vec(),
         cluster: Some(subject.cluster.clone()),
         // The targets of a workload include its nodes, which have no namespace.
         namespace: subject.namespace.clone().filter(|_| subject.object.is_none()),
         targets,
-        also: versions.iter().filter_map(|version| version.request).collect(),
+        also,
         limit: MAX_ROWS_PER_SOURCE,
         ..RequestFilter::default()
     };
