@@ -80,29 +80,29 @@ pub(crate) fn answer(
         None => asked_version(store, call)?,
     };
     let id = resource.id();
-    let current = version == store.version();
+    let current =
+        version == store.version() || store.since(&id, version).is_some_and(|later| later.is_empty());
     // Read the current version in place. Only earlier versions have to be reconstructed.
     let view = if current {
         None
     } else {
         Some(store.view(&id, version).ok_or_else(|| too_old(store, token.as_ref()))?)
     };
-    let all: Box<dyn Iterator<Item = &Arc<Value>>> = match &view {
-        Some(view) => Box::new(view.values()),
-        None => store.candidates(&id, namespace, &filter.labels),
+    let all: Vec<&Arc<Value>> = match &view {
+        Some(view) => {
+            let inside = view.iter().filter(|((of, _), _)| namespace.is_empty() || of == namespace);
+            inside.map(|(_, object)| object).collect()
+        }
+        None => store.candidates(&id, namespace, &filter.labels).collect(),
     };
-    let mut matching = all.filter(|object| filter.matches(object)).filter(|object| {
-        token.as_ref().is_none_or(|token| {
-            (object::namespace(object), object::name(object))
-                > (token.after.0.as_str(), token.after.1.as_str())
-        })
+    let start = token.map_or(0, |Token { after, .. }| {
+        all.partition_point(|one| (object::namespace(one), object::name(one)) <= (&after.0, &after.1))
     });
-    let mut items: Vec<&Arc<Value>> = Vec::new();
-    while limit == 0 || items.len() < limit {
-        let Some(object) = matching.next() else { break };
-        items.push(object);
-    }
-    let left = if limit > 0 && items.len() == limit { matching.count() } else { 0 };
+    let mut matching = all[start..].iter().copied().filter(|object| filter.matches(object));
+    let items: Vec<&Arc<Value>> =
+        matching.by_ref().take(if limit == 0 { usize::MAX } else { limit }).collect();
+    // With selectors, the number is not reported, and only says whether there are more.
+    let left = matching.next().map_or(0, |_| all.len() - start - items.len());
     let mut metadata = json!({"resourceVersion": version.to_string()});
     if let (true, Some(last)) = (left > 0, items.last()) {
         metadata["continue"] = json!(
