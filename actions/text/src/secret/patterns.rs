@@ -92,7 +92,8 @@ static JSON_STRING: LazyLock<Regex> = LazyLock::new(|| compile(r#""(?:[^"\\]|\\.
 /// Returns the positions of all secrets, in order and without overlaps.
 pub fn find(text: &str) -> Vec<Range<usize>> {
     let mut found = in_manifest(text);
-    for (pattern, kind) in COMPILED.iter() {
+    // Most texts have no match, and `is_match` needs no memory for groups.
+    for (pattern, kind) in COMPILED.iter().filter(|(pattern, _)| pattern.is_match(text.as_bytes())) {
         let mut from = 0;
         while let Some(lead) = pattern.captures_at(text.as_bytes(), from) {
             let end = lead.get(0).map_or(text.len(), |whole| whole.end());
