@@ -1,14 +1,14 @@
 //! `describe` shows the parts of an object that help to find a fault.
 
 use super::events;
-use super::question::{Answer, Query, QueryContext, Result, place, reference, scope_of, target, typed};
+use super::question::{Answer, Query, QueryContext, Result, flag, place, reference, scope_of, target, typed};
 use crate::policy::Scope;
 use cluster::objects::{WORKLOADS, events_about, yaml};
 use cluster::views::core::{ContainerStateTerminated, PodTemplateSpec};
 use cluster::views::{self, Container, Node, Pod, StatusCondition, View, Workload, WorkloadKind};
 use cluster::views::{QueryTable, is_quota_usage};
 use cluster::{Cluster, ClusterError, Right, may_read_all};
-use futures::future::{BoxFuture, try_join};
+use futures::future::{BoxFuture, OptionFuture, try_join};
 use jiff::Timestamp;
 use model::ObjectRef;
 use serde_json::{Map, Value, json};
@@ -34,6 +34,7 @@ impl Query for Describe {
         clap::Command::new("describe")
             .about("Show one object: state, conditions, containers, pods, recent events")
             .arg(target("What to show: deploy/checkout, pod/x, node/n1"))
+            .arg(flag("no-events", "Leave out the events, which is faster in a large namespace"))
             .after_help("Example: describe deploy/checkout -n shop -c prod-eu")
     }
 
@@ -47,30 +48,34 @@ impl Query for Describe {
 
     fn answer<'a>(&self, context: QueryContext<'a>) -> BoxFuture<'a, Result<Answer>> {
         let QueryContext { cluster, namespace, matches, .. } = context;
-        Box::pin(async move { describe(cluster, &reference(typed(matches, "target"), namespace)?).await })
+        Box::pin(async move {
+            let target = reference(typed(matches, "target"), namespace)?;
+            describe(cluster, &target, !matches.get_flag("no-events")).await
+        })
     }
 }
 
-async fn describe(cluster: &Cluster, target: &ObjectRef) -> Result<Answer> {
+async fn describe(cluster: &Cluster, target: &ObjectRef, with_events: bool) -> Result<Answer> {
     let (object, printed) = try_join(cluster.get_with_template(target), cluster.table_of(target)).await?;
     let copies = helm::Copies::in_object(Some(cluster), &object).await;
     let [object] = copies.hide([object]);
     let printed = QueryTable::read(&target.kind, &printed, false);
     let now = Timestamp::now();
     let workload = Workload::at(target, &object);
+    let events = with_events.then(|| events_about(cluster, target.namespace.as_deref(), Some(target)));
     let (events, pods, revisions) = futures::join!(
-        events_about(cluster, target.namespace.as_deref(), Some(target)),
+        OptionFuture::from(events),
         pods(cluster, workload.as_ref()),
         newest_revisions(cluster, workload.as_ref(), now),
     );
     let mut pods = pods?;
-    let events = match events {
+    let events = events.and_then(|events| match events {
         Ok(found) => {
             let lines = [events::lines(&found.events, target, now), found.unknown].concat();
             (!lines.is_empty()).then(|| format!("events:\n  {}\n", lines.join("\n  ")))
         }
         Err(error) => Some(format!("events: cannot be read: {error}\n")),
-    };
+    });
     let count = pods.rows.len();
     pods.rows.truncate(PODS);
     Ok(Answer {

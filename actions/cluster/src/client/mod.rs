@@ -19,6 +19,7 @@ pub use calls::list_memory::ListMemory;
 pub use calls::object::{FIELD_MANAGER, KnownObject, WriteMode};
 pub use calls::reads::remembering_reads;
 pub use calls::tunnel::ServiceAddress;
+pub use calls::unparsed::UnparsedList;
 pub use capacity::CapacitySettings;
 pub use charts::{ChartSource, HelmSettings};
 pub use config::{ClusterConfig, is_production};

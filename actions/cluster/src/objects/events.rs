@@ -1,11 +1,13 @@
 //! Reads Kubernetes events about an object and the objects it owns.
 
 use crate::views::{Listing, Pod, View, Workload, WorkloadKind};
-use crate::{Cluster, ClusterError, PartialList, is_dns_subdomain};
+use crate::{Cluster, ClusterError, ListMemory, PartialList, is_dns_subdomain};
 use futures::future::{join, try_join};
 use jiff::Timestamp;
 use model::{ClusterEvent, ObjectRef};
+use serde::Deserialize;
 use serde_json::Value;
+use std::collections::HashSet;
 use text::mask::redact;
 
 /// Maximum number of events that a function returns.
@@ -21,6 +23,19 @@ pub struct FoundEvents {
     pub events: Vec<Value>,
     /// Lines for people that say which events are missing, and why.
     pub unknown: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct EventOutline {
+    involved_object: InvolvedObject,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct InvolvedObject {
+    kind: String,
+    name: String,
 }
 
 /// Returns the newest Kubernetes events, oldest first.
@@ -57,17 +72,21 @@ async fn select(
     let fields = Vec::from_iter(fields.into_iter().chain(name.as_deref())).join(",");
     let fields = (!fields.is_empty()).then_some(fields.as_str());
     let mut unknown = Vec::new();
-    let listed = cluster.list("v1", "Event", namespace, None, fields, MAX_EVENTS_READ);
-    let (mut events, owned) = try_join(listed, Box::pin(owned(cluster, target, &mut unknown))).await?;
-    if events.len() >= MAX_EVENTS_READ as usize {
+    let listing = Listing { fields, ..Listing::of(namespace).at_most(MAX_EVENTS_READ) };
+    let listed = cluster.list_unparsed("v1", "Event", listing);
+    let (listed, owned) = try_join(listed, Box::pin(owned(cluster, target, &mut unknown))).await?;
+    if listed.count() >= MAX_EVENTS_READ as usize {
         unknown.push(format!("Petrel has read only {MAX_EVENTS_READ} events, so newer ones can be missing"));
     }
-    if let Some(target) = target {
-        events.retain(|event| {
-            let about = &event["involvedObject"];
-            let is = |kind: &str, name: &str| about["kind"] == kind && about["name"] == name;
-            is(&target.kind, &target.name) || owned.iter().any(|(kind, name)| is(kind, name))
-        });
+    let wanted: Option<HashSet<(&str, &str)>> = target.map(|target| {
+        let owned = owned.iter().map(|(kind, name)| (*kind, name.as_str()));
+        owned.chain([(target.kind.as_str(), target.name.as_str())]).collect()
+    });
+    let (mut events, memory) = (Vec::new(), ListMemory::default());
+    for (place, EventOutline { involved_object: about }) in listed.parts() {
+        if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(about.kind.as_str(), about.name.as_str()))) {
+            events.push(cluster.keep(&memory, "Event", listed.object(place)?)?);
+        }
     }
     events.sort_by_cached_key(|event| {
         event_time(event).as_str().and_then(|text| text.parse::<Timestamp>().ok())

@@ -4,8 +4,10 @@ use cluster::objects::MAX_PODS;
 use cluster::views::core::PodSpec;
 use cluster::views::{Hpa, Listing, OfKind, Pod, Scaler, View, Workload, WorkloadKind};
 use cluster::{Cluster, ClusterError, PartialList};
+use jiff::Timestamp;
 use model::ObjectRef;
-use std::collections::HashMap;
+use serde::Deserialize;
+use std::collections::BTreeMap;
 
 const KINDS: [WorkloadKind; 3] = [WorkloadKind::Deployment, WorkloadKind::StatefulSet, WorkloadKind::Rollout];
 
@@ -51,15 +53,7 @@ pub async fn members(cluster: &Cluster, namespace: &str) -> Result<Vec<Member>, 
     scalers.extend(list::<Scaler>(cluster, "keda.sh/v1alpha1", "ScaledObject", listing).await?);
     // KEDA's HPAs show the triggers of its ScaledObjects.
     let hpas: Vec<Hpa> = list(cluster, Hpa::API_VERSION, Hpa::KIND, listing).await?;
-    let pods: Vec<Pod> = cluster.views(listing.at_most(MAX_PODS)).await?.items;
-    let mut newest: HashMap<&str, &Pod> = HashMap::new();
-    for pod in &pods {
-        let Some(owner) = pod.controller() else { continue };
-        let known = newest.entry(owner.uid.as_str()).or_insert(pod);
-        if pod.created_at() > known.created_at() {
-            *known = pod;
-        }
-    }
+    let newest = newest_pods(cluster, listing).await?;
     let member = |workload: Workload| {
         let reference = workload.reference();
         let mut own = scalers.iter().filter(|scaler| scaler.workload.is_same(&reference));
@@ -68,14 +62,39 @@ pub async fn members(cluster: &Cluster, namespace: &str) -> Result<Vec<Member>, 
             (Some(scaler), None) => Scaling::By(Box::new(scaler.clone())),
             (Some(_), Some(_)) => Scaling::Ambiguous,
         };
-        let like =
-            newest.values().copied().filter(|pod| workload.owns(*pod)).max_by_key(|pod| pod.created_at());
+        let like = newest.iter().filter(|pod| workload.owns(*pod)).max_by_key(|pod| pod.created_at());
         let pod = like.map_or(&workload.pod_spec, |pod| &pod.spec);
         let pod = PodSpec { node_name: workload.pod_spec.node_name.clone(), ..pod.clone() };
         let cpu_target = hpas.iter().find(|hpa| hpa.scales(&reference)).and_then(only_cpu_target);
         Member { workload, scaling, pod, cpu_target }
     };
     Ok(workloads.into_iter().map(member).collect())
+}
+
+/// Returns the newest pod of each owner.
+async fn newest_pods(cluster: &Cluster, listing: Listing<'_>) -> Result<Vec<Pod>, ClusterError> {
+    #[derive(Deserialize)]
+    struct Outline {
+        metadata: Origin,
+    }
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Origin {
+        creation_timestamp: Option<Timestamp>,
+        owner_references: Vec<Owner>,
+    }
+    #[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+    struct Owner {
+        uid: String,
+    }
+    let pods = cluster.list_unparsed(Pod::API_VERSION, Pod::KIND, listing.at_most(MAX_PODS)).await?;
+    let mut newest = BTreeMap::new();
+    for (place, Outline { metadata }) in pods.parts() {
+        let own = (metadata.creation_timestamp, place);
+        let known = newest.entry(metadata.owner_references).or_insert(own);
+        *known = own.max(*known);
+    }
+    Ok(newest.into_values().filter_map(|(_, place)| Pod::read(&pods.object(place).ok()?).ok()).collect())
 }
 
 fn only_cpu_target(hpa: &Hpa) -> Option<u32> {

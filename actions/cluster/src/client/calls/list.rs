@@ -259,30 +259,48 @@ impl Cluster {
         limit: u32,
         keep: impl Fn(Value) -> Result<T>,
     ) -> Result<(Value, Vec<T>)> {
-        let mut all: Vec<T> = Vec::new();
-        let mut token: Option<String> = None;
-        let mut restarted = false;
-        loop {
-            let mut pairs = vec![("limit", (limit - all.len() as u32).min(PAGE).to_string())];
-            pairs.extend(selectors.iter().filter_map(|(name, text)| Some((*name, (*text)?.to_string()))));
-            pairs.extend(token.clone().map(|text| ("continue", text)));
-            let page = format!("{path}{}", path::query(&pairs));
-            let mut page = match self.read_as(accept, page, &format!("{kind} list")).await {
-                // Status 410 means that the continue token has expired. Start again, once.
-                Err(ClusterError::Other { status: Some(410), .. }) if token.is_some() && !restarted => {
-                    (all, token, restarted) = (Vec::new(), None, true);
-                    continue;
-                }
-                page => page?,
-            };
-            for entry in entries(&mut page[field]) {
-                all.push(keep(entry)?);
+        let read = |path| async move {
+            let mut page = self.read_as(accept, path, &format!("{kind} list")).await?;
+            let entries = entries(&mut page[field]);
+            Ok((page, entries))
+        };
+        read_pages(path, selectors, limit, read, keep).await
+    }
+}
+
+/// Follows the pages of a list. `read` returns the page at a path, and its entries.
+pub(super) async fn read_pages<E, T, F, const N: usize>(
+    path: &str,
+    selectors: [(&str, Option<&str>); N],
+    limit: u32,
+    read: impl Fn(String) -> F,
+    keep: impl Fn(E) -> Result<T>,
+) -> Result<(Value, Vec<T>)>
+where
+    F: Future<Output = Result<(Value, Vec<E>)>>,
+{
+    let mut all: Vec<T> = Vec::new();
+    let mut token: Option<String> = None;
+    let mut restarted = false;
+    loop {
+        let mut pairs = vec![("limit", (limit - all.len() as u32).min(PAGE).to_string())];
+        pairs.extend(selectors.iter().filter_map(|(name, text)| Some((*name, (*text)?.to_string()))));
+        pairs.extend(token.clone().map(|text| ("continue", text)));
+        let (page, entries) = match read(format!("{path}{}", path::query(&pairs))).await {
+            // Status 410 means that the continue token has expired. Start again, once.
+            Err(ClusterError::Other { status: Some(410), .. }) if token.is_some() && !restarted => {
+                (all, token, restarted) = (Vec::new(), None, true);
+                continue;
             }
-            token = continue_token(&page);
-            if token.is_none() || all.len() >= limit as usize {
-                all.truncate(limit as usize);
-                return Ok((page, all));
-            }
+            page => page?,
+        };
+        for entry in entries {
+            all.push(keep(entry)?);
+        }
+        token = continue_token(&page);
+        if token.is_none() || all.len() >= limit as usize {
+            all.truncate(limit as usize);
+            return Ok((page, all));
         }
     }
 }
@@ -295,7 +313,12 @@ pub fn may_be_shortened(object: &Value) -> bool {
 
 /// Adds the kind and the version, which the API server omits in lists. Removes `managedFields` from
 /// the most numerous kinds. Refuses a huge object in the list of a namespace, or else marks it.
-fn normalized(mut item: Value, api_version: &str, kind: &str, namespace: Option<&str>) -> Result<Value> {
+pub(super) fn normalized(
+    mut item: Value,
+    api_version: &str,
+    kind: &str,
+    namespace: Option<&str>,
+) -> Result<Value> {
     if item.is_object() && is_huge(&item) {
         if namespace.is_some() {
             let name = item["metadata"]["name"].as_str().unwrap_or_default();

@@ -10,3 +10,4 @@ pub(super) mod object;
 pub(super) mod reads;
 pub(super) mod service;
 pub(super) mod tunnel;
+pub(super) mod unparsed;

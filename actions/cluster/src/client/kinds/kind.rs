@@ -2,6 +2,8 @@
 //! paths. For custom resources, Petrel asks the cluster (API discovery).
 
 use model::Target;
+use std::collections::HashMap;
+use std::sync::LazyLock;
 use text::similar;
 
 /// Where the API server serves a kind.
@@ -111,8 +113,8 @@ pub fn by_kind(api_version: &str, name: &str) -> Option<&'static BuiltInKind> {
 
 /// Finds a kind by any of its names, ignoring case: `deploy`, `deployment`, `Deployments`.
 pub fn by_word(word: &str) -> Option<&'static BuiltInKind> {
-    let word = word.to_ascii_lowercase();
-    words().find(|(known, _)| *known == word).map(|(_, kind)| kind)
+    static BY_WORD: LazyLock<HashMap<String, &BuiltInKind>> = LazyLock::new(|| words().collect());
+    BY_WORD.get(&word.to_ascii_lowercase()).copied()
 }
 
 /// Replaces the kind by its exact name, and removes the namespace if the kind has none.

@@ -10,6 +10,7 @@ use connect::trace;
 use http::response::Parts;
 use http_body_util::BodyExt;
 use kube::client::Body;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::sync::{PoisonError, atomic::Ordering};
 use std::time::{Duration, Instant};
@@ -92,8 +93,19 @@ impl Cluster {
     }
 
     /// Sends a call, and parses the response as JSON.
-    /// If the response to a write is not valid JSON, the error says that its outcome is unknown.
     pub(in crate::client) async fn json(&self, call: ApiCall<'_>) -> Result<Value> {
+        let is_list = call.path.contains("limit=");
+        let answer: Value = self.parsed(call).await?;
+        let listed = answer["items"].as_array().filter(|_| is_list);
+        let objects = listed.map_or(std::slice::from_ref(&answer), Vec::as_slice);
+        if objects.iter().any(|object| memory_of(object) > LARGE_OBJECT_MEMORY) {
+            compute::expect_long_computations().await;
+        }
+        Ok(answer)
+    }
+
+    /// If the response to a write is not valid JSON, the error says that its outcome is unknown.
+    pub(in crate::client) async fn parsed<T: DeserializeOwned>(&self, call: ApiCall<'_>) -> Result<T> {
         let (writes, returns_object, what) = (call.writes, call.returns_object, call.what);
         let is_list = call.path.contains("limit=");
         let is_one_object = returns_object && call.method == http::Method::GET && !is_list;
@@ -104,7 +116,7 @@ impl Cluster {
                 format!("{what} is too large for Petrel (above {limit} MiB when parsed); use kubectl");
             return Err(ClusterError::Unreadable { message });
         }
-        let answer: Value = serde_json::from_slice(&text).map_err(|error| {
+        serde_json::from_slice(&text).map_err(|error| {
             if !writes && returns_object && text.starts_with(b"{") && !error.is_eof() {
                 let message = format!(
                     "Petrel cannot read the JSON of {what} ({error}). Look for invalid or deeply nested values \
@@ -116,13 +128,7 @@ impl Cluster {
                 "the answer is not JSON ({error}). Check whether a gateway answers instead of the API server"
             );
             if writes { self.unreachable(why) } else { self.general_error(why) }
-        })?;
-        let listed = answer["items"].as_array().filter(|_| is_list);
-        let objects = listed.map_or(std::slice::from_ref(&answer), Vec::as_slice);
-        if objects.iter().any(|object| memory_of(object) > LARGE_OBJECT_MEMORY) {
-            compute::expect_long_computations().await;
-        }
-        Ok(answer)
+        })
     }
 
     /// Sends a call and returns the body of a 2xx response.

@@ -84,7 +84,9 @@ impl JsonFilter {
     /// Returns the next part of the stream. The whole stream keeps its length.
     pub fn apply(&mut self, part: &[u8]) -> Vec<u8> {
         let mut part = self.valid_utf8(part);
-        for byte in &mut part {
+        let mut rest = &mut part[..];
+        while let Some((byte, after)) = self.skip_letters(rest).split_first_mut() {
+            rest = after;
             let was_cut = self.cut_depth.is_some();
             self.memory += match (self.token, *byte) {
                 _ if was_cut => 0,
@@ -101,8 +103,7 @@ impl JsonFilter {
                     self.key.clear();
                     self.key.push(b'\\');
                 }
-                (JsonToken::Text, letter) if self.key.len() < MAX_KEY_BYTES => self.key.push(letter),
-                (JsonToken::Text | JsonToken::Escape, _) => self.token = JsonToken::Text,
+                (JsonToken::Escape, _) => self.token = JsonToken::Text,
                 (_, b'"') => {
                     self.token = JsonToken::Text;
                     self.key.clear();
@@ -121,6 +122,20 @@ impl JsonFilter {
             }
         }
         part
+    }
+
+    /// Inside a string, passes everything up to its end or its next escape. Returns the rest.
+    fn skip_letters<'a>(&mut self, bytes: &'a mut [u8]) -> &'a mut [u8] {
+        if !matches!(self.token, JsonToken::Text) {
+            return bytes;
+        }
+        let end = memchr::memchr2(b'"', b'\\', bytes).unwrap_or(bytes.len());
+        let (letters, rest) = bytes.split_at_mut(end);
+        self.key.extend_from_slice(&letters[..end.min(MAX_KEY_BYTES - self.key.len())]);
+        if self.cut_depth.is_some() {
+            letters.fill(b' ');
+        }
+        rest
     }
 
     /// Replaces each invalid byte with `?`. Keeps an incomplete character for the next call.

@@ -39,7 +39,8 @@ pub(crate) async fn page(
     place.extend(target.namespace.iter().flat_map(|namespace| ["-n", namespace.as_str()]));
     let words = |command| [vec![command, typed.as_str()], place.clone()].concat();
     // With `--since`, Petrel reads the events from its database and does not wait for the cluster.
-    let (describe, events) = (words("describe"), [words("events"), vec!["--since", "1h"]].concat());
+    let events = [words("events"), vec!["--since", "1h"]].concat();
+    let describe = [words("describe"), vec!["--no-events"]].concat();
     let subject = TimelineSubject::of(&target);
     let (state, events, happened) = futures::join!(
         ask(&app, &who, &describe, now),
