@@ -13,12 +13,16 @@ use uuid::Uuid;
 const PAUSE: SignedDuration = SignedDuration::from_secs(60);
 /// Maximum number of events to remember. A forgotten event may be stored twice, which is harmless.
 const MAX_REMEMBERED_EVENTS: usize = 500_000;
+/// So many new events are stored at once. A first list could otherwise fill the memory.
+const MAX_BATCH_EVENTS: usize = 1_000;
 
 /// Collects events until they are stored.
 #[derive(Debug, Default)]
 pub struct Feed {
     stored: HashMap<Uuid, StoredEvent>,
     waiting: HashMap<Uuid, ClusterEvent>,
+    /// How many events have begun to wait since the last batch.
+    added: usize,
 }
 
 #[derive(Debug)]
@@ -45,8 +49,13 @@ impl Feed {
             }
             Entry::Vacant(place) => {
                 place.insert(cluster_event(cluster, &event.data, now));
+                self.added += 1;
             }
         }
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.added >= MAX_BATCH_EVENTS
     }
 
     /// Forgets an event that the cluster has deleted because it is old.
@@ -56,6 +65,7 @@ impl Feed {
 
     /// Returns the events to store now: new events at once, and repeated events once per minute.
     pub fn take(&mut self, now: Timestamp) -> Vec<ClusterEvent> {
+        self.added = 0;
         if self.stored.len() > MAX_REMEMBERED_EVENTS {
             self.stored.clear();
         }

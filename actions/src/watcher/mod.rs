@@ -223,6 +223,7 @@ impl Watcher {
                     "the cluster has too many problems to track; Petrel ignores some of them for now"
                 );
             }
+            is_due |= self.feed.is_full();
             if is_due || !problems.is_empty() || self.inventory.is_full() {
                 let events = if is_due { self.feed.take(Timestamp::now()) } else { Vec::new() };
                 return WatchUpdate {
