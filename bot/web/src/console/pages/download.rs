@@ -73,12 +73,14 @@ fn cell(value: &Value) -> String {
     };
     // A spreadsheet runs a cell that begins like a formula. In some countries it also begins a new
     // cell after each semicolon.
-    let as_text = |part: &str| match part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@']) {
-        true => format!("'{part}"),
-        false => part.to_string(),
-    };
-    let parts: Vec<String> = visible::line(&text).split(';').map(as_text).collect();
-    format!("\"{}\"", parts.join(";").replace('"', "\"\""))
+    let mut cell = String::from('"');
+    for part in visible::line(&text).split_inclusive(';') {
+        if part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@']) {
+            cell.push('\'');
+        }
+        cell.push_str(&part.replace('"', "\"\""));
+    }
+    cell + "\""
 }
 
 /// Draws the links to the files. `address` is that of the list, with its `?` and its filter.
