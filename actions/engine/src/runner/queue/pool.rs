@@ -20,12 +20,15 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::Instrument;
 
 /// How often to look for approved runs if no notification arrives.
 const POLL: Duration = Duration::from_secs(1);
+/// While more runs wait, a replica waits this long for a quarter of its places. A claim of several
+/// runs costs little more than that of one.
+const GATHER: Duration = Duration::from_millis(80);
 
 /// The runs that this replica executes, by request.
 type Held = Mutex<HashMap<RequestId, Weak<RunLease>>>;
@@ -62,11 +65,13 @@ impl Runner {
         let places = Arc::new(Semaphore::new(runner.config.concurrency));
         let pause = Arc::new(ClaimPause::default());
         let mut runs = JoinSet::new();
+        let mut has_backlog = false;
         while ticker.next().await {
             while let Some(ended) = runs.try_join_next() {
                 report(ended);
             }
-            let Some(free) = stop.run_until_cancelled(free_places(&places)).await else { break };
+            let wanted = if has_backlog { runner.config.concurrency / 4 } else { 1 };
+            let Some(free) = stop.run_until_cancelled(free_places(&places, wanted)).await else { break };
             if pause.is_active() {
                 continue;
             }
@@ -79,7 +84,8 @@ impl Runner {
             };
             match claims {
                 Ok(claims) => {
-                    if claims.len() == most {
+                    has_backlog = claims.len() == most;
+                    if has_backlog {
                         ticker.wait(Duration::ZERO);
                     }
                     for (claim, place) in claims.into_iter().zip(free) {
@@ -188,11 +194,18 @@ fn report(ended: Result<(), tokio::task::JoinError>) {
     }
 }
 
-/// Waits for a free concurrency permit, then returns all free permits. Each active run needs one.
-async fn free_places(places: &Arc<Semaphore>) -> Vec<OwnedSemaphorePermit> {
-    let first = places.clone().acquire_owned().await.ok();
-    let others = std::iter::from_fn(|| places.clone().try_acquire_owned().ok());
-    first.into_iter().chain(others).collect()
+/// Waits for a free concurrency permit, and for a moment for `wanted` ones. Then returns all free
+/// permits. Each active run needs one.
+async fn free_places(places: &Arc<Semaphore>, wanted: usize) -> Vec<OwnedSemaphorePermit> {
+    let mut free = Vec::from_iter(places.clone().acquire_owned().await);
+    let until = Instant::now() + GATHER;
+    while free.len() < wanted
+        && let Ok(Ok(place)) = timeout_at(until, places.clone().acquire_owned()).await
+    {
+        free.push(place);
+    }
+    free.extend(std::iter::from_fn(|| places.clone().try_acquire_owned().ok()));
+    free
 }
 
 /// Triggers an early heartbeat for runs that somebody may have cancelled.
