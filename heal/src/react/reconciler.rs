@@ -68,9 +68,7 @@ pub async fn work(healer: Healer) {
                     left.extend(busy.get(&task).map(|id| (*id, Instant::now() + LEFT_FOR)));
                 }
                 // The last claim may have left out incidents of a busy cluster.
-                if busy.len() >= CLAIMS_PER_CLUSTER {
-                    next_scan = Instant::now();
-                }
+                heard.due |= busy.len() >= CLAIMS_PER_CLUSTER;
                 // Check the incident again, because it could not be claimed while its previous task
                 // was running.
                 heard.incidents.extend(busy.remove(&task));
