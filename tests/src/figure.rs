@@ -16,6 +16,11 @@ pub fn memory(pid: u32) -> Result<f64> {
     megabytes(pid, "VmRSS:")
 }
 
+/// Like [`memory`], without the pages of files, such as the program. The kernel can drop those.
+pub fn own_memory(pid: u32) -> Result<f64> {
+    megabytes(pid, "RssAnon:")
+}
+
 /// Returns the highest resident memory of a process so far, in megabytes.
 pub fn peak_memory(pid: u32) -> Result<f64> {
     megabytes(pid, "VmHWM:")

@@ -17,7 +17,7 @@ const RATE: u64 = 100;
 const SECONDS: u64 = 10;
 const BURST: u64 = 2000;
 const BURST_SECONDS: u64 = 10;
-const CLICKS: usize = 60;
+const CLICKS: usize = 16;
 
 pub async fn measure() -> Result<()> {
     figure::head();

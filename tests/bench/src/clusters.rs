@@ -21,6 +21,7 @@ pub async fn measure(pods: Option<&String>) -> Result<()> {
     for number in 0..pods {
         practice.apply(pod(number));
     }
+    practice.settled().await;
     let env = Environment::for_benchmarks().await?;
     let file = env.folder().join("clusters");
     std::fs::write(&file, practice.kubeconfig())?;
@@ -41,13 +42,15 @@ pub async fn measure(pods: Option<&String>) -> Result<()> {
     let what = format!("{CLUSTERS} clusters with {pods} pods of {} kB", pod(0).to_string().len() / 1000);
     row(&format!("{what}: first fill"), format!("{:.0} s", started.elapsed().as_secs_f64()), "<= 60 s");
     row("  CPU time of Petrel", format!("{:.0} s", cpu_time(pid)?.as_secs_f64()), "");
+    let query = sqlx::query_scalar("select count(*) from cluster_event");
+    let events: i64 = query.fetch_one(&sqlx::PgPool::connect(&env.owner_url).await?).await?;
+    row("  events that Petrel has stored meanwhile", events.to_string(), "");
     row("resident memory: peak", format!("{:.0} MB", peak_memory(pid)?), "<= 300 MB");
     row("resident memory: afterwards", format!("{:.0} MB", memory(pid)?), "");
     Ok(())
 }
 
-/// Returns a pod of the size that a service with a sidecar has. It has finished, so controllers
-/// have no work with it.
+/// Returns a pod of the size that a service with a sidecar has.
 fn pod(number: usize) -> Value {
     let name = format!("app-{number}");
     let variable = |n| json!({"name": format!("SETTING_{n}"), "value": format!("service-{n}.shop.svc:8080")});
@@ -63,7 +66,7 @@ fn pod(number: usize) -> Value {
         })
     };
     json!({
-        "apiVersion": "v1", "kind": "Pod", "status": {"phase": "Succeeded"},
+        "apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": name, "namespace": "default", "labels": {"app": name, "team": "shop"}},
         "spec": {
             "nodeName": "node-1", "containers": [container("app"), container("proxy")],

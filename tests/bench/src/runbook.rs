@@ -14,9 +14,9 @@ use tests::hook;
 const NODES: u32 = 280;
 const MACHINES: u32 = 20;
 /// Time that a machine needs to join the cluster or to leave it.
-const TAKES: Duration = Duration::from_secs(30);
+const TAKES: Duration = Duration::from_secs(5);
 const RUNS: usize = 1000;
-const MEASURED: Duration = Duration::from_secs(60);
+const MEASURED: Duration = Duration::from_secs(30);
 /// A runbook whose runs wait until the benchmark ends.
 const WAITING_RUNBOOK: &str = r#"runbook "wait-for-five" {
   about "Wait until a Deployment has 5 replicas"
@@ -73,13 +73,13 @@ async fn machines(env: &Environment) -> Result<()> {
             took = succeed(env, &line) => took?,
             failed = kubespray(&env.cluster) => failed?,
         };
-        let figure = format!("{verb} {MACHINES} nodes that take 30 s, 5 at once");
-        row(&figure, format!("{:.0} s", took.as_secs_f64()), "<= 180 s");
+        let figure = format!("{verb} {MACHINES} nodes that take 5 s, 5 at once");
+        row(&figure, format!("{:.0} s", took.as_secs_f64()), "<= 80 s");
     }
     Ok(())
 }
 
-/// Simulates Kubespray: creates or deletes the node of each machine 30 s after its Job has started.
+/// Simulates Kubespray: creates or deletes the node of each machine [`TAKES`] after its Job has started.
 /// Ignores older Jobs. Never returns.
 async fn kubespray(cluster: &Cluster) -> Result<Duration> {
     let earlier = cluster.names("batch/v1", "Job").await?;

@@ -12,7 +12,7 @@ use sqlx::{AssertSqlSafe, PgPool};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use tests::environment::{Environment, POLICY};
-use tests::figure::{self, Machine, cpu_time, latencies, memory, percentile, row};
+use tests::figure::{self, Machine, cpu_time, latencies, memory, own_memory, percentile, row};
 use tests::proxy::Transaction;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
@@ -238,6 +238,7 @@ async fn idle_and_one_request() -> Result<()> {
     row("idle: statements", format!("{:.1} /s", count(&idle) / IDLE_FOR.as_secs_f64()), "<= 5 /s");
     row("idle: CPU", format!("{:.2} %", 100.0 * cpu), "<= 1 %");
     row("idle: resident memory", format!("{:.0} MB", memory(pid)?), "<= 45 MB");
+    row("  without the pages of its program file", format!("{:.0} MB", own_memory(pid)?), "");
 
     let (mut statements, mut commits) = (Vec::new(), Vec::new());
     for n in 0..15 {
