@@ -150,31 +150,9 @@ CREATE TABLE run (
     watch_signature text,
     progress_percent smallint,
     signals json,
-    watched text[],
-    CONSTRAINT run_at_work_since_check CHECK (/* each time is in the years 1 to 9999 */),
-    CONSTRAINT run_check CHECK (((phase = 'done'::text) = (ended_at IS NOT NULL))),
-    CONSTRAINT run_check1 CHECK (((worker IS NULL) = (lease_until IS NULL))),
-    CONSTRAINT run_check10 CHECK (((attempt >= 0) AND (token >= 0))),
-    CONSTRAINT run_check11 CHECK (((worker IS NULL) OR ((started_at IS NOT NULL) AND (NOT frees_target)))),
-    CONSTRAINT run_check2 CHECK (((ended_at IS NULL) OR (lease_until IS NULL))),
-    CONSTRAINT run_check3 CHECK (((started_at IS NULL) OR (attempt > 0))),
-    CONSTRAINT run_check4 CHECK (((attempt > 0) OR (phase = ANY (ARRAY['act'::text, 'done'::text])))),
-    CONSTRAINT run_check5 CHECK (((phase <> 'verify'::text) OR (verify_until IS NOT NULL))),
-    CONSTRAINT run_check6 CHECK (((phase <> 'undo'::text) OR (undo_because IS NOT NULL))),
-    CONSTRAINT run_check7 CHECK (((due_at IS NULL) OR (waits_for IS NOT NULL))),
-    CONSTRAINT run_check8 CHECK (((waits_until IS NULL) OR (waits_for IS NOT NULL))),
-    CONSTRAINT run_check9 CHECK (((waits_for IS NULL) OR (worker IS NULL))),
-    CONSTRAINT run_due_at_check CHECK (/* each time is in the years 1 to 9999 */),
-    CONSTRAINT run_objects_check CHECK (((array_ndims(objects) = 1) AND (array_lower(objects, 1) = 1) AND (array_position(objects, NULL::text) IS NULL))),
-    CONSTRAINT run_phase_check CHECK ((phase = ANY (ARRAY['act'::text, 'verify'::text, 'undo'::text, 'done'::text]))),
-    CONSTRAINT run_progress_percent_check CHECK (((progress_percent >= 0) AND (progress_percent <= 100))),
-    CONSTRAINT run_start_by_check CHECK (/* each time is in the years 1 to 9999 */),
-    CONSTRAINT run_targets_check CHECK (((array_ndims(targets) = 1) AND (array_lower(targets, 1) = 1) AND (array_position(targets, NULL::text) IS NULL))),
-    CONSTRAINT run_times CHECK (/* each time is in the years 1 to 9999 */),
-    CONSTRAINT run_undo_until CHECK (/* each time is in the years 1 to 9999 */),
-    CONSTRAINT run_waits_since_check CHECK (/* each time is in the years 1 to 9999 */),
-    CONSTRAINT run_watched_check CHECK (((array_ndims(watched) = 1) AND (array_lower(watched, 1) = 1) AND (array_position(watched, NULL::text) IS NULL)))
-);
+    watched text[]
+)
+WITH (fillfactor='80');
 
 CREATE FUNCTION goes_first(other run, u run) RETURNS boolean
     LANGUAGE sql IMMUTABLE
@@ -223,27 +201,9 @@ begin
     raise exception 'incident % has ended and never changes', old.id using errcode = 'check_violation';
 end $$;
 
-CREATE FUNCTION keep_session() RETURNS trigger
-    LANGUAGE plpgsql
-    SET search_path TO 'public', 'pg_temp'
-    AS $$
-begin
-    if exists (select from session where id = old.id and expires_at > now())
-        and not pg_has_role((select relowner from pg_class where oid = tg_relid), 'usage')
-    then
-        raise exception 'a row of % must stay until its session expires', tg_table_name
-            using errcode = 'integrity_constraint_violation';
-    end if;
-    return old;
-end $$;
-
-CREATE FUNCTION link_offer_guard() RETURNS trigger
-    LANGUAGE plpgsql
-    SET search_path TO 'public', 'pg_temp'
-    AS $$
-begin
-    raise exception 'the code for % was used', old.person using errcode = 'integrity_constraint_violation';
-end $$;
+CREATE FUNCTION is_list(list text[]) RETURNS boolean
+    LANGUAGE sql IMMUTABLE
+    RETURN ((list IS NULL) OR ((array_ndims(list) = 1) AND (array_lower(list, 1) = 1) AND (array_position(list, NULL::text) IS NULL)));
 
 CREATE TABLE request (
     id uuid NOT NULL,
@@ -286,23 +246,76 @@ CREATE TABLE request (
     is_temporary boolean DEFAULT false NOT NULL,
     has_callback boolean DEFAULT false NOT NULL,
     changes text[],
-    cancel_undoes boolean DEFAULT false NOT NULL,
-    CONSTRAINT request_approval_reason CHECK (((approval_reason IS NULL) OR ((decision ->> 'decision'::text) <> 'allow'::text))),
-    CONSTRAINT request_changes_check CHECK (((array_ndims(changes) = 1) AND (array_lower(changes, 1) = 1) AND (array_position(changes, NULL::text) IS NULL))),
-    CONSTRAINT request_check CHECK (((state = ANY (ARRAY['awaiting'::text, 'approved'::text])) = (expires_at IS NOT NULL))),
-    CONSTRAINT request_check1 CHECK (((state <> 'planned'::text) OR dry_run)),
-    CONSTRAINT request_check2 CHECK (((NOT dry_run) OR (state = ANY (ARRAY['planned'::text, 'refused'::text])))),
-    CONSTRAINT request_check3 CHECK (((state = 'refused'::text) = ((decision ->> 'decision'::text) = 'refuse'::text))),
-    CONSTRAINT request_check4 CHECK (((state <> ALL (ARRAY['awaiting'::text, 'denied'::text])) OR ((decision ->> 'decision'::text) = 'needs'::text))),
-    CONSTRAINT request_check5 CHECK (((cancel IS NULL) OR (state = ANY (ARRAY['running'::text, 'verifying'::text, 'succeeded'::text, 'cancelled'::text, 'failed'::text, 'rolled_back'::text, 'unknown'::text])))),
-    CONSTRAINT request_digest_check CHECK ((octet_length(digest) = 32)),
-    CONSTRAINT request_not_before CHECK (((not_before IS NULL) OR (NOT break_glass))),
-    CONSTRAINT request_not_before_check CHECK (/* each time is in the years 1 to 9999 */),
-    CONSTRAINT request_revision_check CHECK ((revision >= 1)),
-    CONSTRAINT request_state_check CHECK ((state = ANY (ARRAY['planned'::text, 'awaiting'::text, 'approved'::text, 'running'::text, 'verifying'::text, 'succeeded'::text, 'refused'::text, 'denied'::text, 'expired'::text, 'cancelled'::text, 'failed'::text, 'rolled_back'::text, 'unknown'::text]))),
-    CONSTRAINT request_times CHECK (/* each time is in the years 1 to 9999 */)
+    cancel_undoes boolean DEFAULT false NOT NULL
 )
-WITH (fillfactor='60');
+WITH (fillfactor='80');
+
+CREATE FUNCTION is_valid_request(r request) RETURNS boolean
+    LANGUAGE plpgsql IMMUTABLE
+    SET search_path TO 'public', 'pg_temp'
+    AS $$
+declare
+    times timestamptz[] := array[r.expires_at, r.created_at, r.updated_at, r.not_before];
+    decision text := r.decision ->> 'decision';
+begin
+    return '0001-01-01 00:00+00' <= all (times) and '9999-12-30 22:00+00' >= all (times)
+        and r.state = any ('{planned,awaiting,approved,running,verifying,succeeded,refused,denied,expired,cancelled,failed,rolled_back,unknown}')
+        and (r.state = any ('{awaiting,approved}')) = (r.expires_at is not null)
+        and (r.state <> 'planned' or r.dry_run)
+        and (not r.dry_run or r.state = any ('{planned,refused}'))
+        and (r.state = 'refused') = (decision = 'refuse')
+        and (r.state <> all ('{awaiting,denied}') or decision = 'needs')
+        and (r.approval_reason is null or decision <> 'allow')
+        and (r.cancel is null or r.state = any ('{running,verifying,succeeded,cancelled,failed,rolled_back,unknown}'))
+        and (r.not_before is null or not r.break_glass)
+        and r.revision >= 1 and octet_length(r.digest) = 32
+        and is_list(r.changes);
+end $$;
+
+CREATE FUNCTION is_valid_run(u run) RETURNS boolean
+    LANGUAGE plpgsql IMMUTABLE
+    SET search_path TO 'public', 'pg_temp'
+    AS $$
+declare
+    times timestamptz[] := array[u.lease_until, u.verify_until, u.queued_at, u.started_at, u.ended_at, u.waits_until,
+        u.start_by, u.waits_since, u.due_at, u.at_work_since, u.undo_until];
+begin
+    return '0001-01-01 00:00+00' <= all (times) and '9999-12-30 22:00+00' >= all (times)
+        and u.phase = any ('{act,verify,undo,done}')
+        and (u.phase = 'done') = (u.ended_at is not null)
+        and (u.phase <> 'verify' or u.verify_until is not null)
+        and (u.phase <> 'undo' or u.undo_because is not null)
+        and u.attempt >= 0 and u.token >= 0
+        and (u.attempt > 0 or u.started_at is null and u.phase = any ('{act,done}'))
+        and (u.worker is null) = (u.lease_until is null)
+        and (u.worker is null
+            or u.started_at is not null and u.ended_at is null and u.waits_for is null and not u.frees_target)
+        and (u.waits_for is not null or u.due_at is null and u.waits_until is null)
+        and u.progress_percent between 0 and 100
+        and is_list(u.targets) and is_list(u.objects) and is_list(u.watched);
+end $$;
+
+CREATE FUNCTION keep_session() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path TO 'public', 'pg_temp'
+    AS $$
+begin
+    if exists (select from session where id = old.id and expires_at > now())
+        and not pg_has_role((select relowner from pg_class where oid = tg_relid), 'usage')
+    then
+        raise exception 'a row of % must stay until its session expires', tg_table_name
+            using errcode = 'integrity_constraint_violation';
+    end if;
+    return old;
+end $$;
+
+CREATE FUNCTION link_offer_guard() RETURNS trigger
+    LANGUAGE plpgsql
+    SET search_path TO 'public', 'pg_temp'
+    AS $$
+begin
+    raise exception 'the code for % was used', old.person using errcode = 'integrity_constraint_violation';
+end $$;
 
 CREATE FUNCTION next_runs(at timestamptz, most integer, keys text[], is_full boolean) RETURNS TABLE(request request, run run)
     LANGUAGE plpgsql ROWS 1
@@ -1094,7 +1107,8 @@ CREATE TABLE incident (
     CONSTRAINT incident_began_at_check CHECK (/* each time is in the years 1 to 9999 */),
     CONSTRAINT incident_taken_by_check CHECK (((array_ndims(taken_by) = 1) AND (array_lower(taken_by, 1) = 1) AND (array_position(taken_by, NULL::text) IS NULL))),
     CONSTRAINT incident_times CHECK (/* each time is in the years 1 to 9999 */)
-);
+)
+WITH (fillfactor='80');
 
 CREATE TABLE incident_call (
     incident uuid NOT NULL,
@@ -1662,6 +1676,9 @@ ALTER TABLE ONLY related_request
 ALTER TABLE ONLY release_history
     ADD CONSTRAINT release_history_pkey PRIMARY KEY (cluster, uid);
 
+ALTER TABLE request
+    ADD CONSTRAINT request_is_valid CHECK (is_valid_request(request.*)) NOT VALID;
+
 ALTER TABLE ONLY request
     ADD CONSTRAINT request_key_key UNIQUE (key);
 
@@ -1682,6 +1699,9 @@ ALTER TABLE room_message
 
 ALTER TABLE ONLY room_read
     ADD CONSTRAINT room_read_pkey PRIMARY KEY (reader, room);
+
+ALTER TABLE run
+    ADD CONSTRAINT run_is_valid CHECK (is_valid_run(run.*)) NOT VALID;
 
 ALTER TABLE ONLY run
     ADD CONSTRAINT run_pkey PRIMARY KEY (id);
@@ -1868,19 +1888,23 @@ CREATE INDEX request_dry_run ON request USING btree (created_at) WHERE dry_run;
 
 CREATE INDEX request_expiring ON request USING btree (expires_at) WHERE (expires_at IS NOT NULL);
 
+CREATE INDEX request_failure ON request USING btree (failure, created_at) WHERE (failure IS NOT NULL);
+
 CREATE INDEX request_followed ON request USING btree (created_at DESC) WHERE (action = ANY (ARRAY['external'::text, 'helm-install'::text, 'helm-upgrade'::text]));
 
 CREATE INDEX request_namespace ON request USING btree (cluster, namespace, created_at DESC) WHERE ((cluster IS NOT NULL) AND (namespace IS NOT NULL));
 
-CREATE INDEX request_not_undone ON request USING btree (updated_at) WHERE (failure = ANY (ARRAY['unverified'::text, 'incomplete'::text]));
+CREATE INDEX request_open ON request USING btree ((
+CASE
+    WHEN (cardinality(changes) > 1) THEN ''::text
+    ELSE target
+END)) WHERE (expires_at IS NOT NULL);
 
 CREATE INDEX request_person ON request USING btree (person, created_at DESC);
 
 CREATE INDEX request_short ON request USING btree ("right"((id)::text, 8));
 
 CREATE INDEX request_target ON request USING btree (target, created_at DESC);
-
-CREATE INDEX request_unhealthy_undo ON request USING btree (updated_at) WHERE (failure = ANY (ARRAY['unverified_unhealthy'::text, 'undone_unhealthy'::text, 'partly_undone_unhealthy'::text]));
 
 CREATE INDEX request_words ON request USING gin (array_to_tsvector(array_remove(regexp_split_to_array(lower((((((("left"(line, 2000) || ' '::text) || "left"(summary, 2000)) || ' '::text) || "left"(COALESCE(why, ''::text), 2000)) || ' '::text) || "left"(COALESCE(note, ''::text), 2000))), '[^a-z0-9]+'::text), ''::text))) WITH (gin_pending_list_limit='256');
 
@@ -1984,9 +2008,9 @@ CREATE TRIGGER passkey_added_once BEFORE INSERT ON passkey FOR EACH ROW EXECUTE 
 
 CREATE CONSTRAINT TRIGGER passkey_deleted AFTER DELETE ON passkey DEFERRABLE INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION record_passkey_deletion();
 
-CREATE TRIGGER request_approval_reason_guard BEFORE UPDATE ON request FOR EACH ROW WHEN ((new.approval_reason IS DISTINCT FROM old.approval_reason)) EXECUTE FUNCTION request_approval_reason_guard();
+CREATE TRIGGER request_approval_reason_guard BEFORE UPDATE OF approval_reason ON request FOR EACH ROW WHEN ((new.approval_reason IS DISTINCT FROM old.approval_reason)) EXECUTE FUNCTION request_approval_reason_guard();
 
-CREATE TRIGGER request_deadline_guard BEFORE UPDATE ON request FOR EACH ROW WHEN ((((old.cancel IS NOT NULL) AND (new.cancel IS NULL)) OR ((old.state = 'awaiting'::text) AND (new.state = 'awaiting'::text) AND (new.revision = old.revision) AND (new.expires_at <> old.expires_at)))) EXECUTE FUNCTION request_deadline_guard();
+CREATE TRIGGER request_deadline_guard BEFORE UPDATE OF cancel, expires_at ON request FOR EACH ROW WHEN ((((old.cancel IS NOT NULL) AND (new.cancel IS NULL)) OR ((old.state = 'awaiting'::text) AND (new.state = 'awaiting'::text) AND (new.revision = old.revision) AND (new.expires_at <> old.expires_at)))) EXECUTE FUNCTION request_deadline_guard();
 
 CREATE TRIGGER request_ends_conflicts AFTER UPDATE OF state ON request FOR EACH ROW WHEN (((new.state <> old.state) AND (new.state <> ALL (ARRAY['awaiting'::text, 'approved'::text, 'running'::text, 'verifying'::text])))) EXECUTE FUNCTION redraw_conflicts();
 
@@ -1998,19 +2022,19 @@ CREATE TRIGGER request_made AFTER INSERT ON request FOR EACH ROW WHEN (((new.sta
 
 CREATE TRIGGER request_moved AFTER UPDATE OF state ON request FOR EACH ROW WHEN (((new.state <> old.state) AND ((new.state = ANY (ARRAY['awaiting'::text, 'unknown'::text])) OR ((new.state = ANY (ARRAY['succeeded'::text, 'denied'::text, 'expired'::text, 'cancelled'::text, 'failed'::text, 'rolled_back'::text])) AND (((new.decision ->> 'decision'::text) = 'needs'::text) OR (new.updated_at > (new.created_at + '00:01:00'::interval))))))) EXECUTE FUNCTION request_notice();
 
-CREATE TRIGGER request_not_before_guard BEFORE UPDATE ON request FOR EACH ROW WHEN ((new.not_before IS DISTINCT FROM old.not_before)) EXECUTE FUNCTION request_not_before_guard();
+CREATE TRIGGER request_not_before_guard BEFORE UPDATE OF not_before ON request FOR EACH ROW WHEN ((new.not_before IS DISTINCT FROM old.not_before)) EXECUTE FUNCTION request_not_before_guard();
 
 CREATE TRIGGER request_over AFTER UPDATE ON request FOR EACH ROW WHEN (((new.revision > old.revision) OR (new.state <> ALL (ARRAY['awaiting'::text, 'approved'::text, 'running'::text, 'verifying'::text])))) EXECUTE FUNCTION forget_plan();
 
 CREATE TRIGGER run_asks AFTER UPDATE OF question ON run FOR EACH ROW WHEN (((new.question IS NOT NULL) AND ((new.question)::text IS DISTINCT FROM (old.question)::text))) EXECUTE FUNCTION run_asks();
 
-CREATE TRIGGER run_gives_back BEFORE UPDATE ON run FOR EACH ROW WHEN (((old.ended_at IS NULL) AND (new.ended_at IS NOT NULL))) EXECUTE FUNCTION temporary_change_guard();
+CREATE TRIGGER run_gives_back BEFORE UPDATE OF ended_at ON run FOR EACH ROW WHEN (((old.ended_at IS NULL) AND (new.ended_at IS NOT NULL))) EXECUTE FUNCTION temporary_change_guard();
 
 CREATE TRIGGER run_guard BEFORE UPDATE ON run FOR EACH ROW EXECUTE FUNCTION run_guard();
 
-CREATE TRIGGER run_jump BEFORE UPDATE ON run FOR EACH ROW WHEN (((new.token > (old.token + 1)) OR (new.attempt > (old.attempt + 1)) OR (new.lease_until > (now() + '01:00:00'::interval)))) EXECUTE FUNCTION refuse_jump();
+CREATE TRIGGER run_jump BEFORE UPDATE OF token, attempt, lease_until ON run FOR EACH ROW WHEN (((new.token > (old.token + 1)) OR (new.attempt > (old.attempt + 1)) OR (new.lease_until > (now() + '01:00:00'::interval)))) EXECUTE FUNCTION refuse_jump();
 
-CREATE TRIGGER run_overlap_guard BEFORE UPDATE ON run FOR EACH ROW WHEN (((new.started_at IS NOT NULL) AND (new.ended_at IS NULL) AND (NOT new.frees_target) AND ((old.started_at IS NULL) OR old.frees_target))) EXECUTE FUNCTION run_overlap_guard();
+CREATE TRIGGER run_overlap_guard BEFORE UPDATE OF started_at, frees_target ON run FOR EACH ROW WHEN (((new.started_at IS NOT NULL) AND (new.ended_at IS NULL) AND (NOT new.frees_target) AND ((old.started_at IS NULL) OR old.frees_target))) EXECUTE FUNCTION run_overlap_guard();
 
 CREATE TRIGGER run_queued_ends_watches AFTER INSERT ON run FOR EACH ROW WHEN ((new.waits_for IS NULL)) EXECUTE FUNCTION end_watches();
 

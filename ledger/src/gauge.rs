@@ -69,10 +69,12 @@ impl Ledger {
                     order by due_at desc limit 100) as "unknown_runs!",
                 array(select id from request
                     where failure in ('unverified', 'incomplete') and updated_at > now() - interval '1 hour'
+                    -- For the index. No request waits and runs for this long.
+                    and created_at > now() - interval '100 days'
                     order by updated_at desc limit 100) as "unverified_changes!",
                 array(select id from request
                     where failure in ('unverified_unhealthy', 'undone_unhealthy', 'partly_undone_unhealthy')
-                    and updated_at > now() - interval '1 hour'
+                    and updated_at > now() - interval '1 hour' and created_at > now() - interval '100 days'
                     order by updated_at desc limit 100) as "unhealthy_undos!",
                 array(select request from run where ended_at is null and (undo_is_late
                     or (phase = 'undo' and question is not null)

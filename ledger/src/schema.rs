@@ -3,10 +3,11 @@
 use crate::convert::{Conversion, Converter, FIRST_MIGRATION_OF_FORMAT, refuse_active_runs};
 use crate::database::address::connect;
 use crate::database::error::{LedgerError, Result, sql};
+use crate::database::pool::Pool;
 use sha2::{Digest as _, Sha256};
 use sqlx::migrate::{MigrateError, Migrator};
 use sqlx::postgres::PgConnection;
-use sqlx::{AssertSqlSafe, Connection, Executor, PgExecutor, PgPool};
+use sqlx::{AssertSqlSafe, Connection, Executor, PgExecutor};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -189,9 +190,10 @@ pub(crate) fn schema_hash() -> String {
 }
 
 /// Fails unless the database has exactly the schema version that this program needs.
-pub(crate) async fn check(pool: &PgPool) -> Result<()> {
-    let mut connection = pool.acquire().await.map_err(sql("read the schema's version"))?;
+pub(crate) async fn check(pool: &Pool) -> Result<()> {
+    let mut connection = pool.server.connect().await.map_err(sql("read the schema's version"))?;
     let applied = applied_versions(&mut connection).await?;
+    let _ = connection.close().await;
     let (found, needed) = (schema_version(&applied), needed_version());
     if found == needed { Ok(()) } else { Err(LedgerError::Schema { found, needed }) }
 }

@@ -4,12 +4,13 @@
 //! because the key file is not in the database. Petrel ignores rows without a valid signature. A
 //! signature covers the id of its row, so nobody can copy it to another row.
 
+use crate::database::connection::DbConnection;
 use crate::database::record::{FromRecord, Record, decode_from_record};
 use crate::{Ledger, LedgerError, Result, sql};
 use futures::TryStreamExt;
 use model::Keys;
 use serde::Serialize;
-use sqlx::{AssertSqlSafe, PgConnection, PgExecutor};
+use sqlx::{AssertSqlSafe, PgExecutor};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::PoisonError;
@@ -124,7 +125,7 @@ impl Ledger {
     }
 
     /// Verifies all documents of one kind, for `petrel audit verify`.
-    pub(crate) async fn verify_all<T: Document>(&self, mut conn: PgConnection) -> Result<()> {
+    pub(crate) async fn verify_all<T: Document>(&self, mut conn: DbConnection) -> Result<()> {
         let select = format!("select t from {} t where {}", T::TABLE, T::SCOPE);
         let mut rows = sqlx::query_scalar::<_, Signed<T>>(AssertSqlSafe(select)).fetch(&mut conn);
         while let Some(row) = rows.try_next().await.map_err(sql("check the signatures of rows"))? {

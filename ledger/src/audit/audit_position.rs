@@ -1,10 +1,10 @@
 //! How much of the audit log an external receiver has accepted.
 
+use crate::database::connection::DbConnection;
 use crate::database::record::row;
 use crate::signed::{Document, Signed};
 use crate::{Audit, Result, sql};
 use serde::Serialize;
-use sqlx::PgConnection;
 
 row! {
     #[derive(Serialize)]
@@ -38,7 +38,7 @@ impl Audit<'_> {
     }
 
     /// Returns the highest position that any receiver has accepted. The log was at least this long.
-    pub(crate) async fn furthest_audit_position(self, conn: &mut PgConnection) -> Result<i64> {
+    pub(crate) async fn furthest_audit_position(self, conn: &mut DbConnection) -> Result<i64> {
         let query =
             sqlx::query_scalar!(r#"select p as "position!: Signed<PositionRow>" from audit_position p"#);
         let rows = query.fetch_all(conn).await.map_err(sql("read the positions of the audit stream"))?;

@@ -31,7 +31,7 @@ impl Audit<'_> {
             let new_entries = async {
                 tokio::select! {
                     _ = ticker.next() => {}
-                    () = self.pool_used.notified() => sleep(GATHER).await,
+                    () = self.pool.used.notified() => sleep(GATHER).await,
                 }
             };
             tokio::select! {
@@ -40,7 +40,7 @@ impl Audit<'_> {
                 () = new_entries => {}
             }
             // This seal covers all writes so far.
-            self.pool_used.notified().now_or_never();
+            self.pool.used.notified().now_or_never();
             match seal_on(&self.background).await {
                 Ok(BATCH) => ticker.wait(Duration::ZERO),
                 Ok(_) => {}

@@ -1,6 +1,7 @@
 //! What the periodic statements of a process share: the agenda, the leases and the seals.
 
-use sqlx::{ConnectOptions, Connection, PgConnection, PgPool};
+use super::connection::DbConnection;
+use super::pool::Pool;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard, broadcast};
@@ -12,18 +13,18 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(2);
 /// One connection outside of the pool, so that periodic statements never wait for the pool.
 #[derive(Clone, Debug)]
 pub(crate) struct BackgroundConnection {
-    pool: PgPool,
-    slot: Arc<Mutex<Option<PgConnection>>>,
+    pool: Pool,
+    slot: Arc<Mutex<Option<DbConnection>>>,
 }
 
 /// Dropping this value closes the connection, so an error or an interruption leads to a new one.
 pub(crate) struct TakenConnection<'a> {
-    pub connection: PgConnection,
-    slot: MutexGuard<'a, Option<PgConnection>>,
+    pub connection: DbConnection,
+    slot: MutexGuard<'a, Option<DbConnection>>,
 }
 
 impl BackgroundConnection {
-    pub fn beside(pool: &PgPool) -> BackgroundConnection {
+    pub fn beside(pool: &Pool) -> BackgroundConnection {
         BackgroundConnection { pool: pool.clone(), slot: Arc::default() }
     }
 
@@ -31,15 +32,19 @@ impl BackgroundConnection {
     pub async fn take(&self) -> sqlx::Result<TakenConnection<'_>> {
         let mut slot = self.slot.lock().await;
         let connection = match slot.take() {
-            _ if self.pool.is_closed() => return Err(sqlx::Error::PoolClosed),
+            _ if self.pool.closed.is_cancelled() => return Err(sqlx::Error::PoolClosed),
             Some(open) => open,
-            None => self.pool.connect_options().connect().await?,
+            None => Box::pin(DbConnection::open(&self.pool.server)).await?,
         };
         Ok(TakenConnection { connection, slot })
     }
 
     pub async fn close(&self) {
-        let close = async { Some(self.slot.lock().await.take()?.close().await) };
+        let close = async {
+            if let Some(open) = self.slot.lock().await.take() {
+                open.close().await;
+            }
+        };
         let _ = timeout(CLOSE_WITHIN, close).await;
     }
 }

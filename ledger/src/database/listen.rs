@@ -1,8 +1,9 @@
 //! Sends and receives wake-ups between processes. `notify.rs` explains the transport.
 
+use super::server::{CONNECT_TIMEOUT, Server};
 use crate::{Ledger, Result, Wake, sql};
-use sqlx::postgres::{PgListener, PgNotification};
-use sqlx::{Executor, PgPool, Row};
+use sqlx::postgres::{PgListener, PgNotification, PgPoolOptions};
+use sqlx::{Executor, Row};
 use std::time::Duration;
 use tokio::sync::broadcast;
 use tokio::task::JoinHandle;
@@ -16,7 +17,7 @@ const PING_EVERY: Duration = Duration::from_secs(10);
 
 /// Receives wake-ups from other processes until it is dropped. Reconnects automatically.
 pub struct WakeListener {
-    task: JoinHandle<()>,
+    task: JoinHandle<Option<()>>,
 }
 
 impl Drop for WakeListener {
@@ -42,25 +43,24 @@ impl Ledger {
     /// Opens a connection that receives wake-ups from other processes.
     pub async fn listen(&self) -> Result<WakeListener> {
         let failed = sql("listen for changes");
-        let mut listener = open_listener(&self.pool).await.map_err(&failed)?;
-        let mut process = Some(server_process(&mut listener).await.map_err(&failed)?);
-        let (pool, waker) = (self.pool.clone(), self.waker.clone());
-        let task = tokio::spawn(async move {
+        let (server, waker) = (self.pool.server.clone(), self.waker.clone());
+        let (mut listener, mut process) = open_listener(&server).await.map_err(failed)?;
+        let listen = async move {
             let mut next_ping = Instant::now() + PING_EVERY;
             loop {
                 let Some(received) = receive_until(&mut listener, next_ping).await else {
-                    // Another server process means that the connection was replaced.
-                    let current = server_process(&mut listener).await.ok();
+                    let mut current = server.answer(server_process(&mut listener)).await.ok();
                     // After a failover, the old server sends no more notifications.
-                    if current.is_some_and(|current| current.is_read_only)
-                        && let Ok(new) = open_listener(&pool).await
+                    if current.is_none_or(|current| current.is_read_only)
+                        && let Ok((new, its_process)) = open_listener(&server).await
                     {
-                        listener = new;
-                        waker.apply_event(Wake::Lost);
-                    } else if current != process {
+                        (listener, current) = (new, Some(its_process));
+                    }
+                    // Another server process means that the connection was replaced.
+                    if current != Some(process) {
                         waker.apply_event(Wake::Lost);
                     }
-                    (process, next_ping) = (current, Instant::now() + PING_EVERY);
+                    (process, next_ping) = (current.unwrap_or(process), Instant::now() + PING_EVERY);
                     continue;
                 };
                 match received {
@@ -73,7 +73,6 @@ impl Ledger {
                     // The connection is back after an interruption. Workers must check for work
                     // that they missed.
                     Ok(None) => waker.apply_event(Wake::Lost),
-                    Err(sqlx::Error::PoolClosed) => break,
                     Err(error) => {
                         tracing::warn!(%error, "cannot listen for notifications from the database; trying again");
                         tokio::time::sleep(RETRY).await;
@@ -81,7 +80,8 @@ impl Ledger {
                     }
                 }
             }
-        });
+        };
+        let task = tokio::spawn(self.pool.closed.clone().run_until_cancelled_owned(listen));
         Ok(WakeListener { task })
     }
 }
@@ -97,10 +97,13 @@ async fn receive_until(
     timeout_at(deadline, listener.try_recv()).await.ok()
 }
 
-async fn open_listener(pool: &PgPool) -> sqlx::Result<PgListener> {
-    let mut listener = PgListener::connect_with(pool).await?;
-    listener.listen("petrel").await?;
-    Ok(listener)
+async fn open_listener(server: &Server) -> sqlx::Result<(PgListener, ServerProcess)> {
+    // The listener of sqlx needs a pool of sqlx to connect again.
+    let pool = PgPoolOptions::new().max_connections(1).acquire_timeout(CONNECT_TIMEOUT);
+    let mut listener = PgListener::connect_with(&pool.connect_lazy_with(server.options.clone())).await?;
+    server.answer(listener.listen("petrel")).await?;
+    let process = server.answer(server_process(&mut listener)).await?;
+    Ok((listener, process))
 }
 
 /// The server process behind a connection.
@@ -127,13 +130,9 @@ mod tests {
     #[tokio::test]
     async fn the_listener_leaves_a_read_only_server() {
         let (url, _) = test_database("listen_read_only").await.unwrap();
+        let url = format!("{url}&options[default_transaction_read_only]=on");
         let ledger =
             Ledger::connect(&ConnectSettings { url, connections: 2, keys: test_keys() }).await.unwrap();
-        // The listener gets the pool's only open connection, which is read-only.
-        let mut connection = ledger.pool.acquire().await.unwrap();
-        ledger.pool.acquire().await.unwrap().close().await.unwrap();
-        sqlx::query("set default_transaction_read_only = on").execute(&mut *connection).await.unwrap();
-        connection.return_to_pool().await;
         let (mut wakes, _listening) = (ledger.subscribe(), ledger.listen().await.unwrap());
         let wake = tokio::time::timeout(super::PING_EVERY * 3, wakes.recv()).await;
         assert_eq!(wake.expect("a new connection"), Ok(Wake::Lost));

@@ -3,14 +3,15 @@
 pub(crate) mod address;
 pub(crate) mod agenda;
 pub(crate) mod background;
+pub(crate) mod connection;
 pub(crate) mod error;
 pub(crate) mod filter;
-pub(crate) mod health;
-pub(crate) mod keepalive;
+pub(crate) mod handle;
 pub(crate) mod listen;
 pub(crate) mod notify;
 pub(crate) mod pool;
 pub(crate) mod record;
 pub(crate) mod rows;
+pub(crate) mod server;
 pub(crate) mod time;
 pub(crate) mod transaction;

@@ -5,8 +5,8 @@
 //! run one after the other. Petrel therefore notifies after the commit, in batches, and without
 //! waiting for the disk.
 
+use super::pool::Pool;
 use model::{RequestId, RoomId};
-use sqlx::PgPool;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{broadcast, mpsc};
@@ -95,7 +95,7 @@ pub(crate) struct Waker {
 
 impl Waker {
     /// Starts a task that sends notifications. It ends when the last clone is dropped.
-    pub(crate) fn start(pool: PgPool) -> Waker {
+    pub(crate) fn start(pool: Pool) -> Waker {
         let (payloads, mut waiting) = mpsc::unbounded_channel();
         tokio::spawn(async move {
             let mut batch: Vec<String> = Vec::new();

@@ -1,153 +1,177 @@
-//! The handle to the database, and its pool of connections.
+//! The pool of connections.
+//!
+//! The pool of sqlx pings the server after each use, which doubles the round trips. It also takes
+//! its connections in turns, so each of them prepares each statement. This pool pings only after an
+//! error or an interruption, and prefers the connection that was used last.
 
-use super::address::parse_url;
-use super::background::{BackgroundConnection, SharedPoll};
-use super::{agenda, health, keepalive, notify};
-use crate::replicas::renewal::Renewals;
-use crate::requests::outline_cache;
-use crate::{Conversion, Converter, LedgerError, Rates, Result, schema, sql};
-use model::Keys;
-use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
-use sqlx::{Connection, PgConnection, PgPool};
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
-use tokio::sync::{Notify, Semaphore};
-use uuid::Uuid;
+use super::connection::{DbConnection, State};
+use super::server::{CONNECT_TIMEOUT, Server};
+use async_stream::try_stream;
+use futures::TryStreamExt;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use sqlx::postgres::{PgQueryResult, PgRow, PgStatement, PgTypeInfo};
+use sqlx::{Describe, Either, Execute, Executor, Postgres, SqlStr};
+use std::io::ErrorKind;
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the pool tests a connection. A test before each use would cost a round trip.
+const TEST_EVERY: Duration = Duration::from_secs(5);
+const TEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Shorter than `idle_session_timeout`, after which the server ends a session.
+const MAX_IDLE: Duration = Duration::from_secs(100);
+/// A new connection frees the server's caches, and follows a new address of its name.
+const MAX_AGE: Duration = Duration::from_mins(30);
+const RETRY: Duration = Duration::from_millis(200);
+/// "Too many connections", and "the database system is starting up".
+const TRY_LATER: [&str; 2] = ["53300", "57P03"];
 
-/// A handle to the database. Cheap to clone.
+/// Cheap to clone. `&Pool` runs single statements.
 #[derive(Clone, Debug)]
-pub struct Ledger {
-    pub(crate) pool: PgPool,
-    pub(crate) keys: Keys,
-    /// Rows that this process ignores as forged or unreadable. See [`Ledger::forged_rows`].
-    pub(crate) ignored: Arc<Mutex<BTreeMap<String, String>>>,
-    /// Counts refused messages of unknown identities.
-    pub(crate) unknown_identities: Arc<Rates>,
-    pub(crate) waker: notify::Waker,
-    pub(crate) background: BackgroundConnection,
-    pub(crate) agenda: SharedPoll<agenda::Agenda>,
-    pub(crate) renewals: Renewals,
-    /// Notified when a connection returns to the pool, and so after each write of this process.
-    pub(crate) pool_used: Arc<Notify>,
-    /// Limits how many callers wait for the lock of a cluster, because each waiting caller occupies
-    /// a connection of the pool.
-    pub(crate) cluster_lock_permits: Arc<Semaphore>,
-    /// Limits how many callers hold a [`LogMemory`], because each needs a second connection.
-    pub(crate) log_memory_permits: Arc<Semaphore>,
-    pub(crate) outlines: Arc<tokio::sync::Mutex<outline_cache::OutlineCache>>,
+pub(crate) struct Pool(Arc<Shared>);
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub server: Arc<Server>,
+    pub closed: CancellationToken,
+    /// Notified when a connection returns, and so after each write of this process.
+    pub used: Arc<Notify>,
+    size: u32,
+    /// Each connection in use holds a place. A new one opens only if none is idle.
+    places: Arc<Semaphore>,
+    idle: Mutex<Vec<Member>>,
 }
 
-/// How to connect to the database.
-#[derive(Clone, Debug)]
-pub struct ConnectSettings {
-    /// Examples: `postgres://host/petrel` or `postgres:///petrel?host=/socket/path&user=petrel`.
-    pub url: String,
-    /// Maximum number of connections.
-    pub connections: u32,
-    pub keys: Keys,
+#[derive(Debug)]
+struct Member {
+    connection: DbConnection,
+    opened_at: Instant,
+    tested_at: Instant,
 }
 
-impl Ledger {
-    /// Connects, and checks that the schema has the right version. Does not migrate it.
-    pub async fn connect(settings: &ConnectSettings) -> Result<Ledger> {
-        let pool_used = Arc::<Notify>::default();
-        let pool = open_pool(settings, pool_used.clone()).await.map_err(sql("connect to the database"))?;
-        schema::check(&pool).await?;
-        let quarter_of_pool = (settings.connections as usize / 4).max(1);
-        let background = BackgroundConnection::beside(&pool);
-        Ok(Ledger {
-            agenda: agenda::start(background.clone()),
-            renewals: Renewals::start(background.clone()),
-            background,
-            pool_used,
-            waker: notify::Waker::start(pool.clone()),
-            pool,
-            keys: settings.keys.clone(),
-            ignored: Arc::default(),
-            unknown_identities: Arc::default(),
-            cluster_lock_permits: Arc::new(Semaphore::new(quarter_of_pool)),
-            log_memory_permits: Arc::new(Semaphore::new(quarter_of_pool)),
-            outlines: Arc::default(),
-        })
+/// A connection that returns to its pool when it is dropped.
+#[derive(Debug)]
+pub(crate) struct PooledConnection {
+    /// `None` only while it is dropped.
+    held: Option<(Member, OwnedSemaphorePermit)>,
+    pool: Pool,
+    /// True if a transaction may be open. The pool then rolls it back.
+    pub(super) is_in_transaction: bool,
+}
+
+impl Deref for Pool {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
+}
+
+impl Pool {
+    pub fn new(server: Server, size: u32) -> Pool {
+        Pool(Arc::new(Shared {
+            server: Arc::new(server),
+            closed: CancellationToken::new(),
+            used: Arc::default(),
+            size,
+            places: Arc::new(Semaphore::new(size as usize)),
+            idle: Mutex::default(),
+        }))
     }
 
-    /// Migrates the schema as its owner, and grants the serving role the permissions that it needs.
-    /// Several processes may call this at the same time. Changes nothing and returns
-    /// [`LedgerError::OldFormat`] if the database needs [`Ledger::convert`].
-    pub async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
-        schema::migrate(owner_url, serving_role, None).await.map(drop)
+    /// The caller may drop this future at any time. The box keeps the futures of callers small.
+    pub fn acquire(&self) -> BoxFuture<'_, sqlx::Result<PooledConnection>> {
+        let take = async {
+            let place = self.places.clone().acquire_owned().await;
+            let place = place.ok().filter(|_| !self.closed.is_cancelled()).ok_or(sqlx::Error::PoolClosed)?;
+            let member = match self.reuse().await {
+                Some(member) => member,
+                None => Box::pin(self.open()).await?,
+            };
+            Ok(PooledConnection { held: Some((member, place)), pool: self.clone(), is_in_transaction: false })
+        };
+        Box::pin(async { timeout(CONNECT_TIMEOUT, take).await.unwrap_or(Err(sqlx::Error::PoolTimedOut)) })
     }
 
-    /// Like [`Ledger::migrate`], and converts the rows of an older stored format. Returns `None` if
-    /// the database had the present format.
-    pub async fn convert(
-        owner_url: &str,
-        serving_role: &str,
-        converter: &Converter<'_>,
-    ) -> Result<Option<Conversion>> {
-        schema::migrate(owner_url, serving_role, Some(converter)).await
-    }
-
-    /// Returns the keys that sign and encrypt stored rows.
-    pub fn keys(&self) -> &Keys {
-        &self.keys
-    }
-
-    /// Closes all connections, including those of clones.
-    pub async fn close(self) {
-        self.pool.close().await;
-        self.background.close().await;
-    }
-
-    /// Returns the server's version. Fails if the database does not answer, is read-only, or does
-    /// not finish commits. Writes nothing, so it does not notice a full disk: see
-    /// [`disk_full_errors`].
-    pub async fn ping(&self) -> Result<String> {
-        // Refer to a table, so that the check also fails if the schema is missing.
-        let query = sqlx::query!(
-            r#"select current_setting('server_version') as "version!",
-                 current_setting('transaction_read_only')::bool as "is_read_only!",
-                 -- One slow statement can be writing its log right now. A stuck disk stops several.
-                 (select count(*) filter (where wait_event = 'SyncRep') > 0 or count(*) > 1
-                  from pg_stat_activity where datname = current_database()
-                     and wait_event in ('SyncRep', 'WALWrite', 'WALSync')
-                     and query_start < now() - interval '10 seconds') as "has_stuck_commits!"
-             where not exists (select from lease where false)"#
-        );
-        let server = query.fetch_one(&self.pool).await.map_err(sql("ping the database"))?;
-        if server.is_read_only {
-            return Err(LedgerError::ReadOnly);
+    /// Waits for the connections in use, and closes all.
+    pub async fn close(&self) {
+        self.closed.cancel();
+        let _all = self.places.acquire_many(self.size).await;
+        let idle = std::mem::take(&mut *self.idle());
+        for member in idle {
+            member.connection.close().await;
         }
-        if server.has_stuck_commits { Err(LedgerError::StuckCommits) } else { Ok(server.version) }
     }
-}
 
-const GENERIC_PLANS: &str = "force_generic_plan";
-
-/// Creates a pool whose connections pass the relay of [`keepalive`], if they use TCP.
-async fn open_pool(settings: &ConnectSettings, used: Arc<Notify>) -> sqlx::Result<PgPool> {
-    let mut options = with_session_settings(parse_url(&settings.url)?);
-    check_connection(&options).await?;
-    let relay = keepalive::Relay::open(&mut options)?;
-    let pool = PgPoolOptions::new()
-        .max_connections(settings.connections)
-        .acquire_timeout(CONNECT_TIMEOUT)
-        .after_connect(|connection, _| Box::pin(prepare_session(connection)))
-        .test_before_acquire(false)
-        .before_acquire(|connection, meta| Box::pin(health::is_reusable(connection, meta.age, meta.idle_for)))
-        .after_release(move |_, _| {
-            used.notify_one();
-            Box::pin(async { Ok(true) })
-        })
-        .connect_lazy_with(options);
-    if let Some(relay) = relay {
-        let mut closed = pool.close_event();
-        tokio::spawn(async move { closed.do_until(relay.serve()).await });
+    fn idle(&self) -> MutexGuard<'_, Vec<Member>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
-    Ok(pool)
+
+    /// Returns an idle connection. Replaces a read-only one, because it can stay read-only after the
+    /// database is writable again.
+    async fn reuse(&self) -> Option<Member> {
+        let (now, mut member) = (Instant::now(), self.idle().pop()?);
+        if now - member.tested_at < TEST_EVERY {
+            return Some(member);
+        }
+        let is_fresh = |one: &Member| now - one.tested_at < MAX_IDLE && now - one.opened_at < MAX_AGE;
+        self.idle().retain(is_fresh);
+        if !is_fresh(&member) {
+            return Box::pin(self.reuse()).await;
+        }
+        let query = sqlx::query_scalar("select not current_setting('transaction_read_only')::bool");
+        let tested = timeout(TEST_TIMEOUT, Box::pin(query.fetch_one(&mut member.connection))).await;
+        if matches!(tested, Ok(Ok(true))) {
+            return Some(Member { tested_at: now, ..member });
+        }
+        // The others lead to the same server.
+        self.idle().clear();
+        None
+    }
+
+    /// Opens a connection. Waits for a server that restarts.
+    async fn open(&self) -> sqlx::Result<Member> {
+        let mut connection = loop {
+            match DbConnection::open(&self.server).await {
+                Err(sqlx::Error::Io(error)) if error.kind() == ErrorKind::ConnectionRefused => {}
+                Err(sqlx::Error::Database(error))
+                    if error.code().is_some_and(|code| TRY_LATER.contains(&&*code)) => {}
+                opened => break opened?,
+            }
+            sleep(RETRY).await;
+        };
+        prepare_session(&mut connection).await?;
+        Ok(Member { connection, opened_at: Instant::now(), tested_at: Instant::now() })
+    }
+
+    fn put_back(&self, member: Member, _place: OwnedSemaphorePermit) {
+        self.idle().push(member);
+        self.used.notify_one();
+    }
+
+    /// Ends what a caller has left behind, and puts the connection back if it still works.
+    async fn recover(self, (mut member, place): (Member, OwnedSemaphorePermit), is_in_transaction: bool) {
+        let connection = &mut member.connection;
+        let recovered = match connection.state() {
+            State::Broken => false,
+            _ if is_in_transaction => connection.execute("ROLLBACK").await.is_ok(),
+            _ => connection.settle().await.is_ok(),
+        };
+        if recovered {
+            return self.put_back(member, place);
+        }
+        // After a restart or a failover, the idle connections are broken too.
+        if connection.state() == State::Broken {
+            self.idle().clear();
+        }
+        self.used.notify_one();
+    }
 }
 
 /// Prepares a connection of the pool. Migrations and `audit verify` open their own connections.
@@ -157,77 +181,141 @@ async fn open_pool(settings: &ConnectSettings, used: Arc<Notify>) -> sqlx::Resul
 ///
 /// Also overrides a weak `synchronous_commit` of the role, which everybody with its password can
 /// set. A crash or a failover could otherwise lose votes and the records of steps.
-async fn prepare_session(connection: &mut PgConnection) -> sqlx::Result<()> {
+async fn prepare_session(connection: &mut DbConnection) -> sqlx::Result<()> {
     let statements = "set statement_timeout = '30s';
         select set_config(name, 'on', false) from pg_settings
         where name = 'synchronous_commit' and source in ('user', 'database user') and setting <> 'remote_apply'";
-    sqlx::Executor::execute(connection, statements).await.map(drop)
+    connection.execute(statements).await.map(drop)
 }
 
-/// Connects once without a pool, because a pool hides the reason of a failure. Also checks that the
-/// settings of [`with_session_settings`] reach the server.
-async fn check_connection(options: &PgConnectOptions) -> sqlx::Result<()> {
-    let check = async {
-        let mut connection = PgConnection::connect_with(options).await?;
-        let mode: String = sqlx::query_scalar("show plan_cache_mode").fetch_one(&mut connection).await?;
-        connection.close().await?;
-        if mode == GENERIC_PLANS {
-            return Ok(());
+impl Drop for PooledConnection {
+    fn drop(&mut self) {
+        let Some((member, place)) = self.held.take() else { return };
+        if member.connection.state() == State::Ready && !self.is_in_transaction {
+            self.pool.put_back(member, place);
+        } else if let Ok(runtime) = Handle::try_current() {
+            runtime.spawn(self.pool.clone().recover((member, place), self.is_in_transaction));
         }
-        let why =
-            "a pooler such as PgBouncer drops Petrel's session settings; connect directly to PostgreSQL";
-        Err(sqlx::Error::Configuration(why.into()))
-    };
-    let checked = tokio::time::timeout(CONNECT_TIMEOUT, check).await;
-    checked.unwrap_or_else(|_| Err(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())))
+    }
 }
 
-/// Adds the Postgres settings that every connection of this process uses.
-fn with_session_settings(options: PgConnectOptions) -> PgConnectOptions {
-    options
-        // Keep all statements prepared, also those of filtered lists.
-        .statement_cache_capacity(512)
-        // The name of this process in `pg_stat_activity`. Other replicas use it to see whether
-        // the process still holds its leases.
-        .application_name(&format!("petrel-{}-{}", std::process::id(), Uuid::new_v4().simple()))
-        // A statement after a lock must see all earlier commits, whatever the role's settings say.
-        .options([("default_transaction_isolation", "read committed")])
-        // Release the locks of a replica that has disappeared.
-        .options([("idle_in_transaction_session_timeout", "30s")])
-        // End sessions that a proxy keeps open after this process has given up on them. The pool
-        // replaces a connection that was idle for this long before it uses it.
-        .options([("idle_session_timeout", "2min")])
-        // End the sessions of a replica whose machine has disappeared.
-        .options([
-            ("tcp_keepalives_idle", "15"),
-            ("tcp_keepalives_interval", "5"),
-            ("tcp_keepalives_count", "3"),
-            // Also end a session whose sent data stays unacknowledged, because keepalives do
-            // not detect this case. The value is in milliseconds.
-            ("tcp_user_timeout", "30000"),
-        ])
-        // Use generic plans: statements find rows by key, so planning each call would take
-        // longer than running it. The generic plan assumes that a bound `LIMIT` selects 10 % of
-        // a table, so some long lists write their limit into the text of the statement.
-        .options([("plan_cache_mode", GENERIC_PLANS)])
-        // Ignore other schemas, in which an attacker could imitate tables.
-        .options([("search_path", "public")])
-        // Avoid sequential scans. Generic plans are cached, so a scan that was chosen for a
-        // small table would stay in use after the table has grown.
-        .options([("enable_seqscan", "off")])
-        // JIT compilation would take longer than running these queries.
-        .options([("jit", "off")])
+impl Deref for PooledConnection {
+    type Target = DbConnection;
+
+    fn deref(&self) -> &DbConnection {
+        &self.held.as_ref().expect("only `drop` takes the connection").0.connection
+    }
+}
+
+impl DerefMut for PooledConnection {
+    fn deref_mut(&mut self) -> &mut DbConnection {
+        &mut self.held.as_mut().expect("only `drop` takes the connection").0.connection
+    }
+}
+
+impl<'p> Executor<'p> for &'p Pool {
+    type Database = Postgres;
+
+    fn fetch_many<'e, 'q: 'e, E>(self, query: E) -> BoxStream<'e, sqlx::Result<Either<PgQueryResult, PgRow>>>
+    where
+        'p: 'e,
+        E: 'q + Execute<'q, Postgres>,
+    {
+        Box::pin(try_stream! {
+            let mut connection = self.acquire().await?;
+            let mut rows = connection.fetch_many(query);
+            while let Some(row) = rows.try_next().await? {
+                yield row;
+            }
+        })
+    }
+
+    fn fetch_optional<'e, 'q: 'e, E>(self, query: E) -> BoxFuture<'e, sqlx::Result<Option<PgRow>>>
+    where
+        'p: 'e,
+        E: 'q + Execute<'q, Postgres>,
+    {
+        Box::pin(async move { self.acquire().await?.fetch_optional(query).await })
+    }
+
+    fn prepare_with<'e>(
+        self,
+        sql: SqlStr,
+        types: &'e [PgTypeInfo],
+    ) -> BoxFuture<'e, sqlx::Result<PgStatement>>
+    where
+        'p: 'e,
+    {
+        Box::pin(async move { self.acquire().await?.prepare_with(sql, types).await })
+    }
+
+    fn describe<'e>(self, sql: SqlStr) -> BoxFuture<'e, sqlx::Result<Describe<Postgres>>>
+    where
+        'p: 'e,
+    {
+        Box::pin(async move { self.acquire().await?.describe(sql).await })
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::private::test_database;
+    use crate::{ConnectSettings, Ledger, LedgerError, sql};
+    use model::examples::test_keys;
+    use sqlx::PgPool;
+
+    async fn pool(name: &str, size: u32) -> (Pool, String) {
+        let (url, _) = test_database(name).await.unwrap();
+        (Pool::new(Server::find(&url).await.unwrap(), size), url)
+    }
+
+    async fn process(executor: impl Executor<'_, Database = Postgres>) -> sqlx::Result<i32> {
+        sqlx::query_scalar("select pg_backend_pid()").fetch_one(executor).await
+    }
 
     #[tokio::test]
-    async fn a_connection_that_has_lost_its_settings_is_refused() {
-        let (url, _) = crate::private::test_database("lost_settings").await.unwrap();
-        let error = check_connection(&parse_url(&url).unwrap()).await.unwrap_err();
-        assert!(error.to_string().contains("connect directly"), "{error}");
+    async fn the_connection_that_was_used_last_comes_first() {
+        let (pool, _) = pool("pool_order", 2).await;
+        let (first, mut second) = (pool.acquire().await.unwrap(), pool.acquire().await.unwrap());
+        let last = process(&mut *second).await.unwrap();
+        drop((first, second));
+        assert_eq!([process(&pool).await.unwrap(), process(&pool).await.unwrap()], [last; 2]);
+    }
+
+    #[tokio::test]
+    async fn a_connection_works_again_after_an_error_or_an_unread_answer() {
+        let (pool, _) = pool("pool_recovery", 1).await;
+        let before = process(&pool).await.unwrap();
+        assert!(pool.execute("select 1 / 0").await.is_err());
+        assert!(pool.fetch("select generate_series(1, 100000)").try_next().await.unwrap().is_some());
+        assert_eq!(process(&pool).await.unwrap(), before);
+    }
+
+    #[tokio::test]
+    async fn one_broken_connection_replaces_all_idle_ones() {
+        let (pool, url) = pool("pool_restart", 3).await;
+        drop(futures::try_join!(pool.acquire(), pool.acquire(), pool.acquire()).unwrap());
+        let end = "select pg_terminate_backend(pid, 60000) from pg_stat_activity
+                   where datname = current_database() and usename = user and pid <> pg_backend_pid()";
+        PgPool::connect(&url).await.unwrap().execute(end).await.unwrap();
+        // This fails, unless the pool has tested the connection first.
+        let _ = process(&pool).await;
+        drop(pool.places.acquire_many(3).await);
+        assert!(pool.idle().len() < 2);
+        process(&pool).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_read_only_connection_is_reported_and_not_reused() {
+        let (url, _) = test_database("read_only").await.unwrap();
+        let ledger =
+            Ledger::connect(&ConnectSettings { url, connections: 1, keys: test_keys() }).await.unwrap();
+        ledger.pool.execute("set default_transaction_read_only = on").await.unwrap();
+        ledger.pool.idle()[0].tested_at = Instant::now();
+        assert!(matches!(ledger.ping().await, Err(LedgerError::ReadOnly)));
+        ledger.pool.idle()[0].tested_at -= TEST_EVERY;
+        ledger.ping().await.unwrap();
     }
 
     #[tokio::test]
@@ -245,7 +333,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_serving_role_cannot_switch_off_durable_commits() {
-        let (url, _) = crate::private::test_database("durable_commits").await.unwrap();
+        let (url, _) = test_database("durable_commits").await.unwrap();
         let attacker = PgPool::connect(&url).await.unwrap();
         let alter = async |change: &str| {
             let statement = format!(
@@ -254,8 +342,7 @@ mod tests {
             sqlx::raw_sql(sqlx::AssertSqlSafe(statement)).execute(&attacker).await.unwrap();
         };
         alter("set synchronous_commit = local").await;
-        let settings = ConnectSettings { url, connections: 1, keys: model::examples::test_keys() };
-        let pool = open_pool(&settings, Arc::default()).await.unwrap();
+        let pool = Pool::new(Server::find(&url).await.unwrap(), 1);
         let setting: String = sqlx::query_scalar("show synchronous_commit").fetch_one(&pool).await.unwrap();
         alter("reset all").await;
         assert_eq!(setting, "on");

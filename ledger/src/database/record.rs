@@ -13,9 +13,13 @@ use sqlx::error::BoxDynError;
 use sqlx::postgres::types::PgRecordDecoder;
 use sqlx::postgres::{PgRow, PgTypeInfo, PgTypeKind, PgValue, PgValueRef};
 use sqlx::{Column, Decode, Postgres, Row, Type, Value, ValueRef};
+use std::sync::Arc;
 
 /// The columns of one row, with their names.
-pub(crate) struct Record(Vec<(String, PgValue)>);
+pub(crate) struct Record {
+    columns: Arc<[(String, PgTypeInfo)]>,
+    values: Vec<PgValue>,
+}
 
 pub(crate) trait FromRecord: Sized {
     fn from_record(record: &Record) -> sqlx::Result<Self>;
@@ -29,17 +33,16 @@ impl Record {
         };
         let mut decoder = PgRecordDecoder::new(value)?;
         let mut values = Vec::with_capacity(columns.len());
-        for (name, _) in columns.iter() {
-            values.push((name.clone(), decoder.try_decode::<AnyColumn>()?.0));
+        for _ in 0..columns.len() {
+            values.push(decoder.try_decode::<AnyColumn>()?.0);
         }
-        Ok(Record(values))
+        Ok(Record { columns, values })
     }
 
     pub fn of_row(row: &PgRow) -> sqlx::Result<Record> {
-        let values = row.columns().iter().map(|column| {
-            Ok((column.name().to_string(), ValueRef::to_owned(&row.try_get_raw(column.ordinal())?)))
-        });
-        values.collect::<sqlx::Result<_>>().map(Record)
+        let columns = row.columns().iter().map(|one| (one.name().to_string(), one.type_info().clone()));
+        let values = (0..row.len()).map(|at| Ok(ValueRef::to_owned(&row.try_get_raw(at)?)));
+        Ok(Record { columns: columns.collect(), values: values.collect::<sqlx::Result<_>>()? })
     }
 
     pub fn get<T: for<'r> Decode<'r, Postgres> + Type<Postgres>>(&self, name: &str) -> sqlx::Result<T> {
@@ -47,8 +50,8 @@ impl Record {
     }
 
     pub fn column(&self, name: &str) -> sqlx::Result<&PgValue> {
-        let column = self.0.iter().find(|(known, _)| known == name);
-        column.map(|(_, value)| value).ok_or_else(|| sqlx::Error::ColumnNotFound(name.into()))
+        let place = self.columns.iter().position(|(known, _)| known == name);
+        place.map(|place| &self.values[place]).ok_or_else(|| sqlx::Error::ColumnNotFound(name.into()))
     }
 }
 

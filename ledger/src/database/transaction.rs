@@ -1,40 +1,73 @@
-//! Starts transactions. Use [`Ledger::begin`], never `begin` of the pool.
+//! Transactions on the connections of the pool.
 
+use super::connection::DbConnection;
+use super::pool::PooledConnection;
 use crate::Ledger;
-use sqlx::{Postgres, Transaction};
+use sqlx::Executor;
+use std::ops::{Deref, DerefMut};
+
+/// Dropping a transaction rolls it back.
+#[derive(Debug)]
+pub(crate) struct Transaction(PooledConnection);
 
 impl Ledger {
     /// Starts a transaction. The caller may drop this future at any time.
-    ///
-    /// If sqlx 0.9 is interrupted while it waits for the answer to `BEGIN`, it returns the
-    /// connection to the pool inside the transaction. Later statements on that connection report
-    /// success, but are not committed. So `BEGIN` runs in its own task, which nothing interrupts.
-    pub(crate) async fn begin(&self) -> sqlx::Result<Transaction<'static, Postgres>> {
-        let pool = self.pool.clone();
-        let started = tokio::spawn(async move { pool.begin().await });
-        started.await.unwrap_or(Err(sqlx::Error::WorkerCrashed))
+    pub(crate) async fn begin(&self) -> sqlx::Result<Transaction> {
+        let mut connection = self.pool.acquire().await?;
+        // Note it first, because the server can get `BEGIN` although nobody waits for the answer.
+        connection.is_in_transaction = true;
+        connection.execute("BEGIN").await?;
+        Ok(Transaction(connection))
+    }
+}
+
+impl Transaction {
+    pub async fn commit(self) -> sqlx::Result<()> {
+        self.end("COMMIT").await
+    }
+
+    pub async fn rollback(self) -> sqlx::Result<()> {
+        self.end("ROLLBACK").await
+    }
+
+    async fn end(mut self, statement: &'static str) -> sqlx::Result<()> {
+        self.0.execute(statement).await?;
+        self.0.is_in_transaction = false;
+        Ok(())
+    }
+}
+
+impl Deref for Transaction {
+    type Target = DbConnection;
+
+    fn deref(&self) -> &DbConnection {
+        &self.0
+    }
+}
+
+impl DerefMut for Transaction {
+    fn deref_mut(&mut self) -> &mut DbConnection {
+        &mut self.0
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::testing;
+    use crate::private::test_database;
+    use crate::{ConnectSettings, Ledger};
     use futures::poll;
-    use sqlx::{Connection, PgConnection};
-    use std::time::Duration;
-    use tokio::time::timeout;
+    use model::examples::test_keys;
 
     #[tokio::test]
-    async fn an_interrupted_begin_leaves_no_open_transaction() {
-        let (ledger, owner_url) = testing::fresh("interrupted_begin").await;
-        let mut owner = PgConnection::connect(&owner_url).await.unwrap();
-        let open = "select count(*) from pg_locks l join pg_stat_activity a using (pid)
-            where locktype = 'virtualxid' and datname = current_database() and usename = 'petrel'";
-        for polls in 1..10 {
-            // Make sure that the pool has a free connection, so that `BEGIN` is sent at once.
-            ledger.audit().head().await.unwrap();
-            let idle = async || ledger.pool.num_idle() == ledger.pool.size() as usize;
-            testing::eventually("idle connections", idle).await;
+    async fn an_interrupted_or_dropped_transaction_does_not_stay_open() {
+        let (url, _) = test_database("interrupted_begin").await.unwrap();
+        let ledger =
+            Ledger::connect(&ConnectSettings { url, connections: 1, keys: test_keys() }).await.unwrap();
+        let transaction = async || -> String {
+            let query = sqlx::query_scalar("select pg_current_xact_id()::text");
+            query.fetch_one(&ledger.pool).await.unwrap()
+        };
+        for polls in (1..10).chain([usize::MAX]) {
             let mut begin = Box::pin(ledger.begin());
             for _ in 0..polls {
                 if poll!(&mut begin).is_ready() {
@@ -43,12 +76,7 @@ mod tests {
                 tokio::task::yield_now().await;
             }
             drop(begin);
-            testing::eventually("idle connections", idle).await;
-            // The server itself ends an idle transaction after 30 s.
-            let closed = async {
-                while sqlx::query_scalar::<_, i64>(open).fetch_one(&mut owner).await.unwrap() > 0 {}
-            };
-            timeout(Duration::from_secs(15), closed).await.expect("no transaction stays open");
+            assert_ne!(transaction().await, transaction().await, "after {polls} polls");
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::rows::{AlertRow, AttemptRow, BreakerRow, IncidentRow, SilenceRow};
 use super::write::{postpone, write_change};
 use super::{HealingChange, StormState};
+use crate::database::connection::DbConnection;
 use crate::database::record::JsonText;
 use crate::database::rows::read;
 use crate::database::time::utc;
@@ -12,7 +13,7 @@ use jiff::Timestamp;
 use model::IncidentId;
 use model::event::Event;
 use model::incident::{Alert, CircuitBreaker, Handling, HealingAttempt, Incident, IncidentEvidence, Silence};
-use sqlx::{PgConnection, PgExecutor};
+use sqlx::PgExecutor;
 use std::collections::HashMap;
 
 /// Selects the data that [`crate::Incidents::change_incident`] reads besides the incident.
@@ -114,7 +115,7 @@ impl Incidents<'_> {
     /// Locks an incident. Returns `None` if it does not exist or has no valid signature.
     pub(super) async fn lock_incident(
         self,
-        tx: &mut PgConnection,
+        tx: &mut DbConnection,
         id: IncidentId,
     ) -> Result<Option<IncidentRow>> {
         let query = sqlx::query_scalar!(
@@ -129,7 +130,7 @@ impl Incidents<'_> {
     /// each circuit breaker.
     async fn read_state(
         self,
-        tx: &mut PgConnection,
+        tx: &mut DbConnection,
         incident: &IncidentRow,
         since: &HistoryWindow,
         now: Timestamp,

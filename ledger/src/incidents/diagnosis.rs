@@ -2,11 +2,11 @@
 
 use super::rows::IncidentRow;
 use crate::database::rows::read;
+use crate::database::transaction::Transaction;
 use crate::signed::Signed;
 use crate::{Incidents, Result, Wake, sql};
 use model::IncidentId;
 use model::incident::{Diagnosis, Group, Handling, Incident};
-use sqlx::{Postgres, Transaction};
 use std::collections::BTreeSet;
 
 const STORING: &str = "store the cause of an incident";
@@ -78,7 +78,7 @@ impl Incidents<'_> {
     /// Writes the diagnosis, updates the last and the new parent, and commits.
     async fn write_diagnosis(
         self,
-        mut tx: Transaction<'_, Postgres>,
+        mut tx: Transaction,
         id: IncidentId,
         last_parent: Option<IncidentId>,
         diagnosis: Diagnosis,

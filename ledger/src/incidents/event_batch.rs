@@ -3,6 +3,7 @@
 
 use super::rows::{AlertEvent, AlertRow, AlertState, IncidentRow, StormRow};
 use super::{HealingEntry, record_all};
+use crate::database::connection::DbConnection;
 use crate::database::record::JsonText;
 use crate::database::time::{Time, utc};
 use crate::signed::{Document, Signed};
@@ -12,7 +13,7 @@ use model::event::{Event, Fingerprint};
 use model::incident::{Alert, Group, Handling, INHERITANCE_WINDOW, Incident};
 use model::{CardId, Keys, RoomId, to_the_microsecond};
 use serde_json::{Value, json};
-use sqlx::{PgConnection, PgExecutor};
+use sqlx::PgExecutor;
 use std::collections::{HashMap, HashSet};
 use uuid::Uuid;
 
@@ -118,7 +119,7 @@ impl Incidents<'_> {
     /// incident.
     async fn lock_incidents(
         self,
-        tx: &mut PgConnection,
+        tx: &mut DbConnection,
         batch: &BatchKeys,
         now: Timestamp,
     ) -> Result<Vec<(IncidentRow, Incident)>> {
@@ -158,7 +159,7 @@ impl Incidents<'_> {
 
     async fn read_batch_state(
         self,
-        tx: &mut PgConnection,
+        tx: &mut DbConnection,
         batch: &BatchKeys,
         mut incidents: Vec<Incident>,
         now: Timestamp,
@@ -222,7 +223,7 @@ pub(super) async fn end_forged(executor: impl PgExecutor<'_>, forged: &[Uuid], n
 
 /// Writes changed incidents. `stored_rows` are the incidents that existed before.
 async fn write_incidents(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     keys: &Keys,
     stored_rows: Vec<IncidentRow>,
     updates: &[IncidentUpdate],
@@ -272,7 +273,7 @@ async fn write_incidents(
 }
 
 /// Creates the cards of new incidents, and queues their delivery to rooms.
-async fn show_incidents(tx: &mut PgConnection, updates: &[IncidentUpdate]) -> Result<()> {
+async fn show_incidents(tx: &mut DbConnection, updates: &[IncidentUpdate]) -> Result<()> {
     let mut cards: Vec<Uuid> = Vec::new();
     let mut incidents: Vec<Uuid> = Vec::new();
     let mut rooms: Vec<String> = Vec::new();
@@ -325,7 +326,7 @@ fn alert_columns(AlertUpdate { alert, settle_at, began_at, event }: &AlertUpdate
 }
 
 async fn write_alerts(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     keys: &Keys,
     updates: &[AlertUpdate],
     now: Timestamp,

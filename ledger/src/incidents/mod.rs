@@ -34,13 +34,13 @@ pub use storm::{StormChange, StormState};
 pub use write::HealingChange;
 
 use crate::audit::entry_body::body_text;
+use crate::database::connection::DbConnection;
 use crate::database::time::utc;
 use crate::{Result, Wake, sql};
 use jiff::Timestamp;
 use model::RequestId;
 use model::incident::{CircuitBreaker, Group};
 use serde_json::Value;
-use sqlx::PgConnection;
 
 /// An entry for the audit log.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,7 +52,7 @@ pub struct HealingEntry {
     pub body: Value,
 }
 
-async fn record_all(tx: &mut PgConnection, entries: &[HealingEntry], now: Timestamp) -> Result<()> {
+async fn record_all(tx: &mut DbConnection, entries: &[HealingEntry], now: Timestamp) -> Result<()> {
     if entries.is_empty() {
         return Ok(());
     }

@@ -1,6 +1,7 @@
 //! Reads incidents and alerts.
 
 use super::rows::{AlertRow, IncidentRow, SilenceRow};
+use crate::database::connection::DbConnection;
 use crate::database::time::utc;
 use crate::requests::view::PAGES;
 use crate::signed::Signed;
@@ -281,7 +282,7 @@ impl Incidents<'_> {
     }
 
     /// Verifies all incidents, for `petrel audit verify`.
-    pub(crate) async fn verify_incidents(self, mut conn: sqlx::PgConnection) -> Result<()> {
+    pub(crate) async fn verify_incidents(self, mut conn: DbConnection) -> Result<()> {
         let query = sqlx::query!(r#"select i as "incident!: Signed<IncidentRow>", ended_at from incident i"#);
         let mut rows = query.fetch(&mut conn);
         while let Some(row) = rows.try_next().await.map_err(sql("check the signatures of rows"))? {

@@ -3,6 +3,7 @@
 use super::rows::StormRow;
 use super::{HealingEntry, record_all};
 use crate::chat::outbox::{FixedCard, post_card};
+use crate::database::connection::DbConnection;
 use crate::database::record::JsonText;
 use crate::database::time::utc;
 use crate::signed::{Document, Signed};
@@ -11,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use model::RoomId;
 use model::incident::{Storm, StormCounts};
 use serde_json::Value;
-use sqlx::{PgConnection, PgExecutor};
+use sqlx::PgExecutor;
 
 /// The numbers that decide whether a cluster is in an alert storm.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -73,7 +74,7 @@ impl Incidents<'_> {
 
     pub(super) async fn storm_state(
         self,
-        tx: &mut PgConnection,
+        tx: &mut DbConnection,
         cluster: Option<&str>,
         now: Timestamp,
     ) -> Result<StormState> {

@@ -4,6 +4,7 @@
 use super::rows::{AttemptRow, BreakerState, IncidentRow, SilenceRow};
 use super::{HealingEntry, record_all};
 use crate::chat::outbox::{FixedCard, post_card};
+use crate::database::connection::DbConnection;
 use crate::database::record::JsonText;
 use crate::database::time::{Time, utc};
 use crate::signed::Document;
@@ -12,7 +13,6 @@ use jiff::Timestamp;
 use model::incident::{CircuitBreaker, Handling, HealingAttempt, HealingResult, Incident, Silence};
 use model::{IncidentId, Keys, RequestId, RequestState, RoomId};
 use serde_json::Value;
-use sqlx::PgConnection;
 use std::collections::HashMap;
 use uuid::Uuid;
 
@@ -58,7 +58,7 @@ impl HealingChange {
 
 /// Writes the change. `breakers` contains the revisions of the circuit breakers for this target.
 pub(super) async fn write_change(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     keys: &Keys,
     incident: IncidentRow,
     breakers: &HashMap<String, i64>,
@@ -89,7 +89,7 @@ pub(super) async fn write_change(
 /// Only sets when an incident is due again. Returns whether its card was redrawn, which is
 /// necessary because silences begin and end without a change of the incident.
 pub(super) async fn postpone(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     id: IncidentId,
     due_at: Timestamp,
     now: Timestamp,
@@ -108,7 +108,7 @@ pub(super) async fn postpone(
 
 /// Writes the incident, and redraws its card.
 async fn write_incident(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     keys: &Keys,
     incident: &IncidentRow,
     change: &HealingChange,
@@ -138,7 +138,7 @@ async fn write_incident(
 }
 
 async fn write_breaker(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     keys: &Keys,
     incident: &IncidentRow,
     breaker: &CircuitBreaker,
@@ -167,7 +167,7 @@ async fn write_breaker(
 }
 
 async fn begin_attempt(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     keys: &Keys,
     incident: &IncidentRow,
     id: Uuid,
@@ -190,7 +190,7 @@ async fn begin_attempt(
 }
 
 async fn end_attempt(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     keys: &Keys,
     id: Uuid,
     result: HealingResult,
@@ -211,7 +211,7 @@ async fn end_attempt(
 }
 
 /// Returns false if a silence with this id exists.
-async fn write_silence(tx: &mut PgConnection, keys: &Keys, silence: &Silence) -> Result<bool> {
+async fn write_silence(tx: &mut DbConnection, keys: &Keys, silence: &Silence) -> Result<bool> {
     let row = SilenceRow { id: silence.id, until: Time::of(silence.until), doc: JsonText::of(silence) };
     let query = sqlx::query!(
         "insert into silence (id, doc, until, signature) values ($1, $2::text::json, $3, $4) on conflict (id) do nothing",

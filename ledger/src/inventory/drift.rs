@@ -43,14 +43,21 @@ impl Inventory<'_> {
     pub async fn drift(self, filter: &DriftFilter) -> Result<Vec<Drift>> {
         let query = sqlx::query!(
             r#"/* inventory.drift */ with newest as (
-                 select distinct on (v.cluster, v.kind, v.namespace, v.name) v.*, o.uid
-                 from object_version v join known_object o on o.cluster = v.cluster and o.kind = v.kind
-                     and o.namespace = v.namespace and o.name = v.name
-                     -- `is true` hides the index of existing objects, with which this join can be quadratic.
-                     and (o.gone_at is null) is true
-                 where v.cluster = any ($1) and ($2::text is null or v.namespace = $2)
-                     and ($3::uuid is null or o.uid = $3)
-                 order by v.cluster, v.kind, v.namespace, v.name, v.number desc)
+                 -- Few objects have an approved version, so begin with them. The lateral subqueries keep
+                 -- Postgres from choosing a quadratic join while it has no statistics.
+                 select v.*, o.uid
+                 from (select distinct cluster, kind, namespace, name from object_version
+                       where cluster = any ($1) and ($2::text is null or namespace = $2)
+                         and (signature is not null or accept_signature is not null)) k
+                 cross join lateral (
+                     select uid from known_object o
+                     where (o.cluster, o.kind, o.namespace, o.name) = (k.cluster, k.kind, k.namespace, k.name)
+                       and (o.gone_at is null) is true and ($3::uuid is null or o.uid = $3)
+                     limit 1) o
+                 cross join lateral (
+                     select * from object_version v
+                     where (v.cluster, v.kind, v.namespace, v.name) = (k.cluster, k.kind, k.namespace, k.name)
+                     order by number desc limit 1) v)
              select n.cluster, n.kind, n.namespace, n.name, n.uid, n.number, n.at, n.manager, n.request,
                  n.config::text as "config!", r.version as "requested?: Signed<VersionRow>",
                  a.version as "accepted?: Signed<Acceptance>"
@@ -69,7 +76,8 @@ impl Inventory<'_> {
                  where v.cluster = n.cluster and v.kind = n.kind and v.namespace = n.namespace and v.name = n.name
                      and v.accept_signature is not null
                  order by number desc limit 1) a on true
-             where r.number is not null or a.number is not null"#,
+             where r.number is not null or a.number is not null
+             order by n.cluster, n.kind, n.namespace, n.name"#,
             &filter.clusters,
             filter.namespace,
             filter.object

@@ -2,6 +2,7 @@
 
 use super::version_author::OpenSteps;
 use super::version_row::VersionRow;
+use crate::database::connection::DbConnection;
 use crate::database::filter::push_equals;
 use crate::database::record::JsonText;
 use crate::database::rows::without_nul;
@@ -14,7 +15,7 @@ use model::{
     SeenConfiguration, SeenObject, Target, new_versions,
 };
 use serde_json::{Value, json};
-use sqlx::{PgConnection, Postgres, QueryBuilder};
+use sqlx::{Postgres, QueryBuilder};
 use uuid::Uuid;
 
 /// Maximum number of versions that Petrel keeps of one object, besides the last approved ones.
@@ -158,7 +159,7 @@ impl<'a> VersionKey<'a> {
 /// Returns the newest version for each key, in the same order.
 async fn newest_versions(
     ledger: &Ledger,
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     cluster: &str,
     keys: &[VersionKey<'_>],
 ) -> Result<Vec<NewestVersion>> {
@@ -195,7 +196,7 @@ async fn newest_versions(
 /// Stores a new version of each object whose configuration has changed.
 pub(crate) async fn store_versions(
     ledger: &Ledger,
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     cluster: &str,
     seen: &[SeenObject],
     mut open_steps: OpenSteps,
@@ -216,7 +217,7 @@ pub(crate) async fn store_versions(
 }
 
 /// Inserts results of [`signed_row`], and deletes the oldest versions of the same objects.
-async fn insert_versions(tx: &mut PgConnection, rows: Vec<Value>) -> Result<()> {
+async fn insert_versions(tx: &mut DbConnection, rows: Vec<Value>) -> Result<()> {
     let query = sqlx::query!(
         "/* inventory.version */ with inserted as (
              -- Returns only the versions that were not stored before.

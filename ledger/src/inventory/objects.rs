@@ -2,6 +2,7 @@
 
 use super::object_version::store_versions;
 use super::version_author::OpenSteps;
+use crate::database::connection::DbConnection;
 use crate::database::filter::{push_equals, push_one_of};
 use crate::database::record::{JsonText, row};
 use crate::database::rows::without_nul;
@@ -11,7 +12,7 @@ use crate::{Inventory, Ledger, Result, sql};
 use jiff::{SignedDuration, Timestamp};
 use model::{KnownObject, SeenObject, SeenObjects};
 use serde_json::json;
-use sqlx::{PgConnection, Postgres, QueryBuilder};
+use sqlx::{Postgres, QueryBuilder};
 use uuid::Uuid;
 
 /// How long Petrel keeps deleted objects, earlier versions, and the objects of removed clusters.
@@ -318,7 +319,7 @@ impl InventoryFilter {
 }
 
 /// Inserts new objects, and updates known ones.
-async fn upsert_objects(tx: &mut PgConnection, seen: &[SeenObject]) -> Result<()> {
+async fn upsert_objects(tx: &mut DbConnection, seen: &[SeenObject]) -> Result<()> {
     let query = sqlx::query!(
         "/* inventory.store */ insert into known_object (
              cluster, kind, namespace, name, uid,
@@ -341,7 +342,7 @@ async fn upsert_objects(tx: &mut PgConnection, seen: &[SeenObject]) -> Result<()
 }
 
 /// Marks objects as deleted, and remembers which workloads used the volume claims of deleted pods.
-async fn mark_gone(tx: &mut PgConnection, cluster: &str, uids: &[Uuid], now: Timestamp) -> Result<()> {
+async fn mark_gone(tx: &mut DbConnection, cluster: &str, uids: &[Uuid], now: Timestamp) -> Result<()> {
     let query = sqlx::query!(
         r#"/* inventory.gone */ with gone as (
                -- Objects that are marked already keep their time.

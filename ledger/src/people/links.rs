@@ -3,6 +3,7 @@
 //! The policy file takes precedence, which callers must check.
 
 use crate::audit::entry_body::body_text;
+use crate::database::connection::DbConnection;
 use crate::database::record::row;
 use crate::database::time::{Time, utc};
 use crate::signed::{Document, Signed};
@@ -11,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use model::{Actor, NotAnActor, Person, RoomId, entry_kind};
 use serde::Serialize;
 use serde_json::json;
-use sqlx::{PgConnection, PgExecutor};
+use sqlx::PgExecutor;
 
 /// How many wrong codes an identity may type within [`ATTEMPTS_WINDOW`].
 const ATTEMPTS: i32 = 5;
@@ -251,7 +252,7 @@ impl People<'_> {
 
     async fn store_link(
         self,
-        tx: &mut PgConnection,
+        tx: &mut DbConnection,
         offer: &LinkOffer,
         actor: &Actor,
         now: Timestamp,
@@ -312,7 +313,7 @@ impl People<'_> {
 
 /// Marks a valid code as used, and returns its owner.
 async fn spend(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     code: &CodeHash,
     actor: &Actor,
     now: Timestamp,

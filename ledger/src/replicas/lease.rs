@@ -9,9 +9,9 @@
 
 use super::renewal::{LASTS, RENEW_EVERY};
 use crate::Replicas;
+use crate::database::connection::DbConnection;
 use crate::{LedgerError, Result, sql};
 use futures::FutureExt;
-use sqlx::PgConnection;
 use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
@@ -234,7 +234,7 @@ impl Replicas<'_> {
 
 /// Fails if another process has taken the lease. Otherwise nobody can take it until the transaction
 /// ends, so the next holder sees what the transaction writes.
-pub(crate) async fn lock_lease(tx: &mut PgConnection, lease: &Lease) -> Result<()> {
+pub(crate) async fn lock_lease(tx: &mut DbConnection, lease: &Lease) -> Result<()> {
     let query = sqlx::query_scalar!(
         "select epoch from lease where name = $1 and holder = $2 and epoch = $3 for share",
         lease.name,

@@ -1,6 +1,7 @@
 //! Writes that are part of every change of a request, in the caller's transaction.
 
 use crate::audit::entry_body::body_text;
+use crate::database::connection::DbConnection;
 use crate::database::time::utc;
 use crate::runs::run_row::Approval;
 use crate::signed::Document;
@@ -11,14 +12,13 @@ use model::{
     Decision, Keys, Request, RequestId, RunFailure, RunId, Step, Target, Wait, action_name, entry_kind,
 };
 use serde_json::{Value, json};
-use sqlx::PgConnection;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
 /// Writes the log entry of a change (G10). The trigger `card_changed` then schedules an update of
 /// the request's card in every room.
 pub(crate) async fn record(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     request: RequestId,
     kind: &str,
     actor: &str,
@@ -38,7 +38,7 @@ pub(crate) async fn record(
 }
 
 /// Stores the new state of a locked request.
-pub(crate) async fn write_state(tx: &mut PgConnection, request: &Request) -> Result<()> {
+pub(crate) async fn write_state(tx: &mut DbConnection, request: &Request) -> Result<()> {
     let query = sqlx::query!(
         "update request set state = $2, note = $3, expires_at = $4, updated_at = $5, failure = $6,
              outcome = $7::text::json
@@ -94,7 +94,7 @@ impl NewRun {
 
 /// Queues the run of a request, if the request is approved.
 pub(crate) async fn queue_run(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     keys: &Keys,
     request: &Request,
     wait: Option<&Wait>,
@@ -174,7 +174,7 @@ pub(super) fn single_targets(request: &Request) -> Option<Vec<String>> {
 }
 
 /// Lets a worker claim the run of a locked request again, if the run is waiting.
-pub(crate) async fn wake_paused(tx: &mut PgConnection, request: RequestId) -> Result<()> {
+pub(crate) async fn wake_paused(tx: &mut DbConnection, request: RequestId) -> Result<()> {
     let query = sqlx::query!(
         "update run set waits_for = null, waits_until = null, due_at = null, watch = null
          where request = $1 and started_at is not null and ended_at is null and waits_for is not null",
@@ -189,7 +189,7 @@ pub(crate) const FORGED: &str =
 
 /// Ends a forged request and its run, so that it does not block others.
 pub(crate) async fn end_forged(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     id: RequestId,
     because: &str,
     now: Timestamp,

@@ -2,12 +2,12 @@
 //! each transaction takes a lock before it counts.
 
 use crate::Requests;
+use crate::database::connection::DbConnection;
 use crate::database::time::utc;
 use crate::{Result, sql};
 use jiff::SignedDuration;
 use model::{Claim, Request, RequestState, RunId};
 use serde::Deserialize;
-use sqlx::PgConnection;
 
 /// Which requests a limit counts together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -57,7 +57,7 @@ impl Requests<'_> {
 /// Checks the limits for an approved request, and returns the first limit that is reached. Keeps
 /// the locks until the transaction ends, so that the next transaction counts this request.
 pub(crate) async fn lock_and_check(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     limits: &[ConcurrencyLimit],
     request: &Request,
 ) -> Result<Option<LimitReached>> {
@@ -82,7 +82,7 @@ pub(crate) async fn lock_and_check(
     first_reached(tx, limits, request, None).await
 }
 
-pub(crate) async fn lock(tx: &mut PgConnection, limit: &str) -> Result<()> {
+pub(crate) async fn lock(tx: &mut DbConnection, limit: &str) -> Result<()> {
     let query =
         sqlx::query!("select pg_advisory_xact_lock(hashtextextended('petrel ceiling ' || $1, 0))", limit);
     query.execute(tx).await.map(drop).map_err(sql("count requests"))
@@ -90,7 +90,7 @@ pub(crate) async fn lock(tx: &mut PgConnection, limit: &str) -> Result<()> {
 
 /// Whether an AI agent stays within its limit of requests per hour, including this one. Keeps a
 /// lock until the transaction ends, like [`lock_and_check`].
-pub(crate) async fn is_in_budget(tx: &mut PgConnection, request: &Request, per_hour: u32) -> Result<bool> {
+pub(crate) async fn is_in_budget(tx: &mut DbConnection, request: &Request, per_hour: u32) -> Result<bool> {
     let ask = &request.ask;
     lock(tx, &format!("agent {}", ask.actor)).await?;
     let query = sqlx::query_scalar!(
@@ -109,7 +109,7 @@ pub(crate) async fn is_in_budget(tx: &mut PgConnection, request: &Request, per_h
 /// Returns the first concurrency limit that other requests already fill. Waiting runs do not count.
 /// If `run` is set, only runs that started before it count.
 async fn first_reached(
-    connection: &mut PgConnection,
+    connection: &mut DbConnection,
     limits: &[ConcurrencyLimit],
     request: &Request,
     run: Option<RunId>,

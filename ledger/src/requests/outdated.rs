@@ -3,6 +3,7 @@
 
 use super::change::{queue_run, record, write_state};
 use super::request_row::RequestRow;
+use crate::database::connection::DbConnection;
 use crate::database::error::corrupt;
 use crate::runs::encrypted_plan;
 use crate::runs::lock::lock_request;
@@ -11,7 +12,6 @@ use crate::{Replan, Requests, Result, sql};
 use jiff::Timestamp;
 use model::{Encrypted, Request, RequestId, RequestState, entry_kind};
 use serde_json::{Value, json};
-use sqlx::PgConnection;
 
 const REPLACE: &str = "replace an outdated plan";
 const NO_NEW_PLAN: &str =
@@ -72,7 +72,7 @@ impl Requests<'_> {
 
     async fn store_next_revision(
         self,
-        tx: &mut PgConnection,
+        tx: &mut DbConnection,
         old: Request,
         Replan { plan, masked, decision, policy, cluster_labels }: Replan<'_>,
         now: Timestamp,
@@ -102,7 +102,7 @@ impl Requests<'_> {
     }
 }
 
-async fn expire(tx: &mut PgConnection, old: Request, now: Timestamp) -> Result<Request> {
+async fn expire(tx: &mut DbConnection, old: Request, now: Timestamp) -> Result<Request> {
     let (state, note) = (RequestState::Expired, Some(NO_NEW_PLAN.into()));
     let request =
         Request { state, note, expires_at: None, updated_at: model::to_the_microsecond(now), ..old };

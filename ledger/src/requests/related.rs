@@ -1,9 +1,9 @@
 //! Requests that change the same fields, and what they have to do with each other.
 
+use crate::database::connection::DbConnection;
 use crate::{Requests, Result, Wake, sql};
 use model::RequestId;
 use serde::Serialize;
-use sqlx::PgConnection;
 
 /// Maximum number of open requests that Petrel compares with a new one.
 const MAX_COMPARED: i64 = 20;
@@ -41,7 +41,10 @@ impl Requests<'_> {
     pub async fn open_on(self, keys: &[String], own: RequestId) -> Result<Vec<RequestId>> {
         let query = sqlx::query_scalar!(
             r#"select id as "id!" from (
-                   select id, created_at, changes, target from request where expires_at is not null
+                   select id, created_at, changes, target from request
+                   -- The expression of the index `request_open`.
+                   where expires_at is not null
+                     and case when cardinality(changes) > 1 then '' else target end = any (array_append($1::text[], ''))
                    union
                    select r.id, r.created_at, r.changes, r.target from run u,
                        lateral (select * from request where id = u.request offset 0) r
@@ -104,7 +107,7 @@ impl Requests<'_> {
 }
 
 pub(super) async fn insert(
-    connection: &mut PgConnection,
+    connection: &mut DbConnection,
     request: RequestId,
     relation: Relation,
     other: RequestId,

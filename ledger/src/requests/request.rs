@@ -4,6 +4,7 @@
 use super::change::{FORGED, end_forged, queue_run, record, wake_paused, write_state};
 use super::limit;
 use super::related::{self, Relation};
+use crate::database::connection::DbConnection;
 use crate::database::error::corrupt;
 use crate::database::time::utc;
 use crate::requests::request_row::{Cancellation, RequestRow};
@@ -20,7 +21,6 @@ use model::{
     entry_kind,
 };
 use serde_json::json;
-use sqlx::PgConnection;
 use uuid::Uuid;
 
 /// The result of a vote or a cancellation.
@@ -203,7 +203,7 @@ impl Requests<'_> {
     /// Expires a locked request and returns it. Returns `None` if the request is forged.
     async fn expire_overdue(
         self,
-        tx: &mut PgConnection,
+        tx: &mut DbConnection,
         row: OverdueRow,
         now: Timestamp,
     ) -> Result<Option<Request>> {
@@ -256,7 +256,7 @@ enum StartDecision<'a> {
 
 /// Decides whether a request may start. `request` already includes the new vote.
 async fn decide_start<'a>(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     request: &Request,
     start: &'a Start,
     now: Timestamp,
@@ -280,7 +280,7 @@ async fn decide_start<'a>(
 
 /// Stores a signed vote on the current revision of a request.
 pub(crate) async fn insert_vote(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     keys: &Keys,
     request: &Request,
     vote: &Vote,
@@ -305,7 +305,7 @@ pub(crate) async fn insert_vote(
 }
 
 /// Adds a vote to the audit log. `request` is the request after the vote.
-async fn record_vote(tx: &mut PgConnection, request: &Request, vote: &Vote) -> Result<()> {
+async fn record_vote(tx: &mut DbConnection, request: &Request, vote: &Vote) -> Result<()> {
     let kind = match vote.verdict {
         Verdict::Approve => entry_kind::VOTE_APPROVED,
         Verdict::Deny => entry_kind::VOTE_DENIED,
@@ -319,7 +319,7 @@ async fn record_vote(tx: &mut PgConnection, request: &Request, vote: &Vote) -> R
 
 /// Returns the votes on the current plan, or `None` if one of them has no valid signature.
 pub(crate) async fn signed_votes(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     ledger: &Ledger,
     request: &Request,
 ) -> Result<Option<Vec<Vote>>> {
@@ -334,7 +334,7 @@ pub(crate) async fn signed_votes(
 
 /// Stores the state of a cancelled request, and signs who cancelled it.
 async fn write_cancellation(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     keys: &Keys,
     request: &Request,
     undoes: bool,
@@ -365,7 +365,7 @@ struct OverdueRow {
 }
 
 /// Locks up to `limit` requests whose time is over. Skips requests that are locked already.
-async fn lock_overdue(tx: &mut PgConnection, now: Timestamp, limit: u32) -> Result<Vec<OverdueRow>> {
+async fn lock_overdue(tx: &mut DbConnection, now: Timestamp, limit: u32) -> Result<Vec<OverdueRow>> {
     let query = sqlx::query_as!(
         OverdueRow,
         r#"/* request.expire */ select id, request as "request!: RequestRow",
@@ -381,7 +381,7 @@ async fn lock_overdue(tx: &mut PgConnection, now: Timestamp, limit: u32) -> Resu
 }
 
 /// Ends the run of a cancelled or expired request if no worker has started it.
-async fn remove_from_queue(tx: &mut PgConnection, request: &Request) -> Result<()> {
+async fn remove_from_queue(tx: &mut DbConnection, request: &Request) -> Result<()> {
     let query = sqlx::query!(
         "update run set phase = 'done', ended_at = $2
          where request = $1 and started_at is null and ended_at is null",

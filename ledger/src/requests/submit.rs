@@ -4,6 +4,7 @@ use super::change::NewRun;
 use super::limit;
 use super::request_row::RequestRow;
 use crate::audit::entry_body::body_text;
+use crate::database::connection::DbConnection;
 use crate::database::time::utc;
 use crate::requests::request_row::{AskColumns, PlanColumns};
 use crate::runs::encrypted_plan;
@@ -14,7 +15,7 @@ use model::{
     Ask, CardId, IncidentId, Keys, Plan, Request, RequestId, RequestState, RoomId, RunFailure, entry_kind,
 };
 use serde_json::{Value, json};
-use sqlx::{PgConnection, PgExecutor};
+use sqlx::PgExecutor;
 
 /// Where a new request comes from. The origin decides its id, its card and further checks.
 #[derive(Clone, Debug, PartialEq)]
@@ -271,7 +272,7 @@ fn submission_entry(request: &Request, plan: &Plan) -> Value {
 
 /// Records in an incident that its request now exists. An incident that is due already stays due.
 async fn attach_to_incident(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     waiting: &WaitingIncident,
     request: &Request,
 ) -> Result<()> {
@@ -289,7 +290,7 @@ async fn attach_to_incident(
 
 /// Shows a request on the card of its incident, in all rooms of the incident.
 async fn share_incident_card(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     waiting: &WaitingIncident,
     request: RequestId,
 ) -> Result<()> {

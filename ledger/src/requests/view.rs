@@ -168,6 +168,26 @@ impl Requests<'_> {
         Ok(row.request.request(&self).map(|request| self.read_view(request, row.parts)))
     }
 
+    /// Like [`crate::Requests::view`], for several requests. Returns the newest first.
+    pub async fn views(self, ids: &[RequestId]) -> Result<Vec<RequestView>> {
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let select = select_views(WHOLE_ROW, "r.id = any ($1) order by r.created_at desc, r.id desc");
+        let query = sqlx::query_as(select).bind(Vec::from_iter(ids.iter().map(|id| id.0)));
+        let rows: Vec<ViewRow> = query.fetch_all(&self.pool).await.map_err(sql("view requests"))?;
+        let view = |row: ViewRow| Some(self.read_view(row.request.request(&self)?, row.parts));
+        Ok(rows.into_iter().filter_map(view).collect())
+    }
+
+    /// Returns the ids of the requests that wait for votes. Checks no signatures.
+    pub async fn awaiting(self) -> Result<Vec<RequestId>> {
+        let query =
+            sqlx::query_scalar!("select id from request where expires_at is not null and state = 'awaiting'");
+        let ids = query.fetch_all(&self.pool).await.map_err(sql("list waiting requests"))?;
+        Ok(ids.into_iter().map(RequestId).collect())
+    }
+
     /// Like [`crate::Requests::view`], with only the outline of the plan.
     pub async fn listed_view(self, id: RequestId) -> Result<Option<RequestView>> {
         let Some(row) = self.view_row(id, LISTED_ROW).await? else { return Ok(None) };

@@ -1,11 +1,11 @@
 //! Encrypted plans, one for each revision of a request. Unlike the plan that people see, an
 //! encrypted plan contains the secrets.
 
+use crate::database::connection::DbConnection;
 use crate::database::error::corrupt;
 use crate::{Result, Runs, sql};
 use jiff::Timestamp;
 use model::{Encrypted, KeyError, Keys, Plan, Request, RequestId};
-use sqlx::PgConnection;
 use std::collections::HashMap;
 
 /// Encrypts the plan of a new revision. Returns `None` if the request can no longer run.
@@ -19,7 +19,7 @@ pub(crate) fn encrypt(keys: &Keys, request: &Request, plan: &Plan) -> Result<Opt
 
 /// Stores the encrypted plan of a new revision if the request can still run. When the request ends,
 /// the database trigger `request_over` deletes it.
-pub(crate) async fn store(tx: &mut PgConnection, keys: &Keys, request: &Request, plan: &Plan) -> Result<()> {
+pub(crate) async fn store(tx: &mut DbConnection, keys: &Keys, request: &Request, plan: &Plan) -> Result<()> {
     let Some(Encrypted { key, bytes }) = encrypt(keys, request, plan)? else { return Ok(()) };
     let query = sqlx::query!(
         "insert into encrypted_plan (request, revision, key, plan) values ($1, $2, $3, $4)",

@@ -1,15 +1,15 @@
 //! Locks rows until the end of a transaction, for changes that depend on their current values.
 
+use crate::database::connection::DbConnection;
 use crate::database::error::corrupt;
 use crate::requests::request_row::RequestRow;
 use crate::runs::run_row::RunRow;
 use crate::{Ledger, LedgerError, Result, sql};
 use model::{Fence, Request, RequestId, Run};
-use sqlx::PgConnection;
 
 /// Locks a request. Returns `None` if it does not exist or has no valid signature.
 pub(crate) async fn lock_request(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     ledger: &Ledger,
     id: RequestId,
 ) -> Result<Option<Request>> {
@@ -29,7 +29,7 @@ pub(crate) struct LockedRun {
 }
 
 /// Locks a run. Fails if another worker has taken it over.
-pub(crate) async fn lock_run(tx: &mut PgConnection, fence: &Fence) -> Result<LockedRun> {
+pub(crate) async fn lock_run(tx: &mut DbConnection, fence: &Fence) -> Result<LockedRun> {
     let query = sqlx::query!(
         r#"select request, 'runner:' || worker as "runner!" from run
            where id = $1 and token = $2 and worker is not null for no key update"#,
@@ -55,7 +55,7 @@ pub(crate) enum Locked {
 
 /// Locks a run and its request. Fails if another worker has taken over the run.
 pub(crate) async fn lock_run_and_request(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     ledger: &Ledger,
     fence: &Fence,
 ) -> Result<Locked> {

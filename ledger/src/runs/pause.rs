@@ -1,6 +1,7 @@
 //! Runs that have started, and now wait for a condition or for people. No worker holds such a run.
 //! The runner's poller checks the condition, and answers from people wake the run.
 
+use crate::database::connection::DbConnection;
 use crate::database::record::JsonText;
 use crate::database::rows::read;
 use crate::database::time::{timestamp, utc};
@@ -18,7 +19,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use sqlx::{PgConnection, PgExecutor};
+use sqlx::PgExecutor;
 
 /// Why a started run waits.
 #[derive(Clone, Debug, PartialEq)]
@@ -300,7 +301,7 @@ impl Runs<'_> {
 
     /// Locks the run of a locked request, and returns its question if it has one. The run needs its
     /// own lock, because `preempt_waiting_runs` replaces the question without locking the request.
-    async fn lock_question(self, tx: &mut PgConnection, request: &Request) -> Result<Option<OpenQuestion>> {
+    async fn lock_question(self, tx: &mut DbConnection, request: &Request) -> Result<Option<OpenQuestion>> {
         let query = sqlx::query!(
             r#"select u as "run!: RunRow",
                    array(select s from step s where s.run = u.id order by s.phase, s.index) as "steps!: Vec<Signed<StepRow>>"
@@ -318,7 +319,7 @@ impl Runs<'_> {
 
     async fn insert_answer(
         self,
-        tx: &mut PgConnection,
+        tx: &mut DbConnection,
         id: RequestId,
         question: &Digest,
         given: &GivenChoice,

@@ -6,6 +6,7 @@
 
 use super::{encrypted_plan, standing, temporary};
 use crate::audit::entry_body::body_text;
+use crate::database::connection::DbConnection;
 use crate::database::error::corrupt;
 use crate::database::time::{timestamp, utc};
 use crate::requests::change::{queue_run, record, write_state};
@@ -21,7 +22,6 @@ use model::{
     RequestId, RequestState, RunFailure, RunId, UndoCause, Vote, entry_kind,
 };
 use serde_json::{Value, json};
-use sqlx::PgConnection;
 use std::collections::BTreeMap;
 
 /// A new plan for a request, with the policy's decision.
@@ -353,7 +353,7 @@ impl Runs<'_> {
 }
 
 /// Ends a run whose plan is replaced.
-async fn end_replaced_run(tx: &mut PgConnection, run: RunId, now: Timestamp) -> Result<()> {
+async fn end_replaced_run(tx: &mut DbConnection, run: RunId, now: Timestamp) -> Result<()> {
     let query = sqlx::query!(
         "update run set phase = 'done', worker = null, lease_until = null, ended_at = $2 where id = $1",
         run.0,
@@ -363,7 +363,7 @@ async fn end_replaced_run(tx: &mut PgConnection, run: RunId, now: Timestamp) -> 
 }
 
 /// Stores the signed plan of a request's new revision, with the policy's decision and the state.
-pub(crate) async fn write_new_plan(tx: &mut PgConnection, keys: &Keys, request: &Request) -> Result<()> {
+pub(crate) async fn write_new_plan(tx: &mut DbConnection, keys: &Keys, request: &Request) -> Result<()> {
     let plan = PlanColumns::new(request)?;
     let query = sqlx::query!(
         "/* run.replan */ update request
@@ -399,7 +399,7 @@ fn replanned_entry(run: RunId, old_digest: Digest, request: &Request, plan: &Pla
 
 /// Tells the people who approved the earlier plan that the new plan is refused. The trigger that
 /// writes notices does not cover this case.
-async fn notify_approvers_of_refusal(tx: &mut PgConnection, request: &Request) -> Result<()> {
+async fn notify_approvers_of_refusal(tx: &mut DbConnection, request: &Request) -> Result<()> {
     let query = sqlx::query!(
         "/* run.refused */ insert into notice (request, revision, kind) values ($1, $2, 'result')
          on conflict do nothing",
@@ -412,7 +412,7 @@ async fn notify_approvers_of_refusal(tx: &mut PgConnection, request: &Request) -
 /// Ends a locked run and its request, and writes the log entry. Signs a success, for
 /// [`Request::has_succeeded`]. Returns whether a queued run waits for the same target.
 async fn write_end(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     keys: &Keys,
     run: RunId,
     ended: &Request,

@@ -2,6 +2,7 @@
 //! transaction. Afterwards only the holder of a lease writes them, together with the audit log.
 
 use crate::audit::entry_body::body_text;
+use crate::database::connection::DbConnection;
 use crate::database::record::{JsonText, row};
 use crate::database::time::{Time, utc};
 use crate::replicas::lease::lock_lease;
@@ -11,7 +12,6 @@ use jiff::Timestamp;
 use model::{Request, RequestId, StandingPlan, Target};
 use serde::Serialize;
 use serde_json::{Value, json};
-use sqlx::PgConnection;
 use uuid::Uuid;
 
 row! {
@@ -164,7 +164,7 @@ impl StandingPlans<'_> {
 }
 
 /// Starts the standing plans of a locked request that has just succeeded.
-pub(crate) async fn begin(tx: &mut PgConnection, ledger: &Ledger, request: &Request) -> Result<()> {
+pub(crate) async fn begin(tx: &mut DbConnection, ledger: &Ledger, request: &Request) -> Result<()> {
     for terms in &request.plan.flow.standing {
         let (cluster, now) = (&request.plan.target.cluster, request.updated_at);
         let plan = StandingPlan::begin(request.id, cluster, terms.clone(), now);
@@ -175,7 +175,7 @@ pub(crate) async fn begin(tx: &mut PgConnection, ledger: &Ledger, request: &Requ
 }
 
 async fn write(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     ledger: &Ledger,
     plan: &StandingPlan,
     ended_at: Option<Timestamp>,
@@ -202,7 +202,7 @@ async fn write(
 
 /// Writes an entry without redrawing the request's card, because a plan has hundreds a day.
 async fn record(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     plan: &StandingPlan,
     StandingEntry { kind, mut body }: StandingEntry,
     now: Timestamp,

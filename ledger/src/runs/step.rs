@@ -5,6 +5,7 @@
 
 use super::step_row::StepRow;
 use crate::audit::entry_body::body_text;
+use crate::database::connection::DbConnection;
 use crate::database::error::corrupt;
 use crate::requests::change::record;
 use crate::runs::lock::lock_run;
@@ -13,7 +14,7 @@ use crate::{LedgerError, Result, Runs, Wake, sql};
 use jiff::Timestamp;
 use model::{Fence, Phase, RequestId, RunId, StepRecord, StepState, entry_kind};
 use serde_json::{Value, json};
-use sqlx::{PgConnection, PgExecutor};
+use sqlx::PgExecutor;
 
 /// How and when a step ended.
 #[derive(Clone, Copy, Debug)]
@@ -114,7 +115,7 @@ impl Runs<'_> {
     /// Returns the row of a step in a locked run. Fails if Petrel did not sign it.
     async fn step_row(
         self,
-        tx: &mut PgConnection,
+        tx: &mut DbConnection,
         run: RunId,
         phase: Phase,
         index: u32,
@@ -213,7 +214,7 @@ impl Runs<'_> {
 
     /// Returns `false` if this end is already stored: the worker repeats a call whose answer was
     /// lost.
-    async fn write_untried(self, tx: &mut PgConnection, row: &StepRow) -> Result<bool> {
+    async fn write_untried(self, tx: &mut DbConnection, row: &StepRow) -> Result<bool> {
         let query = sqlx::query!(
             "/* step.untried */ insert into step
                  (run, phase, index, state, intent, outcome, intended_at, ended_at, signature)

@@ -5,6 +5,7 @@
 //! lease and the lock of its target like any other write. Triggers keep the run and its request
 //! from ending while the record is active.
 
+use crate::database::connection::DbConnection;
 use crate::database::record::{JsonText, row};
 use crate::database::time::{Time, utc};
 use crate::requests::change::record;
@@ -15,7 +16,7 @@ use jiff::{SignedDuration, Timestamp};
 use model::{Actor, Fence, Request, RequestId, RunId, StepRecord, TemporaryChange, entry_kind};
 use serde::Serialize;
 use serde_json::json;
-use sqlx::{PgConnection, PgExecutor};
+use sqlx::PgExecutor;
 use uuid::Uuid;
 
 /// How long after the end of a temporary change Petrel keeps trying to give it back.
@@ -236,7 +237,7 @@ pub(crate) async fn read(
     Ok(row.and_then(|row| row.verify(ledger)))
 }
 
-async fn write(tx: &mut PgConnection, ledger: &Ledger, columns: &TemporaryColumns) -> Result<()> {
+async fn write(tx: &mut DbConnection, ledger: &Ledger, columns: &TemporaryColumns) -> Result<()> {
     let query = sqlx::query!(
         "/* temporary.write */ insert into temporary_change
              (run, request, began_at, ends_at, way_back, ended_by, taken_over_by, signature)
@@ -258,7 +259,7 @@ async fn write(tx: &mut PgConnection, ledger: &Ledger, columns: &TemporaryColumn
 
 /// Ends the temporary change of a locked request now, unless its time is already over.
 pub(crate) async fn end_early(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     ledger: &Ledger,
     request: &Request,
     by: &str,
@@ -277,7 +278,7 @@ pub(crate) async fn end_early(
 /// Ends the temporary change that the locked request `newer` replaces. The run of `newer` has held
 /// the target since the check of its plan, so the earlier change has not been undone meanwhile.
 async fn take_over(
-    tx: &mut PgConnection,
+    tx: &mut DbConnection,
     ledger: &Ledger,
     newer: &Request,
     runner: &str,
@@ -296,7 +297,7 @@ async fn take_over(
 }
 
 /// Ends the active record of a request, in the transaction that stores the result of its run.
-pub(crate) async fn close(tx: &mut PgConnection, request: RequestId, now: Timestamp) -> Result<()> {
+pub(crate) async fn close(tx: &mut DbConnection, request: RequestId, now: Timestamp) -> Result<()> {
     let query = sqlx::query!(
         "update temporary_change set ended_at = $2 where request = $1 and ended_at is null",
         request.0,
@@ -306,7 +307,7 @@ pub(crate) async fn close(tx: &mut PgConnection, request: RequestId, now: Timest
 }
 
 /// Schedules the warning that a temporary change ends soon.
-async fn schedule_warning(tx: &mut PgConnection, request: &Request, warn_at: Timestamp) -> Result<()> {
+async fn schedule_warning(tx: &mut DbConnection, request: &Request, warn_at: Timestamp) -> Result<()> {
     let query = sqlx::query!(
         "/* run.ending */ insert into notice (request, revision, kind, due_at) values ($1, $2, 'ending', $3)
          on conflict do nothing",

@@ -2,6 +2,7 @@
 //! acknowledges the message. Duplicates are ignored.
 
 use crate::chat::inbox::MAX_MESSAGE_AGE;
+use crate::database::connection::DbConnection;
 use crate::database::record::{JsonText, row};
 use crate::database::time::{Time, utc};
 use crate::incidents::rows::AlertRow;
@@ -11,7 +12,6 @@ use crate::{Ledger, Result, Signals, Wake, sql};
 use jiff::Timestamp;
 use model::event::{Event, EventState};
 use serde::Serialize;
-use sqlx::PgConnection;
 use std::collections::{BTreeMap, HashSet};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -98,7 +98,7 @@ impl Signals<'_> {
 
     pub(crate) async fn insert_events(
         self,
-        connection: &mut PgConnection,
+        connection: &mut DbConnection,
         intake: &str,
         events: &[NewEvent],
         now: Timestamp,

@@ -4,10 +4,11 @@
 use crate::Signals;
 use crate::database::rows::without_nul;
 use crate::database::time::utc;
+use crate::database::transaction::Transaction;
 use crate::{Result, sql};
 use jiff::Timestamp;
 use serde_json::Value;
-use sqlx::{Executor, Postgres, Transaction};
+use sqlx::Executor;
 use std::collections::HashMap;
 use tokio::sync::SemaphorePermit;
 
@@ -18,7 +19,7 @@ const MAX_LOGS_PER_INTAKE: i64 = 10_000;
 /// The state of some logs of one intake. Holds a lock on the intake until this value is stored or
 /// dropped.
 pub struct LogMemory<'l> {
-    tx: Transaction<'static, Postgres>,
+    tx: Transaction,
     _permit: Option<SemaphorePermit<'l>>,
     intake: String,
     /// The state of each log, by its name. Logs without state have no entry.

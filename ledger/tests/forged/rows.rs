@@ -523,7 +523,9 @@ async fn constraints_refuse_unreadable_values_in_every_time_and_list_column() {
          where c.relnamespace = 'public'::regnamespace and c.relkind = 'r' and not c.relispartition
            and c.relname <> '_sqlx_migrations' and a.atttypid in ('timestamptz'::regtype, 'text[]'::regtype) and a.attnum > 0 and not a.attisdropped
            and not exists (select from pg_constraint k where k.conrelid = c.oid and k.contype = 'c' and a.attnum = any (k.conkey)
-               and pg_get_constraintdef(k.oid) ~ '9999|array_ndims')",
+               and pg_get_constraintdef(k.oid) ~ '9999|array_ndims')
+           and not exists (select from pg_proc where proname = 'is_valid_' || c.relname
+               and prosrc ~ ('(array\\[[^]]*|is_list\\(\\w)\\.' || a.attname || '\\M'))",
     );
     let unconstrained: Vec<String> = query.fetch_all(&owner(&owner_url).await).await.unwrap();
     assert_eq!(unconstrained, [""; 0], "add the constraints of migration 0163");

@@ -10,6 +10,7 @@ use actions::policy::Policy;
 use jiff::Timestamp;
 use ledger::{AfterCancel, Ledger, LedgerError, Relation, RequestFilter, RequestView};
 use model::{Ask, Request, RequestId, RequestState, Target, Timing};
+use std::collections::HashSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -36,16 +37,12 @@ fn corrected_ids(request: &Request) -> impl Iterator<Item = RequestId> {
     request.plan.flow.corrects.iter().flat_map(|correction| correction.requests.iter().copied())
 }
 
-/// Reads requests, newest first.
-async fn views(ledger: &Ledger, ids: Vec<RequestId>) -> Result<Vec<RequestView>, LedgerError> {
-    let mut found: Vec<RequestView> = Vec::new();
-    for id in ids {
-        if found.len() < MAX_CORRECTED as usize && found.iter().all(|known| known.request.id != id) {
-            found.extend(ledger.requests().view(id).await?);
-        }
-    }
-    found.sort_by_key(|view| std::cmp::Reverse((view.request.created_at, view.request.id.0)));
-    Ok(found)
+/// Reads the first [`MAX_CORRECTED`] of these requests, and returns the newest first.
+async fn views(ledger: &Ledger, mut ids: Vec<RequestId>) -> Result<Vec<RequestView>, LedgerError> {
+    let mut seen = HashSet::new();
+    ids.retain(|id| seen.insert(*id));
+    ids.truncate(MAX_CORRECTED as usize);
+    ledger.requests().views(&ids).await
 }
 
 impl Gate {
@@ -140,10 +137,8 @@ impl Gate {
         keys: impl IntoIterator<Item = String>,
         own: RequestId,
     ) -> Result<Vec<RequestView>, LedgerError> {
-        let (keys, mut views) = (Vec::from_iter(keys), Vec::new());
-        for id in self.ledger.requests().open_on(&keys, own).await? {
-            views.extend(self.ledger.requests().view(id).await?);
-        }
+        let ids = self.ledger.requests().open_on(&Vec::from_iter(keys), own).await?;
+        let mut views = self.ledger.requests().views(&ids).await?;
         views.retain(|RequestView { request, .. }| {
             request.cancel.is_none() && request.expires_at.is_none_or(|at| at > Timestamp::now())
         });

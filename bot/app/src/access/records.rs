@@ -10,7 +10,7 @@ use actions::policy::{Policy, Principal};
 use jiff::Timestamp;
 use ledger::{Entry, EntryFilter, IncidentFilter, LedgerError, RequestFilter, RequestView};
 use model::incident::{Handling, Incident};
-use model::{Actor, IncidentId, Refusal, Request, RequestId, RequestState};
+use model::{Actor, IncidentId, Refusal, Request, RequestId};
 use std::collections::BTreeSet;
 
 /// Number of rows per database query if a person may not see all rows of a list.
@@ -92,15 +92,10 @@ impl App {
         Ok(incidents)
     }
 
-    /// Returns the ids of the newest requests that need an approval. Checks no permissions, so use
+    /// Returns the ids of the requests that need an approval. Checks no permissions, so use
     /// them only for the state of an incident's fix, which all readers of the incident may see.
     pub async fn requests_needing_approval(&self) -> Result<Vec<RequestId>, LedgerError> {
-        let filter = RequestFilter {
-            states: vec![RequestState::Awaiting],
-            limit: BATCH_SIZE,
-            ..RequestFilter::default()
-        };
-        Ok(self.ledger.requests().list(&filter).await?.iter().map(|request| request.id).collect())
+        self.ledger.requests().awaiting().await
     }
 
     /// Returns the newest requests whose run waits for an answer and that `who` may read.

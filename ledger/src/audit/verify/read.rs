@@ -3,10 +3,14 @@
 use super::walk::{Leaf, Seal};
 use crate::audit::chain::{Hash, HashedRow};
 use crate::audit::copy::{CopyReader, NotACopy, bigint_array};
+use crate::database::connection::DbConnection;
 use crate::database::error::{LedgerError, Result, sql};
+use crate::database::pool::Pool;
+use crate::database::server::Server;
 use futures::TryStreamExt;
-use sqlx::postgres::{PgConnectOptions, PgRow};
-use sqlx::{AssertSqlSafe, ConnectOptions, PgConnection, PgPool, Row, ValueRef};
+use sqlx::postgres::PgRow;
+use sqlx::{AssertSqlSafe, Row, ValueRef};
+use std::pin::pin;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -14,8 +18,8 @@ const READ_AUDIT_LOG: &str = "read the audit log";
 
 /// A snapshot of the database that several connections share.
 pub(super) struct SharedSnapshot {
-    options: Arc<PgConnectOptions>,
-    exporting: PgConnection,
+    server: Arc<Server>,
+    exporting: DbConnection,
     name: String,
     /// The last sealed position.
     pub length: u64,
@@ -24,20 +28,20 @@ pub(super) struct SharedSnapshot {
 }
 
 impl SharedSnapshot {
-    pub async fn open(pool: &PgPool) -> Result<SharedSnapshot> {
-        let options = pool.connect_options();
-        let mut exporting = begin(&options).await?;
+    pub async fn open(pool: &Pool) -> Result<SharedSnapshot> {
+        let server = pool.server.clone();
+        let mut exporting = begin(&server).await?;
         let query = sqlx::query!(
             r#"select pg_export_snapshot() as "name!", (select max(last_seq) from seal) as last_seq, unsealed() as "unsealed!""#
         );
         let row = query.fetch_one(&mut exporting).await.map_err(sql(READ_AUDIT_LOG))?;
         let length = row.last_seq.unwrap_or(0).unsigned_abs();
-        Ok(SharedSnapshot { options, exporting, name: row.name, length, unsealed: row.unsealed })
+        Ok(SharedSnapshot { server, exporting, name: row.name, length, unsealed: row.unsealed })
     }
 
     /// Opens another connection that reads the same snapshot.
-    pub async fn join(&self) -> Result<PgConnection> {
-        let mut conn = begin(&self.options).await?;
+    pub async fn join(&self) -> Result<DbConnection> {
+        let mut conn = begin(&self.server).await?;
         // Read in the order of the index. Sorting would write the whole table to disk.
         let join = format!("set transaction snapshot '{}'; set local enable_sort = off", self.name);
         sqlx::raw_sql(AssertSqlSafe(join)).execute(&mut conn).await.map_err(sql(READ_AUDIT_LOG))?;
@@ -61,8 +65,8 @@ fn column(row: &PgRow, at: usize) -> Option<&[u8]> {
     row.try_get_raw(at).ok().filter(|value| !value.is_null()).and_then(|value| value.as_bytes().ok())
 }
 
-async fn begin(options: &PgConnectOptions) -> Result<PgConnection> {
-    let mut conn = options.connect().await.map_err(sql(READ_AUDIT_LOG))?;
+async fn begin(server: &Arc<Server>) -> Result<DbConnection> {
+    let mut conn = DbConnection::open(server).await.map_err(sql(READ_AUDIT_LOG))?;
     // Disable the timeouts, because this connection keeps the snapshot open and reads whole tables.
     let begin = "begin isolation level repeatable read read only;
         set local idle_in_transaction_session_timeout = 0; set local statement_timeout = 0";
@@ -83,7 +87,7 @@ impl<T: Send + 'static> RowReader<T> {
 
     /// Starts the background task. `size` returns the size of an item, which limits the batches.
     fn start(
-        mut conn: PgConnection,
+        mut conn: DbConnection,
         select: String,
         size: fn(&T) -> usize,
         mut parse: impl FnMut(&[Option<&[u8]>]) -> Option<T> + Send + 'static,
@@ -93,11 +97,11 @@ impl<T: Send + 'static> RowReader<T> {
         tokio::spawn(async move {
             let read = async {
                 let copy = format!("copy ({select}) to stdout (format binary)");
-                let mut messages = conn.copy_out_raw(&copy).await.map_err(sql(READ_AUDIT_LOG))?;
+                let mut messages = pin!(conn.copy_out(&copy));
                 let (mut reader, mut batch, mut held) = (CopyReader::default(), Vec::new(), 0);
                 while let Some(message) = messages.try_next().await.map_err(sql(READ_AUDIT_LOG))? {
                     reader
-                        .read(&message, |columns| {
+                        .read(message.as_ref(), |columns| {
                             let item = parse(columns).ok_or(NotACopy)?;
                             held += size(&item);
                             batch.push(item);
@@ -149,7 +153,7 @@ impl RowReader<Leaf> {
 }
 
 impl RowReader<Seal> {
-    pub fn seals(conn: PgConnection) -> RowReader<Seal> {
+    pub fn seals(conn: DbConnection) -> RowReader<Seal> {
         let select = "select first_seq, last_seq, prev_hash, entry_id, hash from seal order by last_seq";
         RowReader::start(
             conn,

@@ -3,6 +3,7 @@
 
 use super::found::{AuditResult, Fault};
 use super::read::SharedSnapshot;
+use crate::database::connection::DbConnection;
 use crate::database::record::{JsonText, row};
 use crate::database::rows::read;
 use crate::database::time::Time;
@@ -18,7 +19,6 @@ use model::{
     Decision, GivenChoice, Request, RequestId, RequestState, Tally, Verdict, Vote, entry_kind, tally,
 };
 use serde::Deserialize;
-use sqlx::PgConnection;
 use std::collections::BTreeSet;
 use uuid::Uuid;
 
@@ -121,7 +121,7 @@ fn is_approved(request: &Request, votes: &[Vote]) -> bool {
 }
 
 /// Adds a fault for each request whose rows are too large to compare. Returns their ids.
-async fn find_oversized_requests(conn: &mut PgConnection, found: &mut AuditResult) -> Result<Vec<Uuid>> {
+async fn find_oversized_requests(conn: &mut DbConnection, found: &mut AuditResult) -> Result<Vec<Uuid>> {
     let query = sqlx::query_scalar!(
         r#"select request as "request!" from (
                select id as request, octet_length(r::text) as bytes from request r
@@ -311,7 +311,7 @@ fn compare_state(request: &Request, votes: &[CastVote], entries: &[Recorded], mu
 }
 
 /// Adds a fault for each vote or answer in the audit log whose request does not exist.
-async fn find_decisions_without_request(conn: &mut PgConnection, found: &mut AuditResult) -> Result<()> {
+async fn find_decisions_without_request(conn: &mut DbConnection, found: &mut AuditResult) -> Result<()> {
     let mut entries = sqlx::query_scalar!(
         "select id from entry e where kind in ('vote.approved', 'vote.denied', 'run.answered')
              and not exists (select from request r where r.id = e.request) order by id"
@@ -324,7 +324,7 @@ async fn find_decisions_without_request(conn: &mut PgConnection, found: &mut Aud
 }
 
 /// Adds a fault for each request that is in the audit log, but has no row.
-async fn find_deleted_requests(conn: &mut PgConnection, found: &mut AuditResult) -> Result<()> {
+async fn find_deleted_requests(conn: &mut DbConnection, found: &mut AuditResult) -> Result<()> {
     let mut missing = sqlx::query!(
         r#"select request as "request!", body::text as "body!" from entry e
                where kind = 'request.submitted' and request is not null
