@@ -16,6 +16,7 @@ mod inventory;
 mod list_turn;
 mod object;
 mod problem;
+mod pruned;
 mod releases;
 mod tracker;
 
@@ -37,13 +38,11 @@ use health::WatchHealth;
 use idle::restart_if_idle;
 use inventory::Inventory;
 use jiff::Timestamp;
-use kube::Api;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::runtime::watcher;
 use ledger::KnownDigest;
 use list_turn::{LONGEST_TURN, ListQueue, list_in_turns};
 use model::{ClusterEvent, Keys, SeenObject, SeenObjects};
-use object::{WatchedObject, unwrapped};
 use problem::{ObjectKey, ObjectKind};
 use releases::Releases;
 pub(crate) use releases::release_digest;
@@ -164,15 +163,15 @@ impl Watcher {
             let version = kind.api_version.rsplit('/').next().unwrap_or_default();
             let name = GroupVersionKind::gvk(kind.group(), version, kind.kind);
             let resource = ApiResource::from_gvk_with_plural(&name, kind.plural);
-            let api: Api<WatchedObject> = Api::all_with(client.clone(), &resource);
+            let watch = if kind.kind == "Pod" { object::watch::<true> } else { object::watch::<false> };
+            let own = client.clone();
             let page = if kind.kind == "ConfigMap" { PAGE_OF_CONFIG_MAPS } else { PAGE };
             let config = watcher::Config::default().page_size(page).timeout(WATCH_S);
             let shows_problems = matches!(kind.kind, "Pod" | "Node" | "Event");
             let idle_timeout = if shows_problems { SHORT_IDLE_TIMEOUT } else { LONG_IDLE_TIMEOUT };
             let queue = if shows_problems { &problem_queue } else { &other_queue }.clone();
             let start = move || {
-                let events = watcher(api.clone(), config.clone()).map(|event| event.map(unwrapped)).boxed();
-                list_in_turns(events, queue.clone(), page, LONGEST_TURN).boxed()
+                list_in_turns(watch(&own, &resource, &config), queue.clone(), page, LONGEST_TURN).boxed()
             };
             let mut events = with_backoff(restart_if_idle(start, idle_timeout));
             if kind.is_add_on() {

@@ -1,28 +1,53 @@
 //! Reads the objects of a watch. Their authors control some fields that the API server hardly
 //! checks. One odd value must neither fail a whole list, nor reach an index of the database.
 
+use super::pruned::Kept;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
-use kube::Resource;
 use kube::core::{ApiResource, DynamicObject, DynamicResourceScope, ObjectMeta};
-use kube::runtime::watcher::Event;
-use serde::{Deserialize, Deserializer, de::Error};
+use kube::runtime::watcher::{Config, Event, Result, watcher};
+use kube::{Api, Client, Resource};
+use serde::de::{DeserializeSeed, Error};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use std::borrow::Cow;
-use text::json::retain_fields;
 
 /// The usual limit of Kubernetes for names, in bytes. The inventory omits objects with longer ones.
 pub(super) const LONGEST_NAME: usize = 253;
 
+/// What the inventory and the search for problems read of a pod. That is the smaller part of it.
+const POD: Kept = {
+    const CONTAINER: Kept = Kept::only(
+        &["name", "image", "resources", "restartPolicy", "ports", "envFrom"],
+        &[("env", Kept::only(&["valueFrom"], &[]))],
+    );
+    const MANAGER: Kept = Kept::only(&["manager", "operation", "subresource", "time"], &[]);
+    Kept::all_with(&[
+        ("metadata", Kept::all_with(&[("managedFields", MANAGER)])),
+        ("spec", Kept::all_with(&[("containers", CONTAINER), ("initContainers", CONTAINER)])),
+    ])
+};
+
 /// An object without overlong names, and without times that Petrel cannot represent.
 #[derive(Clone, Debug)]
-pub(super) struct WatchedObject(DynamicObject);
+pub(super) struct WatchedObject<const IS_POD: bool>(DynamicObject);
 
-impl<'de> Deserialize<'de> for WatchedObject {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<WatchedObject, D::Error> {
-        let mut data = Value::deserialize(from)?;
-        // Of the watched kinds, only pods have this field.
-        if data["spec"]["containers"].is_array() {
-            shrink_pod(&mut data);
+/// Watches all objects of a resource.
+pub(super) fn watch<const IS_POD: bool>(
+    client: &Client,
+    resource: &ApiResource,
+    config: &Config,
+) -> BoxStream<'static, Result<Event<DynamicObject>>> {
+    let api: Api<WatchedObject<IS_POD>> = Api::all_with(client.clone(), resource);
+    watcher(api, config.clone()).map_ok(unwrapped).boxed()
+}
+
+impl<'de, const IS_POD: bool> Deserialize<'de> for WatchedObject<IS_POD> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let mut data = if IS_POD { POD } else { Kept::ALL }.deserialize(from)?;
+        if IS_POD {
+            remove_plain_variables(&mut data);
         }
         let fields = data.as_object_mut().ok_or_else(|| D::Error::custom("expected an object"))?;
         let mut metadata = fields.remove("metadata").unwrap_or_default();
@@ -41,16 +66,10 @@ impl<'de> Deserialize<'de> for WatchedObject {
     }
 }
 
-/// Removes what neither the inventory nor the search for problems reads. That is most of a pod,
-/// and a list holds hundreds of pods in memory.
-fn shrink_pod(pod: &mut Value) {
-    for entry in pod.get_mut("metadata").into_iter().flat_map(|metadata| entries(metadata, "managedFields")) {
-        retain_fields(Some(entry), &["manager", "operation", "subresource", "time"]);
-    }
+/// Keeps only the variables that refer to a ConfigMap.
+fn remove_plain_variables(pod: &mut Value) {
     for list in ["containers", "initContainers"] {
-        for container in entries(&mut pod["spec"], list) {
-            let read = ["name", "image", "resources", "restartPolicy", "ports", "env", "envFrom"];
-            retain_fields(Some(container), &read);
+        for container in pod.get_mut("spec").into_iter().flat_map(|spec| entries(spec, list)) {
             if let Some(Value::Array(variables)) = container.get_mut("env") {
                 variables.retain(|variable| variable["valueFrom"]["configMapKeyRef"].is_object());
                 variables.shrink_to_fit();
@@ -72,7 +91,7 @@ fn shorten_names(reference: &mut Value) {
     }
 }
 
-pub(super) fn unwrapped(event: Event<WatchedObject>) -> Event<DynamicObject> {
+fn unwrapped<const IS_POD: bool>(event: Event<WatchedObject<IS_POD>>) -> Event<DynamicObject> {
     match event {
         Event::Apply(object) => Event::Apply(object.0),
         Event::Delete(object) => Event::Delete(object.0),
@@ -82,7 +101,7 @@ pub(super) fn unwrapped(event: Event<WatchedObject>) -> Event<DynamicObject> {
     }
 }
 
-impl Resource for WatchedObject {
+impl<const IS_POD: bool> Resource for WatchedObject<IS_POD> {
     type DynamicType = ApiResource;
     type Scope = DynamicResourceScope;
 
@@ -125,8 +144,9 @@ mod tests {
             "env": [{"name": "A", "value": "a"}, from_map], "envFrom": [{"configMapRef": {"name": "all"}}]});
         let pod = json!({"metadata": {"name": "a", "uid": uuid::Uuid::nil()},
             "spec": {"containers": [container], "initContainers": [container]}});
-        let shrunk = crate::watcher::to_json(WatchedObject::deserialize(&pod).unwrap().0);
-        assert_eq!(shrunk["spec"]["containers"][0]["env"], json!([from_map]));
+        let shrunk = crate::watcher::to_json(WatchedObject::<true>::deserialize(&pod).unwrap().0);
+        assert_eq!(shrunk["spec"]["containers"][0]["env"], json!([{"valueFrom": from_map["valueFrom"]}]));
+        assert!(shrunk["spec"]["containers"][0]["args"].is_null());
         let [shrunk, whole] =
             [&shrunk, &pod].map(|pod| crate::watcher::inventory_entry("", "Pod", pod).unwrap());
         assert_eq!(shrunk, whole);
@@ -139,7 +159,7 @@ mod tests {
         let metadata = json!({"name": "a", "managedFields": managed, "ownerReferences": [reference]});
         let object = json!({"metadata": metadata, "involvedObject": reference});
         assert!(DynamicObject::deserialize(&object).is_err());
-        let WatchedObject(read) = WatchedObject::deserialize(&object).unwrap();
+        let WatchedObject(read) = WatchedObject::<false>::deserialize(&object).unwrap();
         assert_eq!(read.metadata.owner_references.unwrap()[0].name.len(), 252);
         assert_eq!(read.data["involvedObject"]["name"], "é".repeat(126));
     }
