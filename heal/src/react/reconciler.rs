@@ -19,7 +19,7 @@ use ledger::{
 };
 use model::event::Event;
 use model::incident::{Alert, Group, Handling, Incident, RuleExecution};
-use model::{IncidentId, RequestId};
+use model::{IncidentId, RequestId, pack};
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 use tokio::sync::broadcast::Receiver;
@@ -32,8 +32,8 @@ use tokio::task::JoinSet;
 const POLL: Duration = Duration::from_millis(500);
 /// Minimum time between two checks for due incidents.
 const GATHER: Duration = Duration::from_millis(2);
-/// An incident without a matching rule rests for at least this long for each newer one that is at
-/// least as severe. So thousands of open incidents cost only a few looks per second.
+/// A waiting incident that none of people's own rules matches rests for at least this long for each
+/// newer one that is at least as severe. So thousands of them cost only a few looks per second.
 const REST_PER_NEWER: Duration = Duration::from_secs(2);
 /// Further newer incidents do not prolong the rest.
 const MAX_NEWER: u32 = 900;
@@ -279,8 +279,8 @@ async fn try_rules(
     if let Some(request) = handling.request.filter(|_| escalation::is_left_to_people(incident, handling)) {
         facts.last_request = healer.ledger.requests().view(request).await?.map(|view| view.request.state);
     }
-    let newer =
-        if titles.is_empty() { healer.ledger.incidents().count_newer(id, MAX_NEWER).await? } else { 0 };
+    let may_rest = titles.iter().all(|title| pack::is_shipped(title));
+    let newer = if may_rest { healer.ledger.incidents().count_newer(id, MAX_NEWER).await? } else { 0 };
     // Conditions can be slow, and a silence that began meanwhile must count.
     let now = now + Duration::from_secs(began.elapsed().as_secs());
     let started = healer
