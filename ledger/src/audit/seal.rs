@@ -27,6 +27,7 @@ impl Audit<'_> {
         let mut stop = pin!(stop);
         let mut ticker =
             Ticker::new(GATHER, &CancellationToken::new()).only_when_due(&self, Queue::UnsealedEntries);
+        let mut is_failing = false;
         loop {
             let new_entries = async {
                 tokio::select! {
@@ -41,11 +42,16 @@ impl Audit<'_> {
             }
             // This seal covers all writes so far.
             self.pool.used.notified().now_or_never();
-            match seal_on(&self.background).await {
+            let sealed = seal_on(&self.background).await;
+            match (&sealed, std::mem::replace(&mut is_failing, sealed.is_err())) {
+                (Err(error), false) => tracing::warn!(%error, "cannot seal the audit log; trying again"),
+                (Ok(_), true) => tracing::info!("the database works again, and the audit log is sealed"),
+                _ => {}
+            }
+            match sealed {
                 Ok(BATCH) => ticker.wait(Duration::ZERO),
                 Ok(_) => {}
-                Err(error) => {
-                    tracing::warn!(%error, "cannot seal the audit log; trying again");
+                Err(_) => {
                     ticker.wait(Duration::ZERO);
                     tokio::select! {
                         () = &mut stop => break,

@@ -87,16 +87,21 @@ impl Pool {
 
     /// The caller may drop this future at any time. The box keeps the futures of callers small.
     pub fn acquire(&self) -> BoxFuture<'_, sqlx::Result<PooledConnection>> {
-        let take = async {
-            let place = self.places.clone().acquire_owned().await;
-            let place = place.ok().filter(|_| !self.closed.is_cancelled()).ok_or(sqlx::Error::PoolClosed)?;
-            let member = match self.reuse().await {
-                Some(member) => member,
-                None => Box::pin(self.open()).await?,
-            };
-            Ok(PooledConnection { held: Some((member, place)), pool: self.clone(), is_in_transaction: false })
+        Box::pin(async {
+            let mut refusal = None;
+            let taken = timeout(CONNECT_TIMEOUT, self.take(&mut refusal)).await;
+            taken.unwrap_or_else(|_| Err(refusal.unwrap_or(sqlx::Error::PoolTimedOut)))
+        })
+    }
+
+    async fn take(&self, refusal: &mut Option<sqlx::Error>) -> sqlx::Result<PooledConnection> {
+        let place = self.places.clone().acquire_owned().await;
+        let place = place.ok().filter(|_| !self.closed.is_cancelled()).ok_or(sqlx::Error::PoolClosed)?;
+        let member = match self.reuse().await {
+            Some(member) => member,
+            None => Box::pin(self.open(refusal)).await?,
         };
-        Box::pin(async { timeout(CONNECT_TIMEOUT, take).await.unwrap_or(Err(sqlx::Error::PoolTimedOut)) })
+        Ok(PooledConnection { held: Some((member, place)), pool: self.clone(), is_in_transaction: false })
     }
 
     /// Waits for the connections in use, and closes all.
@@ -135,13 +140,11 @@ impl Pool {
         None
     }
 
-    /// Opens a connection. Waits for a server that restarts.
-    async fn open(&self) -> sqlx::Result<Member> {
+    /// Opens a connection. Waits for a server that restarts, and meanwhile notes its `refusal`.
+    async fn open(&self, refusal: &mut Option<sqlx::Error>) -> sqlx::Result<Member> {
         let mut connection = loop {
             match DbConnection::open(&self.server).await {
-                Err(sqlx::Error::Io(error)) if error.kind() == ErrorKind::ConnectionRefused => {}
-                Err(sqlx::Error::Database(error))
-                    if error.code().is_some_and(|code| TRY_LATER.contains(&&*code)) => {}
+                Err(error) if may_accept_soon(&error) => *refusal = Some(error),
                 opened => break opened?,
             }
             sleep(RETRY).await;
@@ -171,6 +174,14 @@ impl Pool {
             self.idle().clear();
         }
         self.used.notify_one();
+    }
+}
+
+fn may_accept_soon(error: &sqlx::Error) -> bool {
+    match error {
+        sqlx::Error::Io(error) => error.kind() == ErrorKind::ConnectionRefused,
+        sqlx::Error::Database(error) => error.code().is_some_and(|code| TRY_LATER.contains(&&*code)),
+        _ => false,
     }
 }
 

@@ -253,6 +253,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_pool_says_that_a_stopped_server_refuses_connections() {
+        // A socket that is bound but does not listen keeps the port, and refuses connections.
+        let port = tokio::net::TcpSocket::new_v4().unwrap();
+        port.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let options = PgConnectOptions::new_without_pgpass().host("127.0.0.1");
+        let server = Server::new(options.port(port.local_addr().unwrap().port()));
+        let error = crate::database::pool::Pool::new(server, 1).acquire().await.unwrap_err();
+        assert!(error.to_string().contains("refused"), "{error}");
+    }
+
+    #[tokio::test]
     async fn a_slow_statement_ends_no_connection() {
         let (mut connection, _freeze) = freezable_connection("server_slow", true).await;
         connection.execute("select pg_sleep(4)").await.unwrap();
