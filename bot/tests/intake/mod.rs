@@ -86,7 +86,10 @@ async fn an_intake_for_staging_can_neither_fire_nor_resolve_alerts_of_production
 async fn a_large_message_counts_as_several() {
     let intake = "[[intake]]\nname = \"busy\"\nkind = \"alertmanager\"\ntoken_env = \"BUSY\"\nclusters = [\"prod\"]\nper_minute = 4\n";
     let app = app("intake_size", intake).await;
-    assert_eq!(tell(&app, "busy", "firing", &["prod"; 50]).await.0, 200);
+    for expected in [200, 200, 503] {
+        assert_eq!(tell(&app, "busy", "firing", &["prod"; 500]).await.0, expected, "above 64 KiB");
+    }
+    assert_eq!(tell(&app, "busy", "firing", &["prod"; 50]).await.0, 200, "smaller ones have their own limit");
     assert_eq!(tell(&app, "busy", "firing", &["prod"]).await.0, 200, "one message cannot use up the limit");
     assert_eq!(tell(&app, "busy", "firing", &["prod"; 50]).await.0, 200);
     assert_eq!(tell(&app, "busy", "firing", &["prod"]).await.0, 503, "Alertmanager does not retry 429");

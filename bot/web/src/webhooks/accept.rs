@@ -25,6 +25,8 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// For the rate limit, a message counts once for each block of this many bytes.
 const BYTES_PER_RATE_UNIT: usize = 1024;
+/// Larger messages have a rate limit of their own, so that they cannot block the usual alerts.
+const LARGE_BYTES: usize = 64 << 10;
 
 /// How many refusals of one intake and reason Petrel logs. Otherwise strangers could fill the log.
 const LOGGED_PER_MINUTE: u32 = 10;
@@ -118,7 +120,9 @@ pub(super) async fn accept(
     // message leaves half of the limit for the next alerts. An OpenTelemetry message counts once.
     let most = if intake.kind == IntakeKind::Otlp { 1 } else { intake.per_minute.div_ceil(2) as usize };
     let cost = most.min(1 + body.len() / BYTES_PER_RATE_UNIT);
-    if !app.rates.admit(&intake.name, cost, intake.per_minute, Instant::now()) {
+    let sender =
+        if body.len() > LARGE_BYTES { format!("{} (large)", intake.name) } else { intake.name.clone() };
+    if !app.rates.admit(&sender, cost, intake.per_minute, Instant::now()) {
         let detail = rate_limit_text(intake.per_minute, cost);
         // Alertmanager retries after 503, but not after 429. Grafana embeds Alertmanager.
         let status = match intake.kind {
