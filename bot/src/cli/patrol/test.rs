@@ -5,6 +5,7 @@ use crate::cli::heal::rules::files;
 use crate::cli::output::print;
 use anyhow::{Context, Result};
 use clap::Args;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use jiff::Timestamp;
 use patrol::engine::{AfterInput, CompiledRules, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk};
 use patrol::report::Finding;
@@ -26,14 +27,20 @@ impl Test {
         let rules = rules::load(&files(&self.rules)?)?.rules;
         let rules: Vec<LogRule> = rules.into_iter().map(|rule| LogRule { logs: None, ..rule }).collect();
         let rules = Arc::new(CompiledRules::compile(&rules).map_err(anyhow::Error::msg)?);
-        let mut file: Box<dyn Read> = match self.file.to_str() {
+        let file: Box<dyn Read> = match self.file.to_str() {
             Some("-") => Box::new(std::io::stdin()),
             _ => Box::new(
                 File::open(&self.file).with_context(|| format!("cannot read {}", self.file.display()))?,
             ),
         };
+        let progress = ProgressBar::no_length().with_finish(ProgressFinish::AndClear);
+        if let Ok(style) = ProgressStyle::with_template("{spinner} {bytes} read") {
+            progress.set_style(style);
+        }
+        let mut file = progress.wrap_read(file);
         let mut engine = Engine::new(rules.clone(), redact);
-        let mut log = Log::new("test", LogSource::new(), Default::default(), Timestamp::MIN);
+        let mut log =
+            Log::new(self.file.to_string_lossy(), LogSource::new(), Default::default(), Timestamp::MIN);
         let mut findings: BTreeMap<String, u64> = BTreeMap::new();
         let (mut rest, mut chunk, mut offset, mut found) =
             (Vec::new(), vec![0; 4 * MAX_RECORD_BYTES], 0, Vec::new());
@@ -51,10 +58,11 @@ impl Test {
             for finding in found.drain(..).filter(is_of_rule) {
                 let line = finding.lines.last().map_or(finding.summary.as_str(), String::as_str);
                 let line: String = line.lines().next().unwrap_or_default().escape_debug().collect();
-                print(&format!("{:.0}  {}: {line}\n", finding.started, finding.rule))?;
+                progress.suspend(|| print(&format!("{:.0}  {}: {line}\n", finding.started, finding.rule)))?;
                 *findings.entry(finding.rule).or_default() += 1;
             }
         }
+        progress.finish_and_clear();
         if engine.matches_without_time > 0 {
             eprintln!(
                 "warning: Petrel cannot read a time in {} of the matches, and counts them as written now. \
