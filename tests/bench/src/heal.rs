@@ -5,6 +5,7 @@
 //! share one machine. For comparison, plain inserts into the same Postgres show how fast the
 //! machine is.
 
+use crate::spine::plain_inserts;
 use anyhow::{Context, Result, bail, ensure};
 use heal::intake::{AllowedClusters, IntakeContext, read};
 use heal::rules::{RuleFile, Rules};
@@ -66,11 +67,12 @@ pub async fn measure(only: Option<&String>) -> Result<()> {
     Ok(())
 }
 
-/// Starts a replica with these rules and a high rate limit for alerts.
+/// Starts a replica with these rules, the shipped ones, and a high rate limit for alerts.
 async fn environment(rules: &str, clusters: usize) -> Result<Environment> {
     let names: Vec<String> = (0..clusters).map(|n| format!("c{n}")).chain(["test".into()]).collect();
     let intake = format!("clusters = {names:?}\nper_minute = 1000000");
-    let mut config = hook::CONFIG.replace("clusters = [\"test\"]", &intake);
+    let mut config =
+        hook::CONFIG.replace("clusters = [\"test\"]", &intake).replace("[heal]\n", "[heal]\npack = true\n");
     let plain = Environment::for_benchmarks().await?;
     for n in 0..clusters {
         let kubeconfig = plain.cluster.kubeconfig.display();
@@ -141,13 +143,14 @@ async fn proposing() -> Result<()> {
     until_inventory_has(&pool, (CLUSTERS + 1) * WORKLOADS, &namespace).await;
     // Do not measure the first alert, because it is slower.
     hook.tell(&[alert(json!({"alertname": "Noise", "cluster": "c0"}), Timestamp::now(), None)]).await?;
+    sqlx::query(RAW_TABLE).execute(&pool).await?;
+    let mut plain = plain_inserts(&pool, RATE as usize).await?;
     let mut sent: HashMap<String, Instant> = HashMap::new();
     let mut tasks = JoinSet::new();
     let mut tick = tokio::time::interval(Duration::from_micros(1_000_000 / RATE));
     let machine = Machine::begin();
     let heard = told_of_requests(&pool).await?;
     let done = CLUSTERS * WORKLOADS;
-    let plain = tokio::spawn(plain_inserts(pool.clone(), done));
     let seen = tokio::spawn(listen(heard, pool, done));
     tick.reset();
     for n in 0..done {
@@ -170,7 +173,6 @@ async fn proposing() -> Result<()> {
         .filter_map(|(target, sent)| Some(seen.get(target)?.duration_since(*sent).as_secs_f64() * 1000.0))
         .collect();
     ensure!(seen.len() == done, "{} of {done} alerts led to a request", seen.len());
-    let mut plain = plain.await??.split_off(WARM_UP);
     late.sort_by(f64::total_cmp);
     plain.sort_by(f64::total_cmp);
     let ratio = percentile(&late, 0.5) / percentile(&plain, 0.5);
@@ -191,21 +193,6 @@ async fn until_inventory_has(pool: &PgPool, pods: usize, namespace: &str) {
     })
     .await;
     tokio::time::sleep(Duration::from_secs(2)).await;
-}
-
-/// Returns the milliseconds of single inserts, at the rate of the alerts.
-async fn plain_inserts(pool: PgPool, count: usize) -> Result<Vec<f64>> {
-    sqlx::query(RAW_TABLE).execute(&pool).await?;
-    let mut connection = pool.acquire().await?;
-    let mut tick = tokio::time::interval(Duration::from_micros(1_000_000 / RATE));
-    let mut ms = Vec::new();
-    for _ in 0..count {
-        tick.tick().await;
-        let began = Instant::now();
-        sqlx::query(RAW_INSERT).execute(&mut *connection).await?;
-        ms.push(began.elapsed().as_secs_f64() * 1000.0);
-    }
-    Ok(ms)
 }
 
 /// Sends one warning for each of the first workloads. No rule matches these alerts.

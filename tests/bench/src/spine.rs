@@ -121,11 +121,10 @@ async fn request_to_first_call() -> Result<()> {
     allow_all(&env)?;
     env.start().await?;
     workloads(&env, REQUESTS).await?;
-    // Measure the inserts alone, so that Petrel's own load does not improve the ratio.
     let table =
         "create table raw (id bigint generated always as identity, body text); grant insert on raw to petrel";
     sqlx::raw_sql(table).execute(&PgPool::connect(&env.owner_url).await?).await?;
-    let plain = plain_inserts(&url).await?;
+    let plain = plain_inserts(&PgPool::connect(&url).await?, RATE).await?;
     let (ann, at) = (env.api("ann"), env.scope_options());
     let (mut asks, machine) = (JoinSet::new(), Machine::begin());
     let mut tick = interval(Duration::from_secs(1) / RATE as u32);
@@ -170,14 +169,14 @@ fn median(mut values: Vec<f64>) -> f64 {
     percentile(&values, 0.5)
 }
 
-/// Inserts single rows at the rate of the requests, which measures the speed of disk and Postgres.
-async fn plain_inserts(url: &str) -> Result<Vec<f64>> {
-    let pool = PgPool::connect(url).await?;
-    let (mut tick, mut ms) = (interval(Duration::from_secs(1) / RATE as u32), Vec::new());
-    for _ in 0..4 * RATE {
+/// Returns the milliseconds of single inserts at this rate, which show the speed of disk and Postgres.
+/// Call it before the load, which would otherwise improve the ratio.
+pub async fn plain_inserts(pool: &PgPool, rate: usize) -> Result<Vec<f64>> {
+    let (mut tick, mut ms) = (interval(Duration::from_secs(1) / rate as u32), Vec::new());
+    for _ in 0..4 * rate {
         tick.tick().await;
         let began = Instant::now();
-        sqlx::query("insert into raw (body) values ('x')").execute(&pool).await?;
+        sqlx::query("insert into raw (body) values ('x')").execute(pool).await?;
         ms.push(began.elapsed().as_secs_f64() * 1000.0);
     }
     Ok(ms)
