@@ -275,7 +275,10 @@ async fn a_symptom_leads_to_the_incident_of_its_cause_and_says_when_that_has_gon
     scale(2, "").await;
     has_ready(2).await;
     let (_, text) = scene.card_with("checkout", "a problem of shop/Deployment ledger, last seen at").await;
-    assert!(!text.contains("pods ready") && scene.requests().await.is_empty(), "{text}");
+    assert!(!text.contains("pods ready"), "{text}");
+    // The cause gets a rollback if its first revision has had time to start.
+    let proposed = Vec::from_iter(scene.requests().await.into_iter().map(|request| request.ask.line));
+    assert!(proposed.iter().all(|line| line.contains("/ledger ")), "{proposed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
