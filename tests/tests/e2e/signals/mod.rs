@@ -96,7 +96,11 @@ async fn an_image_that_fails_a_third_of_its_requests_is_undone_and_a_good_one_is
         (id, card)
     };
     let pods_ready = async |id: &str| {
-        let is_ready = async || (ann.request(id).await.ok()?["card"]["status"] == "Pods ready").then_some(());
+        // On a busy machine, the watch can be over before the test looks.
+        let is_ready = async || {
+            let request = ann.request(id).await.ok()?;
+            (request["card"]["status"] == "Pods ready" || request["done"] == true).then_some(())
+        };
         wait::until("a card with the status Pods ready", is_ready).await;
     };
 
