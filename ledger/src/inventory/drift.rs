@@ -48,12 +48,14 @@ impl Inventory<'_> {
                  select v.*, o.uid
                  from (select distinct cluster, kind, namespace, name from object_version
                        where cluster = any ($1) and ($2::text is null or namespace = $2)
-                         and (signature is not null or accept_signature is not null)) k
+                         and (request is not null or accept_signature is not null)) k
                  cross join lateral (
                      select uid from known_object o
-                     where (o.cluster, o.kind, o.namespace, o.name) = (k.cluster, k.kind, k.namespace, k.name)
+                     where (o.cluster, o.kind, o.namespace) = (k.cluster, k.kind, k.namespace)
+                       -- Only the index of names has this order. That of owners would read the whole namespace.
+                       and o.name between k.name and k.name
                        and (o.gone_at is null) is true and ($3::uuid is null or o.uid = $3)
-                     limit 1) o
+                     order by o.name limit 1) o
                  cross join lateral (
                      select * from object_version v
                      where (v.cluster, v.kind, v.namespace, v.name) = (k.cluster, k.kind, k.namespace, k.name)
