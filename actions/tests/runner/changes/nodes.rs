@@ -53,16 +53,20 @@ async fn provide_machines(env: &Environment) {
     env.practice.apply(pool);
 }
 
-#[tokio::test]
-async fn a_pool_grows_to_what_its_pods_need_and_is_verified_by_its_own_status() {
-    let env = pool("runner_nodes").await;
+async fn forecast(env: &Environment) -> actions::query::Answer {
     let command =
         Catalogue::QUERIES.iter().find(|query| query.name() == "nodes-forecast").expect("the query");
     let matches = command.command().try_get_matches_from(["nodes-forecast"]).expect("a line");
-    let told = command
+    command
         .answer(QueryContext { cluster: &env.cluster(), namespace: None, matches: &matches, ledger: None })
         .await
-        .expect("an answer");
+        .expect("an answer")
+}
+
+#[tokio::test]
+async fn a_pool_grows_to_what_its_pods_need_and_is_verified_by_its_own_status() {
+    let env = pool("runner_nodes").await;
+    let told = forecast(&env).await;
     let text = told.text.expect("words");
     assert!(text.contains("`scale-nodes md/workers -n shop -c prod --days 30`"), "{text}");
 
@@ -93,13 +97,7 @@ async fn the_forecast_names_the_pools_without_nodes() {
             .apply(json!({"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "metadata": {"name": name},
             "spec": {"limits": {"cpu": "50"}}}));
     }
-    let command =
-        Catalogue::QUERIES.iter().find(|query| query.name() == "nodes-forecast").expect("the query");
-    let matches = command.command().try_get_matches_from(["nodes-forecast"]).expect("a line");
-    let told = command
-        .answer(QueryContext { cluster: &env.cluster(), namespace: None, matches: &matches, ledger: None })
-        .await
-        .expect("an answer");
+    let told = forecast(&env).await;
     let empty = ("pools without nodes".to_string(), "gpu".to_string());
     assert!(told.fields.contains(&empty), "{:?}", told.fields);
 }
