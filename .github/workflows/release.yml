@@ -1,6 +1,7 @@
 # Publishes a version when somebody pushes a tag such as v1.2.3: the programs on the release page, and
-# the images and the Helm chart in the registry of this repository's owner. Signs everything with the
+# the images and the Helm chart in the registry of this repository's owner. Signs them with the
 # identity of this workflow. docs/start/INSTALL.md explains how to verify the signatures.
+# Then publishes the manual on GitHub Pages.
 name: release
 
 on:
@@ -139,3 +140,31 @@ jobs:
           gh release create "$GITHUB_REF_NAME" release/* "${options[@]}"
         env:
           GH_TOKEN: ${{ github.token }}
+
+  manual:
+    needs: publish
+    # A pre-release such as 1.2.3-rc.1 does not replace the manual.
+    if: ${{ !contains(github.ref_name, '-') }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: read
+      pages: write # publish the site
+      id-token: write # prove to Pages which tag it comes from
+    environment:
+      name: github-pages
+      url: ${{ steps.pages.outputs.page_url }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # `./dev site` downloads mdBook with it.
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - run: ./dev site
+      - uses: actions/upload-pages-artifact@v5
+        with:
+          path: target/site
+      - uses: actions/deploy-pages@v5
+        id: pages
