@@ -33,6 +33,20 @@ fn the_example_in_the_documentation_is_valid() {
 }
 
 #[test]
+fn the_steps_of_the_tutorial_have_the_results_that_it_describes() {
+    let page = include_str!("../../../docs/start/FIRST-POLICY.md");
+    let blocks = page.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let [start, approve, refuse] = <[&str; 3]>::try_from(Vec::from_iter(blocks)).unwrap();
+    let parse = |parts: &[&str]| Policy::parse("policy.toml", &parts.join("\n"), &*CATALOGUE).map(drop);
+    let (people, allow) = start.split_at(start.find("[[rule]]").unwrap());
+    parse(&[start]).unwrap();
+    parse(&[start, approve]).unwrap();
+    let error = parse(&[start, approve, refuse]).unwrap_err().message;
+    assert!(page.contains(&error), "{error}");
+    parse(&[people, refuse, allow, approve]).unwrap();
+}
+
+#[test]
 fn the_version_depends_only_on_the_content() {
     let one = Policy::parse("a", PEOPLE, &*CATALOGUE).unwrap();
     let same = Policy::parse("b", PEOPLE, &*CATALOGUE).unwrap();

@@ -108,8 +108,11 @@ fn formatting_keeps_every_comment() {
     insta::assert_snapshot!(format(&parsed(untidy)));
 }
 
-const REFERENCE: &str =
-    concat!(include_str!("../../../docs/heal/HEALING.md"), include_str!("../../../docs/heal/RULES.md"));
+const REFERENCE: &str = concat!(
+    include_str!("../../../docs/heal/HEALING.md"),
+    include_str!("../../../docs/heal/RULES.md"),
+    include_str!("../../../docs/start/FIRST-RULE.md")
+);
 
 #[test]
 fn every_rule_in_the_documentation_is_valid_and_formatted() {
@@ -117,7 +120,7 @@ fn every_rule_in_the_documentation_is_valid_and_formatted() {
     let blocks = REFERENCE.split("\n```").skip(1).step_by(2).filter_map(|block| block.strip_prefix('\n'));
     let rules: Vec<String> =
         blocks.filter(|block| block.contains(" {\n")).map(|block| format!("{block}\n")).collect();
-    assert_eq!(rules.len(), 3);
+    assert_eq!(rules.len(), 4);
     for source in &rules {
         assert!(problems(source).iter().all(|problem| problem.level == ProblemLevel::Warning), "{source}");
         assert_eq!(&format(&parsed(source)), source);

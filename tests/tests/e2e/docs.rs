@@ -71,6 +71,18 @@ fn links_between_pages_work() {
 }
 
 #[test]
+fn the_table_of_contents_has_every_page_once() {
+    let contents = fs::read_to_string(root().join("SUMMARY.md")).expect("SUMMARY.md");
+    let pages = ["*.md", "docs/**/*.md", "deploy/**/*.md"].into_iter().flat_map(files);
+    for page in pages.filter(|page| !page.ends_with("SUMMARY.md")) {
+        let page = page.canonicalize().expect("a page");
+        let page = page.strip_prefix(root().canonicalize().expect("the root")).expect("a page below it");
+        let links = contents.matches(&format!("]({})", page.display())).count();
+        assert_eq!(links, 1, "SUMMARY.md needs one line for {}", page.display());
+    }
+}
+
+#[test]
 fn the_installation_guide_builds_the_image_that_the_chart_uses() {
     let read = |file: &str| fs::read_to_string(root().join(file)).expect("a file");
     let guide = read("README.md") + &read("docs/start/INSTALL.md");
