@@ -4,6 +4,7 @@ mod audit;
 mod check;
 mod cluster;
 mod configured;
+mod docs;
 mod explain;
 mod forecast;
 mod heal;
@@ -21,9 +22,7 @@ mod resume;
 
 use crate::serve;
 use crate::telemetry::Traces;
-use ::heal::rules::standard_catalogue;
 use anyhow::Result;
-use app::commands::grammar;
 use app::process_name;
 use app::settings::Config;
 use clap::error::{ContextKind, ContextValue};
@@ -105,28 +104,7 @@ enum Command {
     Import(import::Import),
     /// Print reference pages
     #[command(subcommand)]
-    Docs(Docs),
-}
-
-#[derive(Subcommand)]
-enum Docs {
-    /// The chat commands: docs/reference/COMMANDS.md
-    Commands,
-    /// The rights that Petrel needs in a cluster: deploy/rbac.yaml
-    Rbac,
-    /// The custom resource `Operation`: deploy/crd.yaml
-    Crd,
-}
-
-impl Docs {
-    fn page(self) -> String {
-        let catalogue = standard_catalogue();
-        match self {
-            Docs::Commands => grammar::reference(&grammar::Grammar::new(&catalogue)),
-            Docs::Rbac => actions::rights::reference(),
-            Docs::Crd => web::operations::manifest::reference(&catalogue),
-        }
-    }
+    Docs(docs::Docs),
 }
 
 pub fn main() -> ExitCode {

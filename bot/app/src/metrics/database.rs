@@ -1,13 +1,12 @@
 //! The gauges that each call of `/metrics` reads from the database.
 
 use super::FlagGauge;
-use super::register::{add, gauge_value, register_age};
+use super::register::{Registry, add, gauge_value, register_age};
 use ledger::Gauges;
 use model::RequestState;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
 use std::sync::atomic::AtomicU64;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]

@@ -1,10 +1,10 @@
 //! A gauge with one series per request or cluster. With a plain count, the alert about the first
 //! case would hide all later ones.
 
+use super::register::Registry;
 use arc_swap::ArcSwap;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;
-use prometheus_client::registry::Registry;
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 /// Has the value 0 or 1 for each value of its label. Has no series until it is set.
