@@ -35,15 +35,20 @@ impl Runbook {
         loaded
     }
 
-    fn definition(&self) -> Definition {
-        let kind = short_kind(&self.kind);
+    /// Returns a target and the required options, for a runbook without an example.
+    fn placeholders(&self, kind: &str) -> String {
         let required = self.parameters.iter().filter(|one| one.is_required());
         let options: String =
             required.map(|one| format!(" --{} {}", one.option(), quote(&one.example()))).collect();
+        let namespace = if by_word(kind).is_some_and(|kind| !kind.namespaced) { "" } else { " -n shop" };
+        format!("{}/example{options}{namespace} -c prod-eu", kind.to_ascii_lowercase())
+    }
+
+    fn definition(&self) -> Definition {
+        let kind = short_kind(&self.kind);
         let parameters: Vec<Parameter> = self.parameters.iter().map(RunbookParameter::parameter).collect();
-        let namespace = if by_word(&kind).is_some_and(|kind| !kind.namespaced) { "" } else { " -n shop" };
-        let example =
-            format!("{} {}/example{options}{namespace} -c prod-eu", self.name, kind.to_ascii_lowercase());
+        let arguments = self.example.clone().unwrap_or_else(|| self.placeholders(&kind));
+        let example = format!("{} {arguments}", self.name);
         Definition {
             name: text(&self.name),
             about: text(&self.about),
@@ -154,6 +159,7 @@ mod tests {
         Runbook {
             name: "kafka-scale-out".into(),
             about: "Add brokers".into(),
+            example: None,
             target: "pool".into(),
             kind: "KafkaNodePool.kafka.strimzi.io".into(),
             many: false,

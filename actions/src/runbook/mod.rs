@@ -41,6 +41,8 @@ pub struct Runbook {
     /// The runbook's name, such as `kafka-scale-out`.
     pub name: String,
     pub about: String,
+    /// The target and the options in the example of `help`.
+    pub example: Option<String>,
     /// The variable for the target in formulas, such as `pool`.
     pub target: String,
     /// The target's kind. Custom kinds include their API group: `KafkaNodePool.kafka.strimzi.io`.

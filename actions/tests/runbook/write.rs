@@ -89,6 +89,7 @@ pub fn runbook(name: &str, kind: &str, steps: Vec<Statement>) -> Runbook {
     Runbook {
         name: name.into(),
         about: "A test".into(),
+        example: None,
         target: "it".into(),
         kind: kind.into(),
         many: false,

@@ -243,12 +243,12 @@ fn assert_has_marker(source: &str, text: &str) {
 fn assert_no_leak(source: &str, text: &str) {
     assert!(!text.contains(MARKER), "{source}: {text}");
     // Ignore examples in help texts, which contain the name of the cluster.
+    static EXAMPLES: std::sync::LazyLock<Vec<&str>> = std::sync::LazyLock::new(|| {
+        let catalogue = heal::rules::standard_catalogue();
+        catalogue.actions().into_iter().map(|action| action.definition().example).collect()
+    });
+    let text = EXAMPLES.iter().fold(text.to_string(), |text, example| text.replace(example, ""));
     let text = text.replace("-n shop -c prod-eu", "");
-    let is_example = |command: &str| command.contains("/example ");
-    let commands = text.split(['<', '\n']);
-    let text: String = commands
-        .map(|one| one.strip_suffix("-c prod-eu").filter(|one| is_example(one)).unwrap_or(one))
-        .collect();
     assert!(!text.contains("prod-eu"), "{source}: {text}");
 }
 

@@ -13,7 +13,7 @@ fn load_built_in_runbooks() {
 
 fn handwritten_pages() -> impl Iterator<Item = PathBuf> {
     let pages = glob::glob(&format!("{DOCS}/*/*.md")).unwrap().flatten();
-    pages.filter(|page| !page.ends_with("COMMANDS.md"))
+    pages.filter(|page| !["COMMANDS.md", "PROGRAM.md"].iter().any(|generated| page.ends_with(generated)))
 }
 
 /// Returns the lines of inline code and code blocks, without explanations after two spaces.
@@ -47,6 +47,20 @@ fn every_command_in_the_documentation_parses() {
         }
     }
     assert!(checked > 60, "only {checked} commands were found");
+}
+
+#[test]
+fn every_command_has_an_example_that_parses_and_is_no_placeholder() {
+    load_built_in_runbooks();
+    let page = reference(&GRAMMAR);
+    let sections: Vec<&str> = page.split("\n### ").skip(1).collect();
+    assert!(sections.len() > 100, "only {} commands were found", sections.len());
+    for section in sections {
+        let example = section.split_once("Example:\n").and_then(|(_, rest)| rest.lines().next());
+        let example = example.unwrap_or_else(|| panic!("no example in {section}")).trim();
+        assert!(!example.split([' ', '/']).any(|word| word == "example"), "{example}");
+        super::parsed(example);
+    }
 }
 
 #[test]

@@ -19,6 +19,7 @@ fn load_kafka_scale_out() {
     let runbook = Runbook {
         name: "kafka-scale-out".into(),
         about: "Add brokers to a pool".into(),
+        example: None,
         target: "pool".into(),
         kind: "KafkaNodePool.kafka.strimzi.io".into(),
         many: false,

@@ -13,6 +13,7 @@ pub fn compile(tree: &ParsedRunbook) -> runbook::Runbook {
     let mut runbook = runbook::Runbook {
         name: tree.name.value.clone(),
         about: String::new(),
+        example: None,
         target: String::new(),
         kind: String::new(),
         many: false,
@@ -26,6 +27,7 @@ pub fn compile(tree: &ParsedRunbook) -> runbook::Runbook {
     for clause in tree.clauses.iter().map(|clause| &clause.value) {
         match clause {
             Clause::About(about) => runbook.about.clone_from(&about.value),
+            Clause::Example(example) => runbook.example = Some(example.value.clone()),
             Clause::Target { name, many, kind } => {
                 runbook.target.clone_from(&name.value);
                 runbook.kind.clone_from(&kind.value);

@@ -21,6 +21,8 @@ pub struct ParsedRunbook {
 pub enum Clause {
     /// What the runbook does, such as `about "Add brokers"`.
     About(Text),
+    /// What follows the runbook's name in the example of `help`, such as `example "sts/kafka --add 2"`.
+    Example(Text),
     /// The objects that the runbook changes,
     /// such as `target pool: "KafkaNodePool.kafka.strimzi.io"` or `target nodes: many "Node"`.
     Target {

@@ -29,6 +29,7 @@ pub(super) fn runbook(out: &mut String, runbook: &ParsedRunbook) {
 fn clause(clause: &Clause) -> String {
     match clause {
         Clause::About(about) => format!("about {}", text(&about.value)),
+        Clause::Example(example) => format!("example {}", text(&example.value)),
         Clause::Target { name, many, kind } => {
             format!("target {}: {}{}", name.value, if *many { "many " } else { "" }, text(&kind.value))
         }

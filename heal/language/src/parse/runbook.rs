@@ -14,7 +14,8 @@ use model::Risk;
 use std::ops::RangeInclusive;
 use winnow::Parser;
 
-const CLAUSES: [&str; 9] = ["about", "target", "param", "let", "when", "risk", "undo", "revert", "then"];
+const CLAUSES: [&str; 10] =
+    ["about", "example", "target", "param", "let", "when", "risk", "undo", "revert", "then"];
 
 pub(super) fn runbook(input: &mut Input<'_>) -> Parsed<Block<ParsedRunbook>> {
     let reported = input.state.problems.0.len();
@@ -68,6 +69,7 @@ fn clause(input: &mut Input<'_>) -> Parsed<Clause> {
     let (keyword, start) = keyword(input, "a clause of the runbook", &CLAUSES)?;
     Ok(match keyword {
         "about" => Clause::About(text("what the runbook does, in quotes").parse_next(input)?),
+        "example" => Clause::Example(text("a target with options, in quotes").parse_next(input)?),
         "target" => {
             let name = name(input)?;
             let many = take_word(input, "many");

@@ -15,9 +15,8 @@ use tests::process::program;
 /// The id in the examples of commands.
 const EXAMPLE_ID: &str = "1f3c9a2b";
 /// Names and numbers in the examples, and those that the installation has instead.
-const RENAMED: [(&str, &str); 7] = [
+const RENAMED: [(&str, &str); 6] = [
     ("node/worker-1", "node/node-1"),
-    ("node/example", "node/node-1"),
     ("-c staging", "-c prod-eu"),
     (" app=registry", " checkout=registry"),
     ("--container app", "--container checkout"),

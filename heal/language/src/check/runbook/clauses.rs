@@ -37,6 +37,7 @@ impl Checker<'_> {
         for clause in clauses() {
             let (keyword, span) = match clause {
                 Clause::About(about) => ("about", about.span),
+                Clause::Example(example) => ("example", example.span),
                 Clause::Risk(risk) => ("risk", risk.span),
                 Clause::UndoOnFailure(span) => ("undo", *span),
                 Clause::RevertAfter(time) => ("revert", time.span),
