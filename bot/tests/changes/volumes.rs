@@ -5,7 +5,6 @@ use app::cards::Card;
 use ledger::testing::eventually;
 use model::{ObjectRef, RequestId};
 use serde_json::{Value, json};
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 const SNAPSHOTS: &str = "snapshot.storage.k8s.io";
 
@@ -43,52 +42,31 @@ fn released_volume() -> Value {
         "spec": {"capacity": {"storage": "100Gi"}, "accessModes": ["ReadWriteOnce"], "claimRef": claim,
             "persistentVolumeReclaimPolicy": "Retain", "storageClassName": "fast", "volumeMode": "Filesystem",
             "csi": {"driver": "example.org", "volumeHandle": "disk-1"}},
-        "status": {"phase": "Released"}})
+        "status": {"phase": "Released", "lastPhaseTransitionTime": "2026-01-01T00:00:00Z"}})
 }
 
-/// Simulates Kubernetes, the storage driver and the snapshot controller until the disk is deleted.
-/// Returns whether there was a snapshot. Without `deletes`, it returns just before the deletion.
+/// Simulates the storage driver and the snapshot controller until the disk is deleted. Returns
+/// whether there was a snapshot. Without `deletes`, it returns just before the deletion.
 async fn storage(env: &Environment, deletes: bool) -> bool {
     let cluster = env.app.clusters.get("prod-eu").unwrap();
     let find = async |api_version: &str, kind: &str, namespace: Option<&str>| {
         let object = ObjectRef::new(api_version, kind, namespace, "pv-1");
         cluster.find(&object).await.unwrap()
     };
-    let has_snapshot = AtomicBool::new(false);
-    eventually("the end of the disk", async || {
-        let mut volume = find("v1", "PersistentVolume", None).await.expect("a volume");
-        let claim = find("v1", "PersistentVolumeClaim", Some("shop")).await;
-        let phase = volume["status"]["phase"].clone();
-        match claim {
-            Some(mut claim)
-                if claim["status"]["phase"] != "Bound" && volume["spec"]["claimRef"]["uid"].is_null() =>
-            {
-                claim["status"]["phase"] = "Bound".into();
-                volume["status"]["phase"] = "Bound".into();
-                env.apply(claim);
-                env.apply(volume);
-            }
-            None if phase == "Bound" => {
-                volume["status"]["phase"] = "Released".into();
-                env.apply(volume);
-            }
-            None if volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete" => {
-                if deletes {
-                    env.delete("v1", "PersistentVolume", None, "pv-1");
-                }
-                return true;
-            }
-            _ => {}
-        }
+    let has_snapshot = eventually("the end of the disk", async || {
+        let volume = find("v1", "PersistentVolume", None).await.expect("a volume");
         let snapshot = find(&format!("{SNAPSHOTS}/v1"), "VolumeSnapshot", Some("shop")).await;
-        if let Some(mut snapshot) = snapshot.filter(|_| !has_snapshot.swap(true, SeqCst)) {
+        if let Some(mut snapshot) = snapshot.clone().filter(|one| one["status"]["readyToUse"] != true) {
             snapshot["status"]["readyToUse"] = true.into();
             env.apply(snapshot);
         }
-        false
+        (volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete").then_some(snapshot.is_some())
     })
     .await;
-    has_snapshot.into_inner()
+    if deletes {
+        env.delete("v1", "PersistentVolume", None, "pv-1");
+    }
+    has_snapshot
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -170,7 +148,8 @@ async fn a_claim_is_deleted_only_if_no_pod_uses_it() {
         "spec": spec, "status": {"phase": "Bound"}}));
     let spec = json!({"accessModes": ["ReadWriteOnce"], "volumeName": "pv-1", "resources": {"requests": {"storage": "1Gi"}}});
     env.apply(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": spec,
-        "metadata": {"name": "data", "namespace": "shop"}, "status": {"phase": "Bound"}}));
+        "metadata": {"name": "data", "namespace": "shop", "finalizers": ["example.org/slow"]}}));
+    env.settled().await;
     for (option, says) in [("", "still has a claim"), ("--claims", "A pod uses the claim")] {
         let refusal = format!("{:?}", env.reply("ann", &format!("release-volumes pv/pv-1 {option}")).await);
         assert!(refusal.contains(says) && refusal.contains("pv-1"), "{refusal}");

@@ -4,7 +4,7 @@ use crate::admit::defaults;
 use crate::admit::limits;
 use crate::admit::quota;
 use crate::admit::validate;
-use crate::controllers::system::may_resize;
+use crate::controllers::volume::may_resize;
 use crate::failure::{Cause, Failure};
 use crate::managed;
 use crate::object::{self, at, name, set, text};

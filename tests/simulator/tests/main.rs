@@ -10,6 +10,7 @@ mod operators;
 mod patches;
 mod pods;
 mod sets;
+mod volumes;
 mod watches;
 mod workloads;
 mod world;

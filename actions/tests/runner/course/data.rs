@@ -137,7 +137,8 @@ async fn an_undo_does_not_give_a_released_volume_the_policy_that_deletes_its_dis
     let runbook = Runbook { undo_on_failure: true, before, ..runbook("data-retain", "Deployment", steps) };
     let env = environment(runbook).await;
     env.practice.apply(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "disk"},
-        "spec": {"capacity": {"storage": "1Gi"}, "persistentVolumeReclaimPolicy": "Delete"},
+        "spec": {"capacity": {"storage": "1Gi"}, "persistentVolumeReclaimPolicy": "Delete",
+            "claimRef": {"namespace": NAMESPACE, "name": "data", "uid": "deleted"}},
         "status": {"phase": "Released"}}));
     let _runner = env.runner("w1").await;
     let (_, note) = env.end(env.ask("data-retain deploy/web").await).await;

@@ -18,6 +18,7 @@ pub(crate) mod rollout;
 pub(crate) mod scheduler;
 pub(crate) mod statefulset;
 pub(crate) mod system;
+pub(crate) mod volume;
 pub(crate) mod work;
 
 pub(crate) use work::Work;
@@ -51,6 +52,7 @@ pub(crate) enum Task {
     Schedule(Place),
     Kubelet(Place),
     Claim(Place),
+    Volume(String),
     Endpoints(Place),
     Token(Place),
     Namespace(String),
@@ -176,7 +178,8 @@ pub(crate) fn step(state: &mut State, cluster: &Cluster) -> bool {
         Task::Budget(place) => budget::sync(control, place),
         Task::Schedule(place) => scheduler::sync(control, place),
         Task::Kubelet(place) => kubelet::sync(control, place),
-        Task::Claim(place) => system::claim(control, place),
+        Task::Claim(place) => volume::claim(control, place),
+        Task::Volume(name) => volume::volume(control, name),
         Task::Endpoints(place) => endpoints::sync(control, place),
         Task::Token(place) => service_account::fill(control, place),
         Task::Namespace(name) => system::namespace(control, name),
@@ -217,7 +220,7 @@ fn route(store: &Store, work: &mut Work, change: &Change) {
         "cronjobs.batch" => work.notice(Task::CronJob(place())),
         "horizontalpodautoscalers.autoscaling" => work.push(Task::Autoscaler(place())),
         "poddisruptionbudgets.policy" => work.push(Task::Budget(place())),
-        "persistentvolumeclaims" => work.push(Task::Claim(place())),
+        volume::CLAIMS | volume::VOLUMES => volume::route(store, work, change),
         "secrets" => work.push(Task::Token(place())),
         "services" => work.notice(Task::Endpoints(place())),
         "namespaces" => work.push(Task::Namespace(change.key.name.clone())),

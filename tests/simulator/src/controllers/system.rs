@@ -1,13 +1,10 @@
-//! Small controllers for namespaces, nodes, volume claims and custom resource definitions.
+//! Small controllers for namespaces, nodes and custom resource definitions.
 
 use super::{Control, Task, pod};
 use crate::delete::Options;
-use crate::failure::{Cause, Failure};
 use crate::faults::STAGED;
-use crate::object::{self, annotation, at, is_deleting, list, set, text};
-use crate::quantity;
-use crate::resource::Resource;
-use crate::store::{Key, Place, Store};
+use crate::object::{self, annotation, is_deleting, list, set, text};
+use crate::store::{Key, Place};
 use crate::write::Writer;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -148,40 +145,6 @@ fn stage(control: &mut Control<'_>, node: &Arc<Value>) {
         let resource = control.resource("nodes");
         control.store.put_status(&resource, node, status);
     }
-}
-
-const STORAGE: [&str; 4] = ["spec", "resources", "requests", "storage"];
-
-/// Binds a volume claim to a volume, and expands the volume when the claim grows.
-pub(crate) fn claim(control: &mut Control<'_>, place: &Place) {
-    let Some(claim) = control.get("persistentvolumeclaims", place) else { return };
-    let capacity = json!({"storage": at(&claim, &STORAGE)});
-    if claim["status"]["capacity"] == capacity || is_deleting(&claim) {
-        return;
-    }
-    let mut new = (*claim).clone();
-    set(&mut new, &["spec", "volumeName"], json!(format!("pvc-{}", object::uid(&claim))));
-    new["status"] =
-        json!({"phase": "Bound", "accessModes": claim["spec"]["accessModes"], "capacity": capacity});
-    let resource = control.resource("persistentvolumeclaims");
-    control.store.commit(&resource, Some(claim), Some(new));
-}
-
-/// Refuses to shrink a volume claim, or to expand one whose StorageClass does not allow it.
-pub(crate) fn may_resize(store: &Store, claims: &Resource, old: &Value, new: &Value) -> Result<(), Failure> {
-    let (before, after) = (quantity::parse(at(old, &STORAGE)), quantity::parse(at(new, &STORAGE)));
-    let class = store.get("storageclasses.storage.k8s.io", "", text(old, &["spec", "storageClassName"]));
-    let (plural, name) = (&claims.plural, object::name(old));
-    if after < before {
-        let why = "field can not be less than status.capacity";
-        let cause = Cause::forbidden(STORAGE.join("."), why);
-        return Err(Failure::invalid("", &claims.kind, name, &[cause]));
-    }
-    if after > before && class.is_some_and(|class| class["allowVolumeExpansion"] != true) {
-        let why = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize";
-        return Err(Failure::forbidden("", plural, name, why));
-    }
-    Ok(())
 }
 
 /// Marks a CustomResourceDefinition as established.

@@ -1,5 +1,6 @@
 //! The workloads, nodes and volumes with which people can try the advice on capacity.
 
+use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use simulator::{Practice, Product, definitions};
 
@@ -15,7 +16,7 @@ pub async fn seed(cluster: &Practice) {
     for definition in products.into_iter().flat_map(definitions) {
         cluster.apply(definition);
     }
-    let objects = [spiky(), with_keda(), oversized_rollout(), starved(), growing_pool(), unused_volume()];
+    let objects = [spiky(), with_keda(), oversized_rollout(), starved(), growing_pool(), unused_volumes()];
     for object in objects.concat() {
         cluster.apply(object);
     }
@@ -89,8 +90,17 @@ fn growing_pool() -> Vec<Value> {
     vec![pool, indexer]
 }
 
-fn unused_volume() -> Vec<Value> {
-    vec![json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+/// A claim that nothing mounts, and a disk whose claim was deleted six weeks ago.
+fn unused_volumes() -> Vec<Value> {
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": {"name": "old-exports", "namespace": DATA},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "500Gi"}}}})]
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "500Gi"}}}});
+    let (driver, deleted) = ("disks.shop.example", Timestamp::now() - SignedDuration::from_hours(42 * 24));
+    let volume = json!({"apiVersion": "v1", "kind": "PersistentVolume",
+        "metadata": {"name": "pv-search-2", "annotations": {"pv.kubernetes.io/provisioned-by": driver}},
+        "spec": {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "500Gi"}, "volumeMode": "Filesystem",
+            "persistentVolumeReclaimPolicy": "Retain", "csi": {"driver": driver, "volumeHandle": "search-2"},
+            "claimRef": {"namespace": DATA, "name": "data-search-2", "uid": uuid::Uuid::new_v4().to_string()}},
+        "status": {"phase": "Released", "lastPhaseTransitionTime": format!("{deleted:.0}")}});
+    vec![claim, volume]
 }
