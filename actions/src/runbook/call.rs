@@ -49,7 +49,7 @@ fn field_of(action: &str, parameters: &Map<String, Value>) -> Option<String> {
         action_name::SET_IMAGE => format!("spec.template.spec.containers.{}.image", only_key("images")),
         action_name::SET_RESOURCES => format!("spec.template.spec.containers.{container}.resources"),
         action_name::CONFIG_SET => format!("data.{}", only_key("values")),
-        action_name::RESTORE | "scale-nodes" => "*".into(),
+        action_name::RESTORE | action_name::SCALE_NODES => "*".into(),
         _ => return None,
     })
 }

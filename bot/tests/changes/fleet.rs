@@ -129,7 +129,7 @@ async fn prepare_raises_autoscalers_replicas_and_nodes_and_gives_them_back() {
     })
     .await;
     let Reply::Request(request) = env.reply("ann", line).await else { panic!("no request") };
-    assert!(request.plan.blast.notes.concat().contains("drains and removes as many nodes"));
+    assert!(request.plan.blast.notes.concat().contains("drains and removes the nodes that it has added"));
     let card = env.titled("ops", "ann", "for 3x load").await;
     let shown = draw::text(&card, str::to_string);
     assert!(
@@ -217,4 +217,55 @@ async fn a_planned_preparation_adapts_to_the_sizes_at_its_start_and_gives_those_
     assert_eq!(hpa()["spec"]["minReplicas"], 16);
     let found = Box::pin(env.app.ledger.audit().verify(&[], &[], |_, _| {})).await.unwrap();
     assert!(found.faults.is_empty(), "{:?}", found.faults);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn prepare_drains_and_gives_back_only_the_nodes_that_it_has_added() {
+    let env = Environment::new("fleet_own_nodes").await;
+    add_pool(&env).await;
+    let cluster = env.app.clusters.get("prod-eu").unwrap();
+    let nodes = async |is_wanted: fn(&Value) -> bool| -> Vec<String> {
+        let all = cluster.list("v1", "Node", None, None, None, u32::MAX).await.unwrap();
+        let own =
+            all.iter().filter(|node| node["metadata"]["labels"][POOL_LABEL] == "render" && is_wanted(node));
+        own.map(|node| node["metadata"]["name"].as_str().unwrap().to_string()).collect()
+    };
+    let old = nodes(|_| true).await;
+    let line = "prepare ns/shop --load 3x --for 1h --only render";
+    eventually("a plan with nodes", async || {
+        env.said("ann", &format!("{line} --dry-run")).await.contains("from 1 to 3 nodes")
+    })
+    .await;
+    let Reply::Request(request) = env.reply("ann", line).await else { panic!("no request") };
+    env.post("bob", &format!("approve {}", request.id)).await;
+    eventually("the wait for its end", async || {
+        let view = env.app.ledger.requests().view(request.id).await.unwrap().unwrap();
+        view.temporary.is_some_and(|change| change.in_effect_until().is_some())
+    })
+    .await;
+    env.settled().await;
+    let mut added = nodes(|_| true).await;
+    added.retain(|name| !old.contains(name));
+    assert_eq!(added.len(), 2);
+
+    // A budget keeps a pod on one of the added nodes.
+    let metadata = json!({"name": "guest", "namespace": "shop", "labels": {"app": "guest"}});
+    env.apply(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata,
+        "spec": {"nodeName": added[0], "containers": [{"name": "app", "image": "example/guest:1"}]}}));
+    env.apply(json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata,
+        "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "guest"}}}}));
+    env.settled().await;
+    env.post("ann", &format!("end-early {}", request.id)).await;
+    let size = || env.object(MACHINES, "MachineDeployment", "render")["spec"]["replicas"].clone();
+    eventually("the drain", async || {
+        assert_eq!(size(), 3);
+        let run = env.app.ledger.requests().view(request.id).await.unwrap().unwrap().run.unwrap();
+        run.progress.is_some_and(|line| line.contains("1 pod remains"))
+    })
+    .await;
+    assert_eq!(nodes(|node| node["spec"]["unschedulable"] == true).await, added);
+    env.delete("policy/v1", "PodDisruptionBudget", Some("shop"), "guest");
+    eventually("the old size", async || size() == 1).await;
+    env.settled().await;
+    assert_eq!(nodes(|_| true).await, old);
 }

@@ -24,6 +24,7 @@ pub const RESUME: &str = "resume";
 pub const ROLLBACK: &str = "rollback";
 pub const RUN_ON: &str = "run-on";
 pub const SCALE: &str = "scale";
+pub const SCALE_NODES: &str = "scale-nodes";
 pub const SET_IMAGE: &str = "set-image";
 pub const SET_RESOURCES: &str = "set-resources";
 pub const UNDO: &str = "undo";

@@ -1,7 +1,7 @@
 //! Views of what sizes a pool of nodes: Cluster API, Karpenter and the Cluster Autoscaler.
 
 use super::core::ConfigMap;
-use super::{Amounts, ObjectMeta, OfKind, Replicas, Unreadable, View, typed, units};
+use super::{Amounts, Listing, Node, ObjectMeta, OfKind, Replicas, Unreadable, View, typed, units};
 use crate::{Cluster, Result};
 use model::ObjectRef;
 use serde::Deserialize;
@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const CLUSTER_API: &str = "cluster.x-k8s.io/v1beta2";
+const DELETE_FIRST: &str = "cluster.x-k8s.io/delete-machine";
+const MACHINE_OF_NODE: &str = "cluster.x-k8s.io/machine";
 const MIN_SIZE: &str = "cluster.x-k8s.io/cluster-api-autoscaler-node-group-min-size";
 const MAX_SIZE: &str = "cluster.x-k8s.io/cluster-api-autoscaler-node-group-max-size";
 
@@ -21,6 +23,34 @@ pub struct Machine {
 impl Machine {
     /// The label with the name of the MachineDeployment.
     pub const DEPLOYMENT_LABEL: &str = "cluster.x-k8s.io/deployment-name";
+
+    /// Lists the machines of a MachineDeployment.
+    pub async fn of_pool(cluster: &Cluster, pool: &ObjectRef) -> Result<Vec<Machine>> {
+        let labels = format!("{}={}", Machine::DEPLOYMENT_LABEL, pool.name);
+        let listing = Listing { labels: Some(&labels), ..Listing::of(pool.namespace.as_deref()) };
+        cluster.views(listing).await?.complete()
+    }
+
+    /// Returns `None` if the machine is no node yet, or a node of another cluster.
+    pub async fn find_node(&self, cluster: &Cluster) -> Result<Option<Node>> {
+        if self.node.is_empty() {
+            return Ok(None);
+        }
+        let found = cluster.find(&ObjectRef::new(Node::API_VERSION, Node::KIND, None, &self.node)).await?;
+        Ok(found
+            .as_ref()
+            .map(Node::from)
+            .filter(|node| node.annotation(MACHINE_OF_NODE) == Some(self.name())))
+    }
+
+    /// Returns true if a pool that shrinks deletes this machine before the others.
+    pub fn is_marked(&self) -> bool {
+        self.annotation(DELETE_FIRST).is_some()
+    }
+
+    pub fn mark_patch(is_marked: bool) -> Value {
+        json!({"metadata": {"annotations": {DELETE_FIRST: is_marked.then_some("yes")}}})
+    }
 }
 
 impl View for Machine {
@@ -97,6 +127,11 @@ pub struct KarpenterPool {
 }
 
 impl KarpenterPool {
+    /// Returns the most nodes that a static pool gets, whatever its replicas are.
+    pub fn static_limit(&self) -> Option<u32> {
+        self.replicas.and(self.limits.get("nodes")).map(|nodes| *nodes as u32)
+    }
+
     /// Returns the patch that sets these limits. Rounds up to whole units, and bytes to GiB.
     pub fn limit_patch(limits: &BTreeMap<String, f64>) -> Value {
         let text = |resource: &str, amount: f64| match resource {

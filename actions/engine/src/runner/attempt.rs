@@ -37,6 +37,8 @@ pub(super) struct Attempt<'a> {
     pub records: Vec<StepRecord>,
     /// The request with the impact that its plan had at the check before the first change.
     pub with_current_impact: Option<Box<Request>>,
+    /// The value of [`Intent::machines`] for the step that begins next.
+    pub machines_before: Option<Vec<String>>,
     /// The step that this worker retries, although its earlier try may have worked.
     pub retried_unknown: Option<u32>,
     /// True after the undo steps have begun.
@@ -63,6 +65,7 @@ impl<'a> Attempt<'a> {
             cluster,
             records: claim.steps.clone(),
             with_current_impact: None,
+            machines_before: None,
             retried_unknown: None,
             is_undoing: false,
             has_lost_cluster: AtomicBool::new(false),
@@ -231,7 +234,9 @@ impl<'a> Attempt<'a> {
 
     /// Records that a step is about to start. Returns the start time that the record contains.
     pub async fn store_intent(&mut self, phase: Phase, index: u32, intent: &Intent) -> Result<Timestamp> {
-        let intent = serde_json::to_value(intent).expect("an intent is valid JSON");
+        let machines = self.machines_before.take().or_else(|| intent.machines.clone());
+        let intent =
+            serde_json::to_value(Intent { machines, ..intent.clone() }).expect("an intent is valid JSON");
         let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
         self.lease.write(|| ledger.runs().intend_step(fence, phase, index, &intent, now)).await?;
         let (state, outcome, ended_at) = (StepState::Intended, None, None);

@@ -3,7 +3,7 @@
 use crate::catalogue::{definition::POOL, prelude::*};
 use crate::nodes::{Autoscaler, Layout, Pool, Provider, karpenter_limits, karpenter_max_nodes};
 use cluster::PoolConfig;
-use cluster::views::{KarpenterPool, Listing, Machine, MachineDeployment, Replicas};
+use cluster::views::{KarpenterPool, Machine, MachineDeployment, Replicas};
 
 pub(super) struct PoolOwner<'a> {
     pub subject: LiveTarget,
@@ -33,10 +33,7 @@ impl<'a> PoolOwner<'a> {
             return Ok(PoolOwner { subject, size, pool: Some(pool), setting: Setting::Karpenter(found) });
         }
         let found = MachineDeployment::from(&subject.object);
-        let labels = format!("{}={name}", Machine::DEPLOYMENT_LABEL);
-        let listing =
-            Listing { labels: Some(&labels), ..Listing::of(subject.reference.namespace.as_deref()) };
-        let machines: Vec<Machine> = context.cluster.views(listing).await?.complete()?;
+        let machines = Machine::of_pool(context.cluster, &subject.reference).await?;
         let nodes: Vec<String> =
             machines.into_iter().map(|one| one.node).filter(|node| !node.is_empty()).collect();
         if nodes.is_empty() {
@@ -110,6 +107,10 @@ impl<'a> PoolOwner<'a> {
             }
             (Setting::MachineDeployment(found), _) if found.limit().is_some() => {
                 MachineDeployment::limit_patch(nodes)
+            }
+            (Setting::Karpenter(found), _) if found.static_limit().is_some_and(|most| nodes > most) => {
+                let why = format!("{name} cannot have {nodes} nodes; raise its spec.limits.nodes first");
+                return Err(PlanError::Invalid(why));
             }
             (Setting::Karpenter(found), Some(pool)) if found.replicas.is_none() => {
                 KarpenterPool::limit_patch(&karpenter_limits(found, pool, nodes))

@@ -4,7 +4,7 @@
 use super::owner::PoolOwner;
 use crate::catalogue::{definition::POOL, prelude::*};
 use crate::nodes::{Layout, Pool, PoolHistory, PoolOutlook};
-use cluster::{MACHINE_DEPLOYMENTS, MACHINES, NODE_POOLS, NODES, PERSISTENT_VOLUMES};
+use cluster::{MACHINE_DEPLOYMENTS, MACHINES, NODE_POOLS, NODES, PERSISTENT_VOLUMES, POD_EVICTIONS};
 use connect::metric::SETTLED;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const WITHIN_S: u32 = 30 * 60;
 pub struct ScaleNodes;
 
 const DEFINITION: Definition = Definition {
-    name: "scale-nodes",
+    name: action_name::SCALE_NODES,
     about: "Set how many nodes a pool has, by number or from the forecast",
     targets: Targets {
         kinds: &["MachineDeployment", "NodePool", POOL],
@@ -40,6 +40,8 @@ const DEFINITION: Definition = Definition {
     rights: &[
         (&[Get, Patch], &[MACHINE_DEPLOYMENTS, NODE_POOLS]),
         (&[List], &[MACHINES, NODES, PODS, PERSISTENT_VOLUMES]),
+        (&[Get, Patch], &[MACHINES, NODES]),
+        (&[Create], &[POD_EVICTIONS]),
     ],
 };
 

@@ -2,18 +2,19 @@
 
 use super::target_of;
 use crate::catalogue::prelude::*;
-use crate::catalogue::provide_nodes;
-use crate::nodes::{Layout, PodShape, providers};
+use crate::catalogue::{pool::Provision, provide_nodes};
+use crate::nodes::{Layout, PodShape};
 use crate::policy::{Access, Scope};
 use cluster::ClusterError;
 use cluster::objects::amount;
+use model::Target;
 use serde::Serialize;
 use serde_json::Map;
 
 /// For more pods than this, Petrel computes no nodes. Such a number is a mistake.
 const MAX_PODS: u64 = 20_000;
 
-const REMOVES_NODES: &str = "at the end, the pool drains and removes as many nodes, not always the new ones; \
+const REMOVES_NODES: &str = "at the end, Petrel drains and removes the nodes that it has added; \
     the data in local and emptyDir volumes on these nodes is lost";
 
 /// The new size or limit of a pool. It is chosen once, because the nodes of a pool come and go until
@@ -32,8 +33,8 @@ pub struct MoreNodes {
     pub pools: Vec<PoolChange>,
     /// Where the pods find room.
     pub facts: Vec<String>,
-    /// Why some will not. Readers may lack the right to see nodes, so the texts name no pool that
-    /// stays unchanged (G13).
+    /// Why some will not. Readers may lack the right to see nodes, so the texts name an unchanged
+    /// pool only if the requester may see it (G13).
     pub warnings: Vec<String>,
 }
 
@@ -67,23 +68,28 @@ impl MoreNodes {
         }
         let (mut by_autoscaler, mut missing) = (0, 0);
         for (pool, &more) in &shortage.nodes {
-            match Box::pin(provide_nodes(context, &layout, pool, more)).await {
-                Ok(None) => by_autoscaler += more,
-                Ok(Some(plan)) => {
-                    let providers = Box::pin(providers(context.cluster, &layout)).await?;
-                    let is_fixed = providers.get(pool).is_none_or(|provider| !provider.adds_nodes());
-                    match PoolChange::of(plan, is_fixed)
-                        .filter(|change| may_change && change.is_visible(context))
-                    {
-                        Some(change) => {
-                            found.facts.push(change.summary.clone());
-                            found.pools.push(change);
-                        }
-                        None => missing += more,
-                    }
+            let change = match Box::pin(provide_nodes(context, &layout, pool, more)).await {
+                Ok(Provision::Allowed) => {
+                    by_autoscaler += more;
+                    continue;
                 }
+                Ok(Provision::ByHand { target, size })
+                    if (context.may_read)(&Access::describe(&target)).is_ok() =>
+                {
+                    found.warnings.push(by_hand(&target, size, more));
+                    continue;
+                }
+                Ok(Provision::Limit(plan)) => PoolChange::of(*plan, false),
+                Ok(Provision::Size(plan)) => PoolChange::of(*plan, true),
                 Err(error) if error.is_unavailable() => return Err(error),
-                Err(_) => missing += more,
+                Ok(Provision::ByHand { .. }) | Err(_) => None,
+            };
+            match change.filter(|change| may_change && change.is_visible(context)) {
+                Some(change) => {
+                    found.facts.push(change.summary.clone());
+                    found.pools.push(change);
+                }
+                None => missing += more,
             }
         }
         if by_autoscaler > 0 {
@@ -146,6 +152,15 @@ fn raising_part(patch: &Value, live: &Value) -> Option<Value> {
         .filter_map(|(name, part)| Some((name.clone(), raising_part(part, &live[name.as_str()])?)))
         .collect();
     (!raising.is_empty()).then_some(Value::Object(raising))
+}
+
+fn by_hand(pool: &Target, size: u32, more: u32) -> String {
+    let arguments = pool.command_arguments().replacen(' ', &format!(" {size} "), 1);
+    format!(
+        "the new pods need {} that this request does not add, because the pool could remove other nodes at the \
+         end; to add them for good: `scale-nodes {arguments}`",
+        nodes(more)
+    )
 }
 
 fn nodes(count: u32) -> String {

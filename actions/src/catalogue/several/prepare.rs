@@ -14,7 +14,10 @@ use crate::nodes::{PROVIDERS, PodShape, SPARE_PREFIX};
 use crate::policy::Access;
 use cluster::views::core::PodSpec;
 use cluster::views::{WorkloadKind, requests};
-use cluster::{CONFIG_MAPS, MACHINE_DEPLOYMENTS, NODE_POOLS, NODES, PERSISTENT_VOLUMES, SCALED_OBJECTS};
+use cluster::{
+    CONFIG_MAPS, MACHINE_DEPLOYMENTS, MACHINES, NODE_POOLS, NODES, PERSISTENT_VOLUMES, POD_EVICTIONS,
+    SCALED_OBJECTS,
+};
 use jiff::SignedDuration;
 use model::{LoadSummary, Target};
 use serde::Serialize;
@@ -50,7 +53,8 @@ const DEFINITION: Definition = Definition {
         (&[List], &[PODS, NODES, PERSISTENT_VOLUMES, QUOTAS]),
         (&[List], &PROVIDERS),
         (&[Get], &[CONFIG_MAPS]),
-        (&[Get, Patch], &[MACHINE_DEPLOYMENTS, NODE_POOLS]),
+        (&[Get, Patch], &[MACHINE_DEPLOYMENTS, NODE_POOLS, MACHINES, NODES]),
+        (&[Create], &[POD_EVICTIONS]),
     ],
 };
 

@@ -261,3 +261,25 @@ async fn a_configured_pool_is_scaled_through_its_own_object() {
     let said = env.refused("scale-nodes pool/spot").await;
     assert!(said.contains("names no pool spot; there are: nodes -n shop"), "{said}");
 }
+
+#[tokio::test]
+async fn prepare_adds_no_nodes_to_a_pool_that_would_choose_which_to_remove() {
+    let env = pool("runner_nodes_prepare").await;
+    for definition in simulator::definitions(simulator::Product::Karpenter) {
+        env.practice.apply(definition);
+    }
+    env.practice.settled().await;
+    env.practice
+        .apply(json!({"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "metadata": {"name": "web"},
+        "spec": {"replicas": 3, "template": {"spec": {"requirements": []}}}}));
+    env.practice.settled().await;
+    let mut checkout =
+        env.practice.get("apps/v1", "Deployment", Some(NAMESPACE), "checkout").expect("the workload");
+    checkout["spec"]["template"]["spec"]["nodeSelector"] = json!({"karpenter.sh/nodepool": "web"});
+    env.practice.apply(checkout);
+    env.practice.settled().await;
+    let plan = env.planned("prepare ns/shop --load 3x --for 1h --only checkout", |_| {}).await.plan;
+    let notes = plan.blast.notes.join("; ");
+    assert!(!json!(plan.steps).to_string().contains("NodePool"), "{notes}");
+    assert!(notes.contains("`scale-nodes nodepool/web "), "{notes}");
+}

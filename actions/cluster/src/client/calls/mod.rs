@@ -6,6 +6,7 @@ pub(super) mod exec;
 pub(super) mod forward;
 pub(super) mod list;
 pub(super) mod list_memory;
+pub(super) mod nodes;
 pub(super) mod object;
 pub(super) mod reads;
 pub(super) mod service;

@@ -11,6 +11,7 @@ use crate::runner::queue::lease::Result;
 use crate::runner::records::recorded_result;
 use crate::runner::release::command::wait_for_helm;
 use crate::runner::retry::{Retry, Setback};
+use crate::runner::undo::pool;
 use actions::listed::MIN_LISTED;
 use cluster::readiness;
 use jiff::Timestamp;
@@ -102,6 +103,16 @@ async fn execute_step(attempt: &mut Attempt<'_>, index: u32, step: &Step) -> Res
                 return end_unsent(attempt, index, veto.to_string()).await;
             }
             return Box::pin(wait::resume(attempt, index, step)).await;
+        }
+        if let Some(object) = step.object().filter(|_| pool::is_resized_by(attempt.plan(), step)) {
+            match Box::pin(pool::machine_names(&attempt.cluster, object)).await {
+                Ok(names) => attempt.machines_before = Some(names),
+                Err(error) if attempt.may_retry(&error, retry.began) && !retry.is_over() => {
+                    retry.wait(attempt, Setback::Outage).await?;
+                    continue;
+                }
+                Err(error) => return give_up(attempt, index, error.to_string()).await,
+            }
         }
         let why = match start_step(attempt, Phase::Act, index, step, seen.as_ref()).await? {
             StepResult::Conflict(why) => why,

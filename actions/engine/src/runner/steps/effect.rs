@@ -55,6 +55,9 @@ pub(crate) struct Intent {
     /// The run's footprint in the object if the change happens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub footprint: Option<Footprint>,
+    /// The machines of a pool before the step changes its size. The undo keeps them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub machines: Option<Vec<String>>,
 }
 
 impl Intent {
@@ -69,6 +72,7 @@ impl Intent {
             revision: seen.and_then(revision_number),
             lacks_annotations: seen.is_some_and(lacks_annotations),
             footprint: None,
+            machines: None,
         }
     }
 

@@ -83,6 +83,7 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
         revision: None,
         lacks_annotations: false,
         footprint: None,
+        machines: None,
     };
     let no_generation = Intent { generation: None, ..intent.clone() };
     let table = [

@@ -2,6 +2,7 @@
 
 pub(super) mod data;
 pub(super) mod phase;
+pub(super) mod pool;
 pub(super) mod remaining;
 pub(super) mod rollout;
 pub(super) mod setting;

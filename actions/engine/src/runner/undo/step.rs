@@ -1,7 +1,9 @@
 //! Executes one undo step. Restores fields only if nobody else has changed them since (G7).
 
+use super::pool::GiveBack;
 use super::setting::undo_setting;
 use crate::runner::attempt::{Attempt, ObjectState, StepResult};
+use crate::runner::checks::permit;
 use crate::runner::foreign::comparison::{RestoreCheck, check_restorable, object_name};
 use crate::runner::queue::lease::Result;
 use crate::runner::records::recorded_why;
@@ -23,7 +25,8 @@ use text::shorten::truncate_error;
 pub(crate) const REPAIR_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
 /// How long the undo of a temporary change or a drill waits for the deletion of its object.
 const DELETION_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
-/// How long Petrel delays the undo of a temporary change if that undo would cause an outage.
+/// How long Petrel delays the undo of a temporary change if that undo would cause an outage, and
+/// how long it drains the nodes that it gives back.
 const OUTAGE_TIMEOUT: SignedDuration = SignedDuration::from_hours(1);
 
 pub(crate) enum UndoStepResult {
@@ -155,6 +158,7 @@ async fn restore_object(
     let deleted_by = Timestamp::now() + DELETION_TIMEOUT;
     let can_arrive_until =
         attempt.history().unanswered_at(step).map(|at| at + attempt.runner.config.can_arrive_for);
+    let mut shown = None;
     let result = loop {
         let is_under_repair = is_drill_under_repair(attempt).await?;
         let can_arrive = can_arrive_until.is_some_and(|until| Timestamp::now() < until);
@@ -166,6 +170,28 @@ async fn restore_object(
                     && is_terminating(&seen)
                     && Timestamp::now() < deleted_by => {}
             RestoreCheck::AsLeftByRun(seen) => {
+                if let Some(nodes) = GiveBack::of(attempt.history(), attempt.request().id, step, &seen) {
+                    begin_undo(attempt, start).await?;
+                    let permit = permit::for_cleanup(attempt)?;
+                    let kept =
+                        |why: String| UndoStepResult::Failed(UndoObstacle::Reported(nodes.kept_because(why)));
+                    match Box::pin(nodes.drain(&permit, &attempt.cluster)).await {
+                        Ok(None) => {}
+                        Ok(Some(why)) if why.passes_by_itself() && !retry.is_over() => {
+                            if shown.replace(why) != Some(why) {
+                                attempt.show_progress(&format!("Giving back nodes: {why}")).await?;
+                            }
+                            retry.wait(attempt, Setback::Pending).await?;
+                            continue;
+                        }
+                        Err(error) if attempt.may_retry(&error, retry.began) && !retry.is_over() => {
+                            retry.wait(attempt, Setback::Error(&error)).await?;
+                            continue;
+                        }
+                        Ok(Some(why)) => break kept(why.to_string()),
+                        Err(error) => break kept(error.to_string()),
+                    }
+                }
                 match Box::pin(why_undo_stops_all_pods(attempt, step, &seen)).await {
                     Some(why) if attempt.must_undo() && !retry.is_over() => {
                         retry.wait(attempt, Setback::Blocked(&why)).await?;
