@@ -108,7 +108,8 @@ pub enum Statement {
         show: Option<Formula>,
     },
     NoUndo,
-    /// A condition for the `set` and `delete` steps that follow directly. The text explains a refusal.
+    /// A condition for the `create`, or the `set` and `delete` steps, that follow directly. The text
+    /// explains a refusal.
     Require(Formula, String),
     Each {
         /// The variable for the current item in `steps`.
@@ -132,8 +133,20 @@ pub enum Statement {
 }
 
 impl Statement {
-    /// Returns true if a `require` directly before this statement applies to it.
-    fn can_be_guarded(&self) -> bool {
-        matches!(self, Statement::Set(_)) || matches!(self, Statement::Call { name, .. } if name == "delete")
+    /// Returns true if a `require` also applies to the step after this statement.
+    fn passes_requirements_on(&self) -> bool {
+        matches!(self, Statement::Require(..) | Statement::Set(_)) || self.is_call_of("delete")
+    }
+
+    /// Returns true if the `require` before this statement applies to it. A `create` is guarded only
+    /// directly, because it often needs the change that the `require` has guarded.
+    fn is_guarded(&self, previous: Option<&Statement>) -> bool {
+        matches!(self, Statement::Set(_))
+            || self.is_call_of("delete")
+            || self.is_call_of("create") && matches!(previous, Some(Statement::Require(..)))
+    }
+
+    fn is_call_of(&self, function: &str) -> bool {
+        matches!(self, Statement::Call { name, .. } if name == function)
     }
 }

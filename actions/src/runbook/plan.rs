@@ -230,11 +230,8 @@ impl Planner<'_> {
         planned: &'s mut Vec<PlannedStep>,
     ) -> BoxFuture<'s, Result<()>> {
         Box::pin(async move {
-            let mut requirements = Vec::new();
+            let (mut requirements, mut previous) = (Vec::new(), None);
             for statement in statements {
-                if !matches!(statement, Statement::Require(..)) && !statement.can_be_guarded() {
-                    requirements.clear();
-                }
                 let first = planned.len();
                 match statement {
                     Statement::Require(condition, why) => {
@@ -275,8 +272,11 @@ impl Planner<'_> {
                         planned.extend(on_heap(|| self.call(name, arguments, binds.as_deref())).await?);
                     }
                 }
-                if statement.can_be_guarded() {
+                if statement.is_guarded(previous.replace(statement)) {
                     planned[first..].iter_mut().for_each(|one| one.requirements.clone_from(&requirements));
+                }
+                if !statement.passes_requirements_on() {
+                    requirements.clear();
                 }
                 self.is_at_start &= planned.iter().all(|one| one.step.is_marker());
                 self.has_changes = self.has_changes || planned.iter().any(|one| one.step.is_change());

@@ -370,3 +370,75 @@ async fn a_node_that_names_the_claim_of_another_node_is_not_even_drained() {
     assert!(state == RequestState::Failed && note.contains("nodeName"), "{note}");
     assert_eq!(env.practice.get("v1", "Node", None, "node-7").unwrap()["spec"]["unschedulable"], json!(null));
 }
+
+/// Runs a command for `node-7`. The cluster refuses the first change after the drain, which has this
+/// path. Somebody then uncordons the node, and a person retries the step.
+async fn assert_uncordoned_node_stays(env: &Environment, line: &str, path: &str) {
+    env.practice.settled().await;
+    let faults = env.practice.faults();
+    faults.spare_reads(true);
+    faults.fail_only(path);
+    faults.fail_share(1.0, 422);
+    let id = env.ask(line).await.unwrap();
+    env.fails_with(id, "invalid").await;
+    faults.clear();
+    let mut node = env.practice.get("v1", "Node", None, "node-7").unwrap();
+    assert_eq!(node["spec"]["unschedulable"], true);
+    node["spec"]["unschedulable"] = false.into();
+    env.practice.apply(node);
+    assert!(env.answer(id, RunChoice::Retry).await);
+    env.fails_with(id, "Somebody has uncordoned the node").await;
+    assert!(!env.answer(id, RunChoice::Skip).await);
+}
+
+#[tokio::test]
+async fn the_machine_of_a_node_that_was_uncordoned_after_its_drain_is_not_deleted() {
+    let env = with_machine("nodes_uncordoned_machine").await;
+    let labels = json!({"cluster.x-k8s.io/deployment-name": "workers"});
+    env.practice.delete("v1", "Node", None, "node-7");
+    // The simulated operator gives this machine a node with its name.
+    env.practice.apply(json!({"apiVersion": API, "kind": "Machine", "spec": {"clusterName": "test"},
+        "metadata": {"name": "node-7", "namespace": "default", "labels": labels}}));
+    assert_uncordoned_node_stays(&env, "node-remove node/node-7", "/machines/node-7").await;
+    assert_eq!(
+        env.practice.get(API, "MachineDeployment", Some("default"), "workers").unwrap()["spec"]["replicas"],
+        2
+    );
+}
+
+#[tokio::test]
+async fn the_claim_of_a_node_that_was_uncordoned_after_its_drain_is_not_deleted() {
+    let env = environment("nodes_uncordoned_claim", &["none"]).await;
+    for definition in simulator::definitions(Product::Karpenter) {
+        env.practice.apply(definition);
+    }
+    env.practice.settled().await;
+    env.practice.apply(json!({"apiVersion": "karpenter.sh/v1", "kind": "NodeClaim", "spec": {},
+        "metadata": {"name": "node-7", "labels": {"karpenter.sh/nodepool": "web"}}}));
+    assert_uncordoned_node_stays(&env, "node-remove node/node-7", "/nodeclaims/node-7").await;
+    assert!(env.practice.get("v1", "Node", None, "node-7").is_some());
+}
+
+#[tokio::test]
+async fn a_node_that_was_uncordoned_after_its_drain_is_not_reset() {
+    let env = environment("nodes_uncordoned_reset", &["none"]).await;
+    env.practice.apply(simulator::node(7));
+    assert_uncordoned_node_stays(&env, "node-reset cm/inventory --machines node-7", "/jobs").await;
+}
+
+#[tokio::test]
+async fn a_static_pool_does_not_grow_beyond_its_limit() {
+    let env = environment("nodes_static_limit", &["none"]).await;
+    for definition in simulator::definitions(Product::Karpenter) {
+        env.practice.apply(definition);
+    }
+    env.practice.settled().await;
+    env.practice
+        .apply(json!({"apiVersion": "karpenter.sh/v1", "kind": "NodePool", "metadata": {"name": "gpu"},
+        "spec": {"replicas": 1, "limits": {"nodes": "2"}, "template": {"spec": {"requirements": []}}}}));
+    env.practice.settled().await;
+    for line in ["karpenter-scale gpu --nodes 3", "scale-nodes nodepool/gpu 3"] {
+        let refused = env.ask(line).await.unwrap_err();
+        assert!(refused.contains("spec.limits.nodes"), "{line}: {refused}");
+    }
+}

@@ -35,11 +35,13 @@ impl Checker<'_> {
             let mut later = steps.items[index..].iter().map(|item| &item.value);
             let is_guarding = match later.find(|step| !matches!(step, ParsedStatement::Require(..))) {
                 Some(ParsedStatement::Set(_)) => true,
-                Some(ParsedStatement::Call { name, .. }) => name.value == "delete",
+                Some(ParsedStatement::Call { name, .. }) => {
+                    matches!(name.value.as_str(), "create" | "delete")
+                }
                 _ => false,
             };
             if is_live(condition) && !is_guarding {
-                let help = "write it directly before a `set` or a `delete`";
+                let help = "write it directly before a `set`, a `create` or a `delete`";
                 self.error(condition.span, "this `require` guards no step", help);
             }
         }
