@@ -141,14 +141,9 @@ fn owner_of(kind: &str, object: &Pod) -> Option<String> {
     let workload = if kind == "Pod" { owner::placement(object).workload } else { None };
     let (kind, name) =
         workload.or_else(|| object.controller().map(|one| (one.kind.clone(), one.name.clone())))?;
-    // The name of a CronJob's Job ends with its scheduled time, in minutes since 1970.
-    let scheduled = name.rsplit_once('-').filter(|(_, minute)| {
-        kind == "Job" && minute.len() == 8 && minute.bytes().all(|byte| byte.is_ascii_digit())
-    });
-    Some(match scheduled {
-        Some((cron_job, _)) => format!("CronJob/{cron_job}"),
-        None => format!("{kind}/{name}"),
-    })
+    let owner = model::event::Workload { kind, name };
+    let owner = owner.cron_job().unwrap_or(owner);
+    Some(format!("{}/{}", owner.kind, owner.name))
 }
 
 fn containers(pod: &PodSpec) -> impl Iterator<Item = &Container> {

@@ -63,6 +63,9 @@ pub(super) async fn find_cause(
             }
         }
         Group::Workload { namespace, workload, .. } => {
+            // The pods of a CronJob belong to its runs.
+            let run = event.subject.workload.as_ref().filter(|run| run.cron_job().as_ref() == Some(workload));
+            let workload = run.unwrap_or(workload);
             if let Some(object) = owner::object(namespace.as_deref(), &workload.kind, &workload.name)
                 && let Some(workload) = reader.view(&object).await
             {

@@ -2,17 +2,28 @@
 
 use super::fields::LONGEST_NAME;
 use super::scope::{AllowedClusters, ForeignCluster};
-use model::event::{Subject, Workload};
+use cluster::views::WorkloadKind;
+use model::event::{Subject, Workload, label_values};
 use std::collections::BTreeMap;
 
-/// Labels of kube-state-metrics that contain the name of a workload,
-/// with the kind of this workload.
-const WORKLOADS: [(&str, &str); 5] = [
-    ("deployment", "Deployment"),
-    ("statefulset", "StatefulSet"),
-    ("daemonset", "DaemonSet"),
-    ("cronjob", "CronJob"),
-    ("job_name", "Job"),
+/// The words in labels that contain the name of a workload, with the kind of this workload.
+const WORKLOADS: [(&str, WorkloadKind); 9] = [
+    ("deployment", WorkloadKind::Deployment),
+    ("statefulset", WorkloadKind::StatefulSet),
+    ("stateful_set", WorkloadKind::StatefulSet),
+    ("daemonset", WorkloadKind::DaemonSet),
+    ("daemon_set", WorkloadKind::DaemonSet),
+    ("cronjob", WorkloadKind::CronJob),
+    ("cron_job", WorkloadKind::CronJob),
+    ("job", WorkloadKind::Job),
+    ("rollout", WorkloadKind::Rollout),
+];
+/// Pairs of labels with the kind and the name of a workload.
+const KIND_AND_NAME: [(&str, &str); 4] = [
+    ("workload_type", "workload"),
+    ("workload_kind", "workload"),
+    ("owner_kind", "owner"),
+    ("created_by_kind", "created_by"),
 ];
 
 /// Returns the cluster and object that the labels name. Ignores values that are not valid names.
@@ -22,25 +33,22 @@ pub(super) fn subject(
     labels: &BTreeMap<String, String>,
     scope: AllowedClusters<'_>,
 ) -> Result<Subject, ForeignCluster> {
-    let first = |names: &[&str]| {
-        names.iter().filter_map(|name| labels.get(*name)).find(|value| is_name(value)).cloned()
+    let first = |word: &str| label_values(labels, word).find(|value| is_name(value)).map(String::from);
+    let workload = |kind: WorkloadKind, word| Some(Workload { kind: kind.name().into(), name: first(word)? });
+    let by_pair = |(kind, name): (&str, &'static str)| {
+        let kind = labels.get(kind)?;
+        let (_, kind) = WORKLOADS.into_iter().find(|(_, known)| known.name().eq_ignore_ascii_case(kind))?;
+        workload(kind, name)
     };
-    let by_kind = WORKLOADS
-        .iter()
-        .find_map(|(label, kind)| Some(Workload { kind: (*kind).into(), name: first(&[label])? }));
+    let by_kind = WORKLOADS.into_iter().find_map(|(word, kind)| workload(kind, word));
     let cluster = scope.cluster(labels, is_name)?;
     Ok(Subject {
         cluster: cluster.name.map(String::from),
         unknown_cluster: cluster.unknown,
-        namespace: first(&["exported_namespace", "namespace", "k8s_namespace_name"]),
-        workload: by_kind.or_else(|| {
-            let kind = labels.get("workload_type").map(|kind| kind.to_ascii_lowercase())?;
-            let mut kinds = WORKLOADS.iter().map(|(_, known)| *known).chain(["Rollout"]);
-            let kind = kinds.find(|known| known.to_ascii_lowercase() == kind)?;
-            Some(Workload { kind: kind.into(), name: first(&["workload"])? })
-        }),
-        pod: first(&["exported_pod", "pod", "k8s_pod_name"]),
-        node: first(&["exported_node", "node", "nodename", "kubernetes_node"]),
+        namespace: first("namespace"),
+        workload: by_kind.or_else(|| KIND_AND_NAME.into_iter().find_map(by_pair)),
+        pod: first("pod"),
+        node: first("node").or_else(|| first("nodename")),
         object: None,
     })
 }

@@ -25,6 +25,8 @@ enum Reports {
     Probe,
     /// The custom resource in the label `name`. Its other series are about itself.
     Resource,
+    /// Another program, such as a database or a queue.
+    Program,
 }
 
 /// Exporters that report on others, by a part of the name of their job or Service.
@@ -39,6 +41,13 @@ const EXPORTERS: [(&str, Reports); 9] = [
     ("argocd", Reports::Resource),
     ("cert-manager", Reports::Resource),
 ];
+
+/// Parts of the names of all other programs that only pass on the metrics of others.
+const RELAYS: [&str; 6] =
+    ["exporter", "pushgateway", "opentelemetry-collector", "otel-collector", "telegraf", "kminion"];
+
+/// Labels with the name of the Service that Prometheus has scraped.
+const SERVICES: [&str; 3] = ["service", "kubernetes_service_name", "kubernetes_name"];
 
 /// Labels that name an object other than a workload, with its kind.
 const OBJECTS: [(&str, &str); 5] = [
@@ -60,8 +69,11 @@ pub(super) fn refine(mut subject: Subject, labels: &BTreeMap<String, String>) ->
     let exporter = labels.exporter(&subject);
     let reports = exporter.map(|(_, reports)| reports);
     let is_exported = labels.is_exported();
-    let is_own = |label: &str| !is_exported || labels.name(&format!("exported_{label}")).is_some();
-    let is_exporter = |pod: &str| exporter.is_some_and(|(name, _)| pod.contains(name));
+    let is_own = |label: &str| match labels.name(&format!("exported_{label}")) {
+        Some(_) => true,
+        None => !is_exported && (labels.name(label).is_some() || !labels.is_scraped_elsewhere()),
+    };
+    let is_exporter = |pod: &str| exporter.is_some_and(|(name, _)| labels.is_pod_of(pod, name));
     let workload = subject.workload.as_ref().map(|workload| workload.name.as_str());
     let prefix = workload.map_or("", |name| &name[..name.len().min(KEPT_IN_POD_NAMES)]);
     // Only the series about a pod have its `uid`.
@@ -79,7 +91,10 @@ pub(super) fn refine(mut subject: Subject, labels: &BTreeMap<String, String>) ->
         }
         return subject;
     }
-    let service = labels.name("exported_service").or(labels.name("service").filter(|_| exporter.is_none()));
+    let service = labels
+        .name("exported_service")
+        .or(labels.service().filter(|_| exporter.is_none()))
+        .or(labels.name("workload"));
     let service = service.filter(|_| is_own("service")).map(|name| NamedObject::new(SERVICE, name));
     if subject.pod.is_some() || service.is_some() && (subject.namespace.is_some() || subject.node.is_none()) {
         return Subject { object: service, ..subject };
@@ -92,18 +107,26 @@ pub(super) fn refine(mut subject: Subject, labels: &BTreeMap<String, String>) ->
             subject.namespace = None;
         }
         Some(Reports::Cluster) if subject.node.is_some() => subject.namespace = None,
-        Some(Reports::Probe | Reports::Resource) => subject.node = None,
+        Some(Reports::Probe | Reports::Resource | Reports::Program) => subject.node = None,
         Some(Reports::Cluster) | None => {}
     }
     if subject.node.is_none() {
         let candidates: &[&str] = match reports {
             Some(Reports::Node | Reports::Probe) => &[INSTANCE],
             Some(Reports::Cluster | Reports::Resource) => &["ingress", "name"],
+            Some(Reports::Program) => &["ingress", "target", "server", "name"],
             None => &["ingress", "name", INSTANCE],
         };
         subject.object = candidates.iter().find_map(|label| {
             Some(NamedObject::new(label, truncate_bytes(&hide(labels.get(label)?), LONGEST_NAME)))
         });
+    }
+    if reports == Some(Reports::Program) && subject.object.is_none() {
+        // The address of the exporter changes with each of its pods.
+        let named = labels.get(INSTANCE).filter(|instance| host(instance).parse::<IpAddr>().is_err());
+        let object = |kind, name| NamedObject::new(kind, truncate_bytes(&hide(name), LONGEST_NAME));
+        let job = || Some(object("target", labels.get("job")?));
+        subject.object = named.map(|name| object(INSTANCE, name)).or_else(job);
     }
     subject
 }
@@ -123,17 +146,47 @@ impl<'a> AlertLabels<'a> {
         self.get(label).filter(|value| is_name(value))
     }
 
+    fn service(&self) -> Option<&'a str> {
+        SERVICES.iter().find_map(|label| self.name(label))
+    }
+
+    /// Whether a pod has this part of a name. Kubernetes may have cut it off a long name.
+    fn is_pod_of(&self, pod: &str, part: &str) -> bool {
+        let long = self.service().filter(|name| name.contains(part));
+        let kept = long.and_then(|name| name.get(..KEPT_IN_POD_NAMES));
+        pod.contains(part) || kept.is_some_and(|kept| pod.starts_with(kept))
+    }
+
     /// Returns the exporter that has reported the alert's series. An alert without a single source,
     /// such as a count of failed scrapes, has none: it is about what its labels say.
     fn exporter(&self, subject: &Subject) -> Option<(&'static str, Reports)> {
         let is_single = self.get(INSTANCE).or(self.get("endpoint")).is_some() || subject.node.is_some();
-        let mut names: Vec<&str> = ["job", "service"].iter().filter_map(|label| self.get(label)).collect();
-        if names.is_empty() && subject.node.is_some() {
-            names.extend(self.get("pod"));
+        let scrape =
+            [self.get("job"), self.service()].map(Option::unwrap_or_default).join(" ").replace('_', "-");
+        let known = |names: &str| EXPORTERS.into_iter().find(|(exporter, _)| names.contains(exporter));
+        // A job that scrapes all annotated pods does not name the exporter.
+        let has_no_scrape = scrape.trim().is_empty();
+        let pod = self
+            .get("kubernetes_pod_name")
+            .filter(|_| subject.pod.as_deref() == self.get("kubernetes_pod_name"));
+        let pod = pod.or(self.get("pod").filter(|_| has_no_scrape && subject.node.is_some()));
+        match known(&scrape).or_else(|| known(pod?)) {
+            Some((_, Reports::Resource)) if self.get("name").is_none() => None,
+            Some(found) => is_single.then_some(found),
+            None => Some((self.relay(subject, &scrape, is_single)?, Reports::Program)),
         }
-        let names = names.join(" ").replace('_', "-");
-        let found = EXPORTERS.into_iter().find(|(exporter, _)| is_single && names.contains(exporter));
-        found.filter(|(_, reports)| *reports != Reports::Resource || self.get("name").is_some())
+    }
+
+    /// Returns the telling part of the name of any other exporter that has a pod of its own. A
+    /// sidecar has the pod of its program.
+    fn relay(&self, subject: &Subject, scrape: &str, is_single: bool) -> Option<&'static str> {
+        let alert = self.get("alertname").unwrap_or_default().to_ascii_lowercase();
+        let is_source = |part: &&str| match &subject.pod {
+            Some(pod) => self.get("job").is_some() && self.get("uid").is_none() && self.is_pod_of(pod, part),
+            None => is_single && self.service().is_some() && scrape.contains(part),
+        };
+        // An alert such as `RedisExporterDown` is about the exporter.
+        RELAYS.into_iter().find(is_source).filter(|_| !alert.contains("exporter"))
     }
 
     /// Whether the Prometheus operator has scraped a program that reports on another namespace.
@@ -141,5 +194,10 @@ impl<'a> AlertLabels<'a> {
     fn is_exported(&self) -> bool {
         let exported = self.get("exported_namespace");
         self.get("endpoint").is_some() && exported.is_some() && exported != self.get("namespace")
+    }
+
+    /// Like [`AlertLabels::is_exported`], for scrapes that add labels with the prefix `kubernetes_`.
+    fn is_scraped_elsewhere(&self) -> bool {
+        self.get("namespace").zip(self.get("kubernetes_namespace")).is_some_and(|(own, other)| own != other)
     }
 }

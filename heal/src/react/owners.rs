@@ -6,6 +6,7 @@ use crate::healer::Healer;
 use crate::intake::scraped::{INSTANCE, host};
 use cluster::links;
 use cluster::links::{AUTOSCALER, BUDGET, LinkList, NODE, POD, SERVICE};
+use cluster::views::WorkloadKind;
 use model::event::{Event, NamedObject, Subject, Workload};
 use patrol::agent::workload_of;
 use std::collections::HashMap;
@@ -86,6 +87,9 @@ impl Owners {
         };
         if subject.workload.is_none() {
             adopt(subject, workload);
+        }
+        if let Some(run) = run_of(&pod).filter(|_| subject.workload.is_none() && pods.get(&pod).is_none()) {
+            *subject = std::mem::take(subject).owned_by(run);
         }
     }
 
@@ -176,6 +180,13 @@ fn adopt(subject: &mut Subject, workload: Option<&(String, String)>) {
     }
 }
 
+/// Returns the Job of a pod whose name shows that a CronJob has started it. Such pods soon disappear.
+fn run_of(pod: &str) -> Option<Workload> {
+    let (job, own) = pod.rsplit_once('-')?;
+    let run = Workload { kind: WorkloadKind::Job.name().into(), name: job.into() };
+    (own.len() == 5 && run.cron_job().is_some()).then_some(run)
+}
+
 /// Returns a name for a pod and its siblings, such as `cart-*`, so that the pods of an unknown
 /// controller share an incident.
 fn similar_pods(pod: &str) -> String {
@@ -202,6 +213,12 @@ fn names_pod((kind, name): &(String, String), pod: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_deleted_pod_of_a_cron_job_belongs_to_its_run() {
+        assert_eq!(run_of("backup-29984720-x2k4p").unwrap().name, "backup-29984720");
+        assert_eq!(run_of("cart-7d9f8b6c5d-x2k4p"), None);
+    }
 
     #[test]
     fn a_deleted_pod_is_recognised_by_its_name() {

@@ -184,3 +184,89 @@ fn the_claims_of_two_teams_on_one_node_have_their_own_incidents() {
     assert_eq!(group("shop").to_string(), "prod-eu: shop/PersistentVolumeClaim data");
     assert_eq!(group("payroll").namespace(), Some("payroll"));
 }
+
+#[test]
+fn other_spellings_of_labels_name_the_same_objects() {
+    let by_pod = "job=kubernetes-pods instance=10.1.0.9:8080";
+    let state = "kubernetes_namespace=monitoring kubernetes_pod_name=prom-kube-state-metrics-1";
+    for (text, expected) in [
+        (format!("{by_pod} kubernetes_namespace=shop kubernetes_pod_name=cart-0"), "shop pod cart-0"),
+        (format!("{by_pod} kubernetes_namespace=shop kubernetes_name=cart"), "shop Service cart"),
+        ("namespace_name=shop pod_name=cart-0".into(), "shop pod cart-0"),
+        ("k8s_namespace=shop k8s_pod=cart-0 k8s_node_name=n1".into(), "shop pod cart-0 node n1"),
+        ("k8s.namespace.name=shop k8s.deployment.name=cart".into(), "shop Deployment cart"),
+        ("k8s_namespace_name=shop k8s_statefulset_name=db".into(), "shop StatefulSet db"),
+        ("kube_namespace=shop kube_daemon_set=agent".into(), "shop DaemonSet agent"),
+        ("namespace=shop k8s_job_name=import job=batch".into(), "shop Job import"),
+        ("namespace=shop exported_job=import".into(), "shop"),
+        ("namespace=shop owner_kind=StatefulSet owner_name=db".into(), "shop StatefulSet db"),
+        ("namespace=shop workload=cart".into(), "shop Service cart"),
+        (
+            "container_label_io_kubernetes_pod_namespace=shop container_label_io_kubernetes_pod_name=cart-0"
+                .into(),
+            "shop pod cart-0",
+        ),
+        // The labels of the series win over those of the scrape.
+        (format!("{by_pod} {state} namespace=shop pod=cart-0"), "shop pod cart-0"),
+        (format!("{by_pod} {state} node=n1"), "node n1"),
+        (
+            format!("{by_pod} kubernetes_namespace=ci kubernetes_pod_name=bot-0 namespace=shop name=x"),
+            "shop name x",
+        ),
+    ] {
+        assert_eq!(subject("Any", labels(&text)), expected, "{text}");
+    }
+    for name in ["container", "container_name", "k8s_container_name", "exported_container"] {
+        assert_eq!(event("Any", [(name, "app")].into()).text("labels", Some("container")), "app", "{name}");
+    }
+}
+
+#[test]
+fn an_exporter_in_a_pod_of_its_own_is_not_the_object_of_what_it_reports() {
+    let scrape = |job: &str, pod: &str| {
+        format!("job={job} service={job} namespace=data pod={pod} endpoint=http instance=10.1.0.9:9308")
+    };
+    let kafka = scrape("kafka-exporter", "kafka-exporter-5c6d7f8b9-q2w4x");
+    for (alert, text, expected) in [
+        ("ConsumerLag", format!("{kafka} topic=orders"), "data target kafka-exporter"),
+        ("RedisDown", scrape("redis", "prom-redis-exporter-5c6d7f8b9-q2w4x"), "data target redis"),
+        ("BackupOld", scrape("pushgateway", "pushgateway-0"), "data target pushgateway"),
+        ("Down", format!("{kafka} instance=db.example:5432"), "data instance db.example:5432"),
+        ("Down", format!("{kafka} server=db.example:5432"), "data server db.example:5432"),
+        ("GpuHot", format!("{kafka} exported_namespace=ml exported_pod=train-0"), "ml pod train-0"),
+        // A sidecar shares the pod of the program on which it reports.
+        ("RedisDown", scrape("redis-exporter", "redis-0"), "data Service redis-exporter pod redis-0"),
+        // These alerts are about the exporter itself.
+        (
+            "KafkaExporterDown",
+            kafka.clone(),
+            "data Service kafka-exporter pod kafka-exporter-5c6d7f8b9-q2w4x",
+        ),
+        (
+            "KubePodNotReady",
+            "job=kube-state-metrics namespace=data pod=my-exporter-0".into(),
+            "data pod my-exporter-0",
+        ),
+        (
+            "CPUThrottlingHigh",
+            format!("{KUBELET} namespace=data pod=my-exporter-0"),
+            "data pod my-exporter-0 node worker-2",
+        ),
+    ] {
+        assert_eq!(subject(alert, labels(&text)), expected, "{text}");
+    }
+}
+
+#[test]
+fn all_runs_of_a_cron_job_have_one_incident() {
+    for (job, expected) in [
+        ("backup-29984720", "CronJob backup"),
+        ("backup-29986160", "CronJob backup"),
+        ("migrate-20270131", "Job migrate-20270131"),
+        ("backup-once", "Job backup-once"),
+    ] {
+        let event = event("KubeJobFailed", labels(&format!("{STATE} namespace=shop job_name={job}")));
+        assert_eq!(Group::of(&event).place(), format!("shop/{expected}"));
+        assert_eq!(event.text("workload", None), job, "a rule acts on the run");
+    }
+}

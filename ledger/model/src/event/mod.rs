@@ -2,11 +2,13 @@
 //! [`Fingerprint`] belong to one [`Alert`](crate::incident::Alert).
 
 mod fingerprint;
+mod label;
 mod origin;
 mod severity;
 mod subject;
 
 pub use fingerprint::Fingerprint;
+pub use label::label_values;
 pub use origin::Origin;
 pub use severity::Severity;
 pub use subject::{NamedObject, Subject, Workload};
@@ -80,6 +82,13 @@ impl Event {
         cluster.is_some() && cluster == self.subject.cluster.as_deref()
     }
 
+    /// Whether the events are about two Jobs of one CronJob.
+    pub fn is_of_other_run_than(&self, other: &Event) -> bool {
+        let [own, other] = [self, other].map(|event| event.subject.workload.as_ref());
+        let schedule = own.and_then(Workload::cron_job);
+        own != other && schedule.is_some() && schedule == other.and_then(Workload::cron_job)
+    }
+
     /// Returns an attribute for a rule's `where` clause. Empty if the event does not have it.
     ///
     /// The labels `namespace`, `pod` and `node` return the values of the subject, which may come
@@ -96,6 +105,9 @@ impl Event {
             && !self.own_text(label).is_empty()
         {
             return self.own_text(label);
+        }
+        if (attribute, key) == ("labels", Some("container")) {
+            return label_values(&self.labels, "container").next().unwrap_or_default();
         }
         let map = match attribute {
             "labels" => &self.labels,

@@ -18,27 +18,28 @@ impl Severity {
         (1..=5).contains(&severity).then_some(Severity(severity))
     }
 
-    /// Parses the words of common tools, such as `critical`, `warn`, `4`, `P1` (the highest) or
-    /// `sev2`.
+    /// Parses the words of common tools, such as `critical`, `warn`, `4`, `P1` or `SEV-0`. Ignores
+    /// an explanation after the first word, as in `P2 - High`.
     pub fn from_word(word: &str) -> Option<Severity> {
-        let word = word.trim().to_ascii_lowercase();
-        if let Ok(number) = word.parse::<u8>() {
+        let text = word.trim().to_ascii_lowercase();
+        if let Ok(number) = text.parse::<u8>() {
             return Severity::new(number);
         }
-        for prefix in ["sev", "p"] {
-            if let Some(rank) =
-                word.strip_prefix(prefix).and_then(|rank| rank.trim_start_matches('-').parse::<u8>().ok())
-            {
-                // On the scales `P` and `sev`, 1 is the highest.
-                return rank.checked_sub(1).and_then(|rank| 5_u8.checked_sub(rank)).and_then(Severity::new);
-            }
+        let mut words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+        let first = words.next()?;
+        let word = first.trim_end_matches(|c: char| c.is_ascii_digit());
+        if ["p", "prio", "priority", "s", "sev", "severity"].contains(&word) {
+            let rank: u8 = if word == first { words.next()? } else { &first[word.len()..] }.parse().ok()?;
+            // These scales begin with their highest severity, at 0 or at 1.
+            return Severity::new(6_u8.checked_sub(rank.max(1))?);
         }
-        Some(Severity(match word.as_str() {
-            "critical" | "crit" | "emergency" | "fatal" | "page" | "disaster" | "alert" => 5,
-            "error" | "err" | "high" | "major" => 4,
-            "warning" | "warn" | "medium" | "average" | "ticket" => 3,
+        Some(Severity(match first {
+            "critical" | "crit" | "emergency" | "emerg" | "fatal" | "panic" | "page" | "disaster"
+            | "alert" | "urgent" | "blocker" | "highest" => 5,
+            "error" | "err" | "high" | "major" | "severe" => 4,
+            "warning" | "warn" | "medium" | "moderate" | "average" | "ticket" => 3,
             "notice" | "minor" | "low" => 2,
-            "info" | "information" | "informational" | "none" | "debug" | "ok" => 1,
+            "info" | "information" | "informational" | "none" | "debug" | "ok" | "lowest" | "trivial" => 1,
             _ => return None,
         }))
     }
@@ -91,10 +92,22 @@ mod tests {
             ("p5", 1),
             ("sev-2", 4),
             ("SEV1", 5),
+            ("P0", 5),
+            ("Sev0", 5),
+            ("SEV-0", 5),
+            ("sev_2", 4),
+            ("Severity 3", 3),
+            ("S1", 5),
+            ("priority-4", 2),
+            ("P2 - High", 4),
+            ("critical-page", 5),
+            ("emerg", 5),
+            ("Severe", 4),
+            ("trivial", 1),
         ] {
             assert_eq!(Severity::from_word(word).map(Severity::number), Some(number), "{word}");
         }
-        for word in ["", "0", "6", "P0", "p9", "purple", "-1", "p"] {
+        for word in ["", "0", "6", "p9", "purple", "-1", "p", "p1x", "non-critical"] {
             assert_eq!(Severity::from_word(word), None, "{word}");
         }
     }

@@ -47,6 +47,16 @@ pub struct Workload {
     pub name: String,
 }
 
+impl Workload {
+    /// Returns the CronJob that has created this Job. The name of such a Job ends with its scheduled
+    /// time, in minutes since 1970. The range covers 2010 to 2045, and no date such as `20270131`.
+    pub fn cron_job(&self) -> Option<Workload> {
+        let (name, minute) = self.name.rsplit_once('-').filter(|_| self.kind == "Job")?;
+        let is_scheduled = (21_000_000..40_000_000).contains(&minute.parse::<u32>().ok()?);
+        is_scheduled.then(|| Workload { kind: "CronJob".into(), name: name.into() })
+    }
+}
+
 impl Subject {
     pub fn owned_by(self, workload: Workload) -> Subject {
         Subject { workload: Some(workload), object: None, ..self }
@@ -68,6 +78,9 @@ impl fmt::Display for Subject {
         }
         if let Some(Workload { kind, name }) = &self.workload {
             write!(f, " {kind} {name}")?;
+        }
+        if let Some(Workload { kind, name }) = self.workload.as_ref().and_then(Workload::cron_job) {
+            write!(f, " of {kind} {name}")?;
         }
         if let Some(NamedObject { kind, name }) = self.object.as_ref().filter(|one| one.kind != "Pod") {
             write!(f, " {kind} {name}")?;

@@ -9,8 +9,8 @@ use std::fmt;
 /// What an incident is about. All alerts of a group belong to one incident, so that people see one
 /// card, not one for each pod and alert.
 ///
-/// The group is the workload of the event, else its other object, else its node. Events without an
-/// object form a group if they have the same name and namespace.
+/// The group is the workload of the event, else its other object, else its node. The runs of a
+/// CronJob share a group. So do events without an object that have the same name and namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Group {
@@ -41,7 +41,9 @@ impl Group {
     pub fn of(event: &Event) -> Group {
         let Subject { cluster, namespace, workload, object, pod, node, .. } = event.subject.clone();
         match (workload, object, pod, node) {
-            (Some(workload), ..) => Group::Workload { cluster, namespace, workload },
+            (Some(workload), ..) => {
+                Group::Workload { cluster, namespace, workload: workload.cron_job().unwrap_or(workload) }
+            }
             (None, Some(object), ..) => Group::Object { cluster, namespace, object },
             (None, None, None, Some(node)) => Group::Node { cluster, node },
             _ => Group::Name { cluster, namespace, name: event.name.clone() },
