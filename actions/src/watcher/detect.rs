@@ -3,6 +3,7 @@
 use super::problem::{
     ObjectKey, ObjectKind, ObjectProblem, ProblemKey, ProblemKind, Sighting, controller_name,
 };
+use crate::nodes::SPARE_PREFIX;
 use cluster::objects::event_time;
 use cluster::owner;
 use cluster::owner::PodPlacement;
@@ -12,7 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 use text::mask::redact;
 
-/// How long a pod may have no node before Petrel reports it. Cluster autoscalers need some time.
+/// How long a pod may have no node before Petrel reports it. An autoscaler answers in this time.
 const SCHEDULING: SignedDuration = SignedDuration::from_secs(30);
 /// How long Petrel reports that a container was killed because it was out of memory.
 const OUT_OF_MEMORY: SignedDuration = SignedDuration::from_mins(10);
@@ -76,7 +77,9 @@ pub(super) fn in_pod(pod: &Pod, now: Timestamp) -> Vec<Sighting> {
             }
         }
     }
-    if let Some(waits) = scheduling.filter(|_| pod.is_unschedulable()) {
+    // Petrel's placeholders exist to wait for nodes, and their request reports on them.
+    let is_placeholder = pod.name().starts_with(SPARE_PREFIX);
+    if let Some(waits) = scheduling.filter(|_| pod.is_unschedulable() && !is_placeholder) {
         let report_at = scheduled.saturating_add(SCHEDULING).unwrap_or(Timestamp::MAX);
         let sighting = sighting(ProblemKind::Unschedulable, "", text(&waits.message), scheduled);
         found.push(Sighting { report_at, ..sighting });

@@ -18,6 +18,7 @@ mod object;
 mod problem;
 mod pruned;
 mod releases;
+mod scale_up;
 mod tracker;
 
 pub use cluster::objects::configuration::{TOO_LARGE_FIELD, comparable_configuration};
@@ -355,6 +356,7 @@ impl Watcher {
             return Vec::new();
         }
         self.feed.see(&self.cluster, &event, now);
+        self.tracker.scale_ups.see(&event.data, now);
         if event.data["type"] != "Warning" {
             return Vec::new();
         }

@@ -1,6 +1,7 @@
 //! Tracks when the problems of one cluster begin and end. Does no I/O.
 
 use super::problem::{ObjectKey, ObjectKind, ObjectProblem, ProblemKey, ProblemKind, Sighting};
+use super::scale_up::ScaleUps;
 use jiff::{SignedDuration, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,6 +51,7 @@ pub(super) struct Tracker {
     /// True until the current list of pods has ended or failed. Warnings wait for that list,
     /// because it can show that they are outdated.
     pub awaits_pods: bool,
+    pub scale_ups: ScaleUps,
 }
 
 impl Tracker {
@@ -127,7 +129,7 @@ impl Tracker {
             self.full = true;
             return None;
         }
-        let report_at = (report_at > now).then_some(report_at);
+        let report_at = (report_at > now || self.scale_ups.may_end(&problem, now)).then_some(report_at);
         let began = report_at.is_none().then(|| ProblemChange::Began(problem.clone()));
         self.put(OpenProblem { problem, report_at, expires_at, warned_at });
         began
@@ -182,9 +184,11 @@ impl Tracker {
     /// Reports problems that are due, and ends expired ones.
     pub fn tick(&mut self, now: Timestamp) -> Vec<ProblemChange> {
         self.recovered.retain(|_, (_, at)| now.duration_since(*at) <= MAX_AGE);
+        self.scale_ups.forget_old(now);
         let mut changes = Vec::new();
         for open in self.open.values_mut().flat_map(BTreeMap::values_mut) {
-            let must_wait = self.awaits_pods && open.problem.key.kind.is_only_in_warnings();
+            let must_wait = self.awaits_pods && open.problem.key.kind.is_only_in_warnings()
+                || self.scale_ups.may_end(&open.problem, now);
             if !must_wait && open.report_at.is_some_and(|report_at| report_at <= now) {
                 open.report_at = None;
                 changes.push(ProblemChange::Began(open.problem.clone()));

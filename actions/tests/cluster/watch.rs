@@ -2,7 +2,7 @@
 
 use crate::environment::Environment;
 use crate::metric::standin::StandIn;
-use actions::watcher::{ObjectProblem, ProblemKey, ProblemKind, Watcher, find_workload};
+use actions::watcher::{ObjectProblem, ProblemChange, ProblemKey, ProblemKind, Watcher, find_workload};
 use cluster::owner::PodPlacement;
 use cluster::{Clusters, install_tls};
 use ledger::testing;
@@ -176,4 +176,66 @@ async fn the_inventory_has_rollouts_with_their_pods_and_does_not_miss_them_elsew
         );
         assert_eq!(seen.iter().any(|one| one.owner.as_deref() == Some("Rollout/web")), has_rollouts);
     }
+}
+
+/// Returns the pods that a new watcher reports as `Unschedulable`. Each pod is a name, and
+/// the minutes for which it has waited. Each event is a pod, a reason and a message.
+async fn unschedulable(pods: &[(&str, i64)], events: &[(&str, &str, &str)]) -> Vec<String> {
+    install_tls();
+    let ago = |minutes| jiff::Timestamp::now() - jiff::SignedDuration::from_mins(minutes);
+    // No autoscaler can excuse the last pod, so its report ends the test.
+    let pods = pods.iter().chain(&[("last", 60)]).map(|(name, minutes)| {
+        let waits = json!({"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "lastTransitionTime": ago(*minutes)});
+        json!({"metadata": {"name": name, "namespace": "shop"}, "spec": {"containers": []},
+            "status": {"phase": "Pending", "conditions": [waits]}})
+    });
+    let events = events.iter().enumerate().map(|(number, (pod, reason, message))| {
+        json!({"metadata": {"name": number.to_string(), "namespace": "shop"}, "type": "Normal", "lastTimestamp": ago(1),
+            "reason": reason, "message": message, "involvedObject": {"kind": "Pod", "namespace": "shop", "name": pod}})
+    });
+    let list = |items: Vec<_>| {
+        json!({"apiVersion": "v1", "kind": "List", "metadata": {"resourceVersion": "1"}, "items": items})
+            .to_string()
+    };
+    let (pods, events, none) = (list(pods.collect()), list(events.collect()), list(Vec::new()));
+    let server = StandIn::start(move |request| match request {
+        _ if request.contains("watch=true") => (200, String::new()),
+        _ if request.contains("/pods?") => (200, pods.clone()),
+        _ if request.contains("/events?") => (200, events.clone()),
+        _ => (200, none.clone()),
+    })
+    .await;
+    let config = serde_json::from_value(json!({"name": "prod", "server": server.url})).unwrap();
+    let cluster = Clusters::new(vec![config]).get("prod").unwrap();
+    let mut watcher = Watcher::start(&cluster, Vec::new(), Vec::new(), test_keys()).await.unwrap();
+    let mut reported = Vec::new();
+    loop {
+        for change in watcher.next().await.problems {
+            match change {
+                ProblemChange::Began(problem) if problem.key.object == "last" => return reported,
+                ProblemChange::Began(problem) => reported.push(problem.key.object),
+                ProblemChange::Ended(_) => {}
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_pod_is_not_unschedulable_while_an_autoscaler_adds_nodes_for_it() {
+    let pods = [("first", 2), ("sibling", 1), ("huge", 2), ("forgotten", 11)];
+    for events in [
+        [("first", "TriggeredScaleUp", ""), ("huge", "NotTriggerScaleUp", "")],
+        [
+            ("first", "Nominated", ""),
+            ("huge", "FailedScheduling", "Failed to schedule pod, no instance type"),
+        ],
+    ] {
+        let events = [&events[..], &[("sibling", "FailedScheduling", "0/3 nodes are available")]].concat();
+        assert_eq!(unschedulable(&pods, &events).await, ["huge", "forgotten"], "{events:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_placeholder_of_petrel_is_never_unschedulable() {
+    assert_eq!(unschedulable(&[("petrel-spare-general-x2k4p", 20), ("web", 1)], &[]).await, ["web"]);
 }
