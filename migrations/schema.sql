@@ -1225,6 +1225,13 @@ CREATE TABLE load_summary (
     CONSTRAINT load_summary_until_check CHECK (/* each time is in the years 1 to 9999 */)
 );
 
+CREATE TABLE log_agent (
+    cluster text NOT NULL,
+    node text NOT NULL,
+    at timestamptz NOT NULL,
+    CONSTRAINT log_agent_at_check CHECK (/* each time is in the years 1 to 9999 */)
+);
+
 CREATE TABLE log_memory (
     intake text NOT NULL,
     log text NOT NULL,
@@ -1636,6 +1643,9 @@ ALTER TABLE ONLY load_period
 
 ALTER TABLE ONLY load_summary
     ADD CONSTRAINT load_summary_pkey PRIMARY KEY (cluster, workload);
+
+ALTER TABLE ONLY log_agent
+    ADD CONSTRAINT log_agent_pkey PRIMARY KEY (cluster, node);
 
 ALTER TABLE ONLY log_memory
     ADD CONSTRAINT log_memory_pkey PRIMARY KEY (intake, log);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`intake`] | receives events from webhooks, cluster watchers, log patrol and OpenTelemetry |
 //! | [`inspection`] | runs checks in clusters, on a schedule or on request |
+//! | [`checks`] | finds throttled containers and stopped log agents |
 //! | [`objective`] | measures error budgets of services |
 //! | [`language`], [`rules`] | read `.heal` files, and find the rules for an event |
 //! | `cause` | finds the likely cause of an incident |
@@ -15,6 +16,7 @@
 //! [`start`] starts the workers. They need a [`Healer`], which the crate `bot` creates.
 
 mod cause;
+pub mod checks;
 mod healer;
 pub mod incident;
 pub mod inspection;
@@ -36,6 +38,7 @@ pub fn start(healer: &Healer, tasks: &TaskTracker) {
     intake::watch::start(healer, tasks);
     tasks.spawn(supervise(healer.clone(), intake::otlp::work));
     objective::start(healer, tasks);
+    tasks.spawn(supervise(healer.clone(), checks::work));
     let watch = |healer: Healer| async move { healer.rules.watch(healer.stop.clone()).await };
     tasks.spawn(supervise(healer.clone(), watch));
 }

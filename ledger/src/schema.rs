@@ -133,6 +133,7 @@ const GRANTS: &[(&str, &str)] = &[
     ("attempt", "select, insert (id, incident, rule, cluster, doc, at, signature), update"),
     ("drill", "select, insert (request, key, doc, ended_at)"),
     ("log_memory", "select, insert (intake, log, doc, at), update (doc, at), delete"),
+    ("log_agent", "select, insert (cluster, node, at), update (at), delete"),
     ("log_messages", "select, insert (workload, doc, at), update (doc, at), delete"),
     ("inspected", "select, insert (cluster, check_name, doc, at), update (doc, at), delete"),
     (

@@ -3,6 +3,7 @@
 mod alert_state;
 mod autoscaled;
 mod causes;
+mod checks;
 mod conditions;
 mod inspect;
 mod interventions;

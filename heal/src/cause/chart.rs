@@ -39,7 +39,7 @@ fn choose(alert: &str, steps: &[Step], lacks_pods: bool) -> Plotted {
     let recent = problem[problem.len().saturating_sub(RECENT_STEPS)..].to_vec();
     let traffic = Traffic { normal: normal.to_vec(), recent, ..Traffic::default() };
     match (alert, Signal::risen(&traffic)) {
-        ("CPUThrottlingHigh", _) => Plotted::Throttling,
+        ("CPUThrottlingHigh" | crate::checks::CPU_AT_LIMIT, _) => Plotted::Throttling,
         ("KubeHpaMaxedOut", _) => Plotted::Replicas,
         _ if alert == "OOMKilled" || problem.iter().any(|step| step.oom_kills > 0.0) => Plotted::Memory,
         ("CrashLoopBackOff" | "KubePodCrashLooping", _) => Plotted::Restarts,

@@ -94,7 +94,7 @@ impl WorkloadFacts {
     pub fn reported_limit(&self, strain: &Strain) -> Option<Cause> {
         match self.alert.as_str() {
             "KubeHpaMaxedOut" => self.replica_limit(),
-            "CPUThrottlingHigh" => self.cpu_limit(strain),
+            "CPUThrottlingHigh" | crate::checks::CPU_AT_LIMIT => self.cpu_limit(strain),
             _ => None,
         }
     }

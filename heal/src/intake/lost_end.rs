@@ -6,9 +6,10 @@
 
 use super::alert_state::Suppression;
 use super::kubernetes::watcher_event;
+use crate::checks::THROTTLING_SOURCE;
 use crate::healer::Healer;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{InventoryFilter, NewEvent, Result, Ticker};
+use ledger::{InventoryFilter, Ledger, NewEvent, Result, Ticker};
 use model::IncidentId;
 use model::event::{Event, EventState, Origin, Subject, WATCHER_SOURCE};
 use model::incident::Alert;
@@ -24,7 +25,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 const GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(30);
 /// The sources that Petrel checks itself, each followed by a cluster's name. They always report the
 /// end of an alert, but never repeat its beginning.
-const OWN_SOURCES: [&str; 4] = [WATCHER_SOURCE, "inspection/", "objectives/", "otlp/"];
+const OWN_SOURCES: [&str; 5] = [WATCHER_SOURCE, THROTTLING_SOURCE, "inspection/", "objectives/", "otlp/"];
 
 /// Ends expired alerts until the process stops.
 pub async fn work(healer: Healer) {
@@ -78,26 +79,35 @@ async fn is_pod_or_node_deleted(healer: &Healer, finding: &Event) -> Result<bool
     let Subject { cluster: Some(cluster), namespace, pod, node, .. } = &finding.subject else {
         return Ok(false);
     };
-    for (kind, namespace, name) in [("Pod", namespace.clone(), pod), ("Node", None, node)] {
-        let Some(name) = name else { continue };
-        let existing = InventoryFilter {
-            clusters: vec![cluster.clone()],
-            kinds: vec![kind.into()],
-            namespace,
-            name: Some(name.clone()),
-            limit: 1,
-            ..InventoryFilter::default()
-        };
-        let deleted =
-            InventoryFilter { gone_since: Some(finding.started - LOGS_AFTER_DELETION), ..existing.clone() };
-        let ledger = &healer.ledger;
-        if !ledger.inventory().list(&deleted).await?.is_empty()
-            && ledger.inventory().list(&existing).await?.is_empty()
+    let since = finding.started - LOGS_AFTER_DELETION;
+    for (kind, namespace, name) in [("Pod", namespace.as_deref(), pod), ("Node", None, node)] {
+        if let Some(name) = name
+            && is_deleted(&healer.ledger, cluster, (kind, namespace, name), since).await?
         {
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+/// Whether the inventory knows an object only as deleted since this time.
+pub(crate) async fn is_deleted(
+    ledger: &Ledger,
+    cluster: &str,
+    (kind, namespace, name): (&str, Option<&str>, &str),
+    since: Timestamp,
+) -> Result<bool> {
+    let existing = InventoryFilter {
+        clusters: vec![cluster.into()],
+        kinds: vec![kind.into()],
+        namespace: namespace.map(String::from),
+        name: Some(name.into()),
+        limit: 1,
+        ..InventoryFilter::default()
+    };
+    let deleted = InventoryFilter { gone_since: Some(since), ..existing.clone() };
+    Ok(!ledger.inventory().list(&deleted).await?.is_empty()
+        && ledger.inventory().list(&existing).await?.is_empty())
 }
 
 /// Returns an end for each firing alert of an incident that another system has reported.

@@ -20,6 +20,7 @@ mod labels;
 pub mod lost_end;
 pub mod messages;
 pub mod otlp;
+pub(crate) mod own_alerts;
 pub mod patrol;
 mod scope;
 pub(crate) mod scraped;

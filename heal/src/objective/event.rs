@@ -2,12 +2,10 @@
 
 use super::budget::{ALARMS, Alarm, Budget};
 use super::definition::Objective;
-use crate::intake::kubernetes::watcher_event;
 use connect::metric::{UsualRange, digits};
 use jiff::Timestamp;
-use ledger::{Ledger, NewEvent, Result};
 use model::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject, Workload};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 const BURN: &str = "ErrorBudgetBurn";
 const LOAD: &str = "UnusualLoad";
@@ -108,40 +106,4 @@ fn event(
         trace: None,
         fingerprint,
     }
-}
-
-/// Ends the alerts of clusters that are no longer configured.
-pub(super) async fn end_removed(ledger: &Ledger, clusters: &[String], now: Timestamp) -> Result<()> {
-    let clusters: Vec<&str> = clusters.iter().map(String::as_str).collect();
-    for cluster in ledger.signals().reported_clusters(&source(""), &clusters).await? {
-        let active = ledger.signals().active_reports(&cluster, &source(&cluster), now).await?;
-        report(ledger, &cluster, &active, Vec::new(), &BTreeSet::new(), now).await?;
-    }
-    Ok(())
-}
-
-/// Stores events for alerts that began or ended, compared with the `active`
-/// ones. Alerts in `unknown` stay active, because their objectives could not be measured.
-pub(super) async fn report(
-    ledger: &Ledger,
-    cluster: &str,
-    active: &[Event],
-    found: Vec<Event>,
-    unknown: &BTreeSet<Fingerprint>,
-    now: Timestamp,
-) -> Result<()> {
-    let is_gone = |event: &&Event| {
-        let fingerprint = event.fingerprint;
-        !unknown.contains(&fingerprint) && found.iter().all(|one| one.fingerprint != fingerprint)
-    };
-    let end = |event: &Event| {
-        let id = format!("{}/{now}/ended", event.fingerprint);
-        Event { id, state: EventState::Resolved, ended: Some(now), ..event.clone() }
-    };
-    let is_new = |event: &&Event| active.iter().all(|one| one.fingerprint != event.fingerprint);
-    // Begin the new alerts first, so that their incident has no moment without an alert.
-    let events = found.iter().filter(is_new).cloned().chain(active.iter().filter(is_gone).map(end));
-    let events: Vec<NewEvent> = events.map(watcher_event).collect();
-    ledger.signals().receive_events(&source(cluster), &events, now).await?;
-    Ok(())
 }

@@ -7,6 +7,7 @@ use super::known::ObjectiveState;
 use super::load::WorkloadLoad;
 use super::measure::measure;
 use crate::healer::Healer;
+use crate::intake::own_alerts;
 use actions::policy::ErrorBudgets;
 use futures::future::{join_all, pending};
 use jiff::Timestamp;
@@ -81,7 +82,9 @@ fn record(doc: Option<serde_json::Value>) -> ObjectiveRecord {
 /// Returns when clusters are added or removed.
 async fn measure_clusters(healer: &Healer) {
     let clusters = healer.clusters.names();
-    if let Err(error) = event::end_removed(&healer.ledger, &clusters, Timestamp::now()).await {
+    if let Err(error) =
+        own_alerts::end_removed(&healer.ledger, &event::source(""), &clusters, Timestamp::now()).await
+    {
         tracing::warn!(%error, "cannot end the alerts of clusters that are no longer configured");
     }
     let measured = async {
@@ -127,7 +130,8 @@ async fn measure_cluster(
     let Ok(here) = healer.clusters.get(cluster) else { return Ok(true) };
     let ledger = &healer.ledger;
     let objectives = Objective::all(&healer.rules.current().objectives, &[cluster.to_string()]);
-    let active = ledger.signals().active_reports(cluster, &event::source(cluster), Timestamp::now()).await?;
+    let mut now = Timestamp::now();
+    let active = ledger.signals().active_reports(cluster, &event::source(cluster), now).await?;
     if objectives.is_empty() && active.is_empty() {
         return Ok(true);
     }
@@ -136,7 +140,7 @@ async fn measure_cluster(
     let (mut found, mut unknown, mut seen) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     let mut is_measured = objectives.is_empty();
     for objective in &objectives {
-        let now = Timestamp::now();
+        now = Timestamp::now();
         let mut record = record(docs.remove(&objective.name));
         let measured = match here.prometheus() {
             Ok(prometheus) => measure(objective, prometheus, &mut record, now).await,
@@ -178,6 +182,6 @@ async fn measure_cluster(
     }
     // Update the budgets first, because the cards of new incidents show them.
     read(healer).await;
-    event::report(ledger, cluster, &active, found, &unknown, Timestamp::now()).await?;
+    own_alerts::report(ledger, &event::source(cluster), &active, found, &unknown, now).await?;
     Ok(is_measured)
 }

@@ -33,6 +33,7 @@ mod trust;
 mod update;
 
 pub use notice::HealingNotice;
+pub(crate) use owners::Owners;
 pub use step::incident_of;
 
 use crate::Healer;

@@ -31,4 +31,5 @@ pub use proposal::{ProposedSteps, UnresolvedStep};
 pub use rule::Rule;
 pub use runbook::compile as compile_runbook;
 pub use set::{RuleErrors, RuleFile, Rules};
+pub(crate) use symptom::is_word;
 pub use symptom::{CLAIM, Symptom, fill_query, object_of};

@@ -59,7 +59,7 @@ pub fn object_of(event: &Event, kind: SubjectKind) -> Option<(&str, &str)> {
 
 /// Whether a value from an alert is one plain word. It can then be no option, list, selector or
 /// path, and needs no quoting.
-pub(super) fn is_word(text: &str) -> bool {
+pub(crate) fn is_word(text: &str) -> bool {
     text.len() <= LONGEST_NAME
         && text.starts_with(|c: char| c.is_ascii_alphanumeric())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))

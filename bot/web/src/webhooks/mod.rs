@@ -3,8 +3,8 @@
 //! Petrel checks a message in this order: token or signature, size, rate, format, clusters. It
 //! acknowledges a message only after storing its events (G11). Repeated messages have no effect.
 //!
-//! Agents of log patrol get their rules from the same URL. `otlp.rs` contains the endpoints for
-//! OpenTelemetry.
+//! Agents of log patrol get their rules from the same URL, and send their heartbeats there.
+//! `otlp.rs` contains the endpoints for OpenTelemetry.
 
 mod accept;
 pub mod alert_list;
@@ -59,6 +59,8 @@ async fn receive(
 struct RulesQuery {
     /// The version of the rules that the agent already has.
     version: Option<String>,
+    /// The node of the agent, if the call is its heartbeat.
+    node: Option<String>,
 }
 
 /// Returns the rules for an agent of log patrol. The response is empty if the agent already has
@@ -69,13 +71,19 @@ async fn rules(
     Query(agent): Query<RulesQuery>,
     headers: HeaderMap,
 ) -> Response {
-    let is_authorized = |intake: &Intake| {
+    let is_authorized = |intake: &&Intake| {
         let Proof::Token(tokens) = &intake.proof else { return false };
         let has_token = tokens.iter().any(|token| bearer::has_token(&headers, token));
         intake.kind == IntakeKind::Patrol && intake.kind.as_str() == kind && intake.name == name && has_token
     };
-    if !app.config.intakes.iter().any(is_authorized) {
+    let Some(intake) = app.config.intakes.iter().find(is_authorized) else {
         return refuse(&app, "unknown", *WebhookRefusal::unauthorized());
+    };
+    if let (Some(node), [cluster]) = (&agent.node, &intake.clusters[..]) {
+        return match heal::checks::record_heartbeat(&app.ledger, cluster, node).await {
+            Ok(()) => StatusCode::OK.into_response(),
+            Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+        };
     }
     let rules = app.healer.rules.current();
     if agent.version.as_deref() == Some(rules.version()) {

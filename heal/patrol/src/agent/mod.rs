@@ -45,8 +45,11 @@ pub fn run(options: AgentOptions) -> Result<(), String> {
         None => None,
     };
     let petrel = options.petrel.clone().map(|address| (address, matches!(options.rules, RuleOrigin::Petrel)));
+    // An agent that reads only its standard input is meant to end.
+    let stays = options.containers.is_some() || options.journal || !options.files.is_empty();
+    let node = stays.then(|| options.node.clone());
     let reader = Reader::open(options, spool.clone(), shared.clone(), api.as_ref())?;
-    let network = start_network(shared.clone(), move |shared| run_network(petrel, api, &spool, shared));
+    let network = start_network(shared.clone(), move |shared| run_network(petrel, node, api, &spool, shared));
     let network = network.map_err(|error| error.to_string())?;
     reader.run();
     shared.finished.store(true, Ordering::Relaxed);
@@ -69,9 +72,10 @@ fn start_network(
 }
 
 /// Does all network calls and handles signals. After the reader has finished, returns as soon as
-/// the last report is sent or sending fails.
+/// the last report is sent or sending fails. Sends heartbeats only with a `node`.
 fn run_network(
     petrel: Option<(Address, bool)>,
+    node: Option<String>,
     api: Option<ApiServer>,
     spool: &Spool,
     shared: &AgentState,
@@ -86,6 +90,11 @@ fn run_network(
                 _ => std::future::pending().await,
             }
         };
+        let heartbeats = async {
+            if let (Some((to, _)), Some(node)) = (&petrel, &node) {
+                petrel::send_heartbeats(&http, to, node).await;
+            }
+        };
         let pods = async {
             match &api {
                 Some(api) => api.watch(shared).await,
@@ -95,7 +104,7 @@ fn run_network(
         let stop = stop_on_signal(shared)?;
         tokio::select! {
             () = send => Ok(()),
-            ((), (), ()) = async { tokio::join!(rules, pods, stop) } => Ok(()),
+            ((), (), (), ()) = async { tokio::join!(rules, heartbeats, pods, stop) } => Ok(()),
         }
     })
 }

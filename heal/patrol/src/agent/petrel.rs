@@ -1,4 +1,4 @@
-//! Sends reports to Petrel, and asks it for rules.
+//! Sends reports and heartbeats to Petrel, and asks it for rules.
 
 use super::{
     shared::AgentState,
@@ -11,6 +11,7 @@ use std::{fs, sync::atomic::Ordering, time::Duration};
 
 /// How often the agent asks for new rules.
 const RULES: Duration = Duration::from_secs(5);
+const HEARTBEAT: Duration = Duration::from_secs(60);
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 /// The longest delay between two attempts to send a report.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -106,6 +107,15 @@ pub async fn poll_rules(http: &Client, from: &Address, shared: &AgentState) {
     }
 }
 
+/// Tells Petrel every minute that the agent on this node runs. Never returns.
+pub async fn send_heartbeats(http: &Client, to: &Address, node: &str) {
+    loop {
+        // Petrel itself reports missing heartbeats, so a failure needs no line in the log.
+        let _ = answer(http.head(&to.url).query(&[("node", node)]), to).await;
+        tokio::time::sleep(HEARTBEAT).await;
+    }
+}
+
 /// Sends a request to Petrel and returns the body of the response. An error contains the reason,
 /// and the HTTP status if there was a response.
 async fn answer(call: RequestBuilder, at: &Address) -> Result<Vec<u8>, (Option<StatusCode>, String)> {
@@ -130,6 +140,22 @@ pub fn describe(error: &dyn std::error::Error) -> String {
 mod tests {
     use super::*;
     use std::io::{BufRead, BufReader, Write};
+
+    #[tokio::test]
+    async fn a_heartbeat_names_the_node() {
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange; see deny.toml")]
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let to =
+            Address { url: format!("http://{}/hook", listener.local_addr().unwrap()), token: "x".into() };
+        let first_line =
+            move || BufReader::new(listener.accept().unwrap().0).lines().next().unwrap().unwrap();
+        let http = client().unwrap();
+        tokio::select! {
+            () = send_heartbeats(&http, &to, "db-1") => panic!("the heartbeats have ended"),
+            line = tokio::task::spawn_blocking(first_line) => assert_eq!(line.unwrap(), "HEAD /hook?node=db-1 HTTP/1.1"),
+        }
+    }
 
     #[tokio::test]
     async fn a_redirect_is_not_taken_for_a_receipt() {

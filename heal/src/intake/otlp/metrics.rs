@@ -310,7 +310,9 @@ fn ended(event: &Event, last: Timestamp, at: Timestamp) -> Event {
 
 /// Whether Petrel itself reports events of this name. Programs must not forge them with a metric.
 fn is_own_event(name: &str) -> bool {
-    ProblemKind::ALL.map(ProblemKind::name).contains(&name) || objective::EVENTS.contains(&name)
+    ProblemKind::ALL.map(ProblemKind::name).contains(&name)
+        || objective::EVENTS.contains(&name)
+        || [crate::checks::CPU_AT_LIMIT, crate::checks::AGENT_STOPPED].contains(&name)
 }
 
 #[cfg(test)]
