@@ -198,6 +198,7 @@ impl Policy {
             why: String::new(),
             ends: None,
             incident: None,
+            seen: None,
         };
         [vec![maintenance], Vec::new()].map(|maintenance| Policy {
             budgets: Arc::default(),

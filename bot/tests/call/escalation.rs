@@ -191,13 +191,13 @@ async fn a_standing_alert_does_not_keep_the_severity_and_the_stop_of_an_ended_pr
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_takeover_attends_to_symptoms_but_not_to_a_more_severe_problem() {
+async fn a_takeover_attends_to_milder_alerts_but_not_to_a_more_severe_problem() {
     let mut case = Case::new("lead_taken", "then [ restart(workload) ]", "warning").await;
     let id = case.app.ledger.incidents().list(true, 1).await.unwrap().remove(0).0.id;
     let bob = "slack:T1:UBOB".parse().unwrap();
     intervene(&case.app, &bob, id, &Intervention::TakeOver, "take", case.now).await.unwrap();
 
-    assert_eq!(case.report("Slow", "warning", "firing").await.0.attended_by(), Some("bob"));
+    assert_eq!(case.report("Slow", "info", "firing").await.0.attended_by(), Some("bob"));
     let (incident, handling) = case.report("Down", "critical", "firing").await;
     assert_eq!((incident.attended_by(), incident.taken.is_some()), (None, true));
     assert_eq!(handling.leading_event().unwrap().name, "Down");

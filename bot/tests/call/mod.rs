@@ -1,5 +1,6 @@
 //! Tests paging for incidents, and messages to approvers who are on call.
 
+mod decisions;
 mod escalation;
 mod storm;
 mod symptoms;

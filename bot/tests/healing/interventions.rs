@@ -304,3 +304,22 @@ async fn a_command_that_arrives_twice_does_not_undo_what_others_have_done_meanwh
     assert!(second.contains("has already run this command"), "{second}");
     assert_eq!(sim.open_incident().await.attended_by(), Some("joe"));
 }
+
+#[tokio::test]
+async fn a_silence_covers_the_next_run_of_a_cron_job_and_a_rule_acts_on_the_last_run() {
+    let mut sim = Simulation::new("healing_cron_job").await;
+    sim.rules = super::folder_with_rule(r#"on alert "Failed" { then [ retry_job(workload) ] }"#);
+    sim.restart();
+    for (run, minutes) in [("backup-29984720", 70), ("backup-29984790", 60)] {
+        let labels = json!({"alertname": "Failed", "cluster": "dead", "namespace": "shop", "job_name": run});
+        let alert = json!({"status": "firing", "labels": labels, "startsAt": sim.now});
+        environment::report(&sim.app, json!([alert]), sim.now).await;
+        if run.ends_with("720") {
+            sim.intervene(&actor("bob"), silence(120)).await;
+        }
+        assert_eq!(sim.reconcile_and_count_healings().await, 0, "{run} is silenced");
+        sim.advance_minutes(minutes);
+    }
+    let step = sim.reconciled_incident().await.1.execution.expect("a retry").then.remove(0);
+    assert_eq!(step.to_string(), "retry_job dead: shop/Job backup-29984790");
+}

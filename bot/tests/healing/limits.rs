@@ -105,6 +105,9 @@ async fn an_alert_keeps_its_workload_and_its_silence_if_petrel_cannot_read_its_p
     let labels =
         |severity| [json!({"deployment": null, "pod": pods[0]["metadata"]["name"], "severity": severity})];
     report_with_labels(&sim, labels("warning")).await;
+    let mut other = labels("critical");
+    other[0]["alertname"] = "Down".into();
+    report_with_labels(&sim, other).await;
     let silence = Intervention::Silence { lasts: SignedDuration::from_hours(8), why: "known".into() };
     sim.intervene(&actor("bob"), silence).await;
     let id = sim.open_incident().await.id;
@@ -114,7 +117,8 @@ async fn an_alert_keeps_its_workload_and_its_silence_if_petrel_cannot_read_its_p
         shop.practice.faults().fail_share(1.0, 403);
         report_with_labels(&sim, labels(severity)).await;
         shop.practice.faults().clear();
-        let (_, event) = sim.app.ledger.incidents().alerts(id).await.unwrap().remove(0);
+        let alerts = sim.app.ledger.incidents().alerts(id).await.unwrap();
+        let (_, event) = alerts.iter().find(|(alert, _)| alert.name == "Sick").unwrap();
         assert_eq!(event.subject.workload.is_some(), has_workload, "{severity}");
     }
     assert_eq!(sim.reconcile_and_count_healings().await, 0);

@@ -2,6 +2,7 @@
 
 use super::caps::ExceededCap;
 use crate::rules::{ProposedSteps, RuleVerdict, UnresolvedStep};
+use model::event::Event;
 use model::incident::{BreakerRefusal, Incident, Silence, Storm};
 use std::fmt;
 
@@ -11,6 +12,9 @@ pub struct Situation<'a> {
     /// Whether the rule applies, and what it proposes.
     pub verdict: &'a RuleVerdict,
     pub incident: &'a Incident,
+    /// The alert that the rule has matched.
+    pub event: &'a Event,
+    /// The silence that covers this alert.
     pub silence: Option<&'a Silence>,
     /// The node that is down and therefore hides the event.
     pub hidden_by: Option<&'a str>,
@@ -56,6 +60,7 @@ pub enum Reason {
     TakenOver {
         by: String,
     },
+    Denied,
     CircuitBreaker(BreakerRefusal),
     Capped(ExceededCap),
     /// The steps of the rule cannot be completed for this event.
@@ -72,7 +77,8 @@ pub enum Reason {
 /// Decides how Petrel reacts. It checks first whether to wait or to notify people,
 /// and then whether a person must approve.
 pub fn react<'a>(situation: Situation<'a>) -> Reaction<'a> {
-    if situation.incident.end.is_some() {
+    let Situation { incident, event, .. } = situation;
+    if incident.end.is_some() {
         return Reaction::Wait(Reason::Ended);
     }
     if let Some(silence) = situation.silence {
@@ -81,8 +87,11 @@ pub fn react<'a>(situation: Situation<'a>) -> Reaction<'a> {
     if let Some(node) = situation.hidden_by {
         return Reaction::Wait(Reason::HiddenBy(node.to_string()));
     }
-    if let Some(by) = situation.incident.attended_by() {
-        return Reaction::Wait(Reason::TakenOver { by: by.to_string() });
+    if let Some((by, _)) = incident.takeover_of(event).filter(|(_, at)| *at >= incident.times.detected) {
+        return Reaction::Wait(Reason::TakenOver { by: by.clone() });
+    }
+    if incident.is_denied_for(event) && !incident.has_inherited_denial() {
+        return Reaction::Wait(Reason::Denied);
     }
     let (proposal, may_skip_approval) = match situation.verdict {
         RuleVerdict::NoMatch => return Reaction::Wait(Reason::DoesNotApply),
@@ -107,9 +116,9 @@ pub fn react<'a>(situation: Situation<'a>) -> Reaction<'a> {
         (!may_skip_approval, Reason::Unknown),
         (situation.limits_forged, Reason::LimitsForged),
     ];
-    let approval_reasons =
-        approval_reasons.into_iter().filter(|(holds, _)| *holds).map(|(_, reason)| reason).collect();
-    Reaction::Propose { proposal, approval_reasons }
+    let reasons = approval_reasons.into_iter().filter(|(holds, _)| *holds).map(|(_, reason)| reason);
+    let takeover = incident.taken.as_ref().map(|(by, _)| Reason::TakenOver { by: by.clone() });
+    Reaction::Propose { proposal, approval_reasons: reasons.chain(takeover).collect() }
 }
 
 impl fmt::Display for Reason {
@@ -121,6 +130,7 @@ impl fmt::Display for Reason {
             Reason::HiddenBy(node) => write!(f, "node {node} is down"),
             Reason::Symptom => f.write_str("this is probably a symptom of a problem elsewhere"),
             Reason::TakenOver { by } => write!(f, "{by} has taken over the incident"),
+            Reason::Denied => f.write_str("somebody has denied a fix"),
             Reason::CircuitBreaker(refusal) => refusal.fmt(f),
             Reason::Capped(capped) => capped.fmt(f),
             Reason::Unresolved(unresolved) => unresolved.fmt(f),

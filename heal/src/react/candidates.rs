@@ -34,6 +34,11 @@ pub(super) fn find<'a>(
 ) -> Candidates<'a> {
     let mut found = Candidates::default();
     for (alert, event) in alerts {
+        // The alert of a failed Job lasts until somebody deletes the Job. Only the last run counts.
+        let is_later_run = |other: &Event| other.is_of_other_run_than(event) && other.started > event.started;
+        if alerts.iter().any(|(_, other)| other.name == event.name && is_later_run(other)) {
+            continue;
+        }
         if let Some(rule) = handling.notified.get(&event.name) {
             found.note.get_or_insert_with(|| format!("rule \"{rule}\" has notified people"));
             continue;
@@ -68,15 +73,15 @@ fn has_tried(incident: &Incident, rule: &Rule) -> bool {
 /// Whether the last healing was a proposal of a shipped rule that has changed nothing, and that
 /// nobody has denied.
 pub(super) fn was_only_offered(incident: &Incident) -> bool {
-    !incident.denied
+    !incident.is_last_fix_denied()
         && incident.healings.last().is_some_and(|last| {
             pack::is_shipped(&last.rule) && last.result == Some(HealingResult::NotDone) && !last.is_partial
         })
 }
 
-/// Whether no rule may start any more. An unused proposal stops only the shipped rules.
+/// Whether no rule may start any more. An unused or denied proposal stops only the shipped rules.
 pub(super) fn is_stopped(incident: &Incident, handling: &Handling) -> bool {
-    handling.stop_reason.is_some() && !was_only_offered(incident)
+    handling.stop_reason.is_some() && !was_only_offered(incident) && !incident.is_last_fix_denied()
 }
 
 /// Whether one of people's own rules matches an alert that Petrel has received after `proposed`.

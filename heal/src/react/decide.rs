@@ -97,10 +97,7 @@ impl Decider<'_> {
     }
 
     fn silence(&self, event: &Event) -> Option<&Silence> {
-        let (HealingState { incident, silences, .. }, now) = (self.state, self.now);
-        silences
-            .iter()
-            .find(|silence| silence.covers(event, now) || silence.covers_group(&incident.group, now))
+        Silence::of_alert(&self.state.silences, &self.state.incident.group, event, self.now)
     }
 
     /// Tries the rules for each active alert. Only the first rule that applies can act. If that
@@ -113,8 +110,10 @@ impl Decider<'_> {
         if candidates::is_stopped(incident, handling) || incident.active == 0 {
             return HealingDecision::Wait(self.change(handling.clone(), IDLE));
         }
-        let Candidates { all, mut note } =
+        let Candidates { mut all, mut note } =
             candidates::find(self.rules, (incident, handling), alerts, self.facts.installed);
+        // An alert for which people have stopped the rules must not keep others waiting.
+        all.sort_by_key(|one| self.silence(one.event).is_some() || incident.is_held_for(one.event));
         // Without a matching rule, only a new cause can change the decision. New alerts, new rules
         // and people wake the incident themselves. The card shows a silence, which can end.
         let is_quiet = all.is_empty() && alerts.iter().all(|(_, event)| self.silence(event).is_none());
@@ -208,6 +207,7 @@ impl Decider<'_> {
         let situation = Situation {
             verdict: &judgement.verdict,
             incident,
+            event,
             silence,
             hidden_by: node_down.and_then(|alert| alert.subject.node.as_deref()),
             flapping: alert.flapping,
@@ -218,18 +218,19 @@ impl Decider<'_> {
         };
         let changed_breaker = (breaker != stored).then(|| breaker.clone());
         let is_skipped = self.facts.skipped.contains(&(event.fingerprint, rule.clone()));
-        let inherited = self.inherited();
+        let inherited = self.inherited(event);
         match react(situation) {
             Reaction::Wait(reason) => {
                 let note = Some(format!("rule \"{rule}\" waits: {reason}"));
                 let change = self.change(Handling { note, ..handling }, RETRY);
-                let due_at = ends_at(&reason, silence.map(|silence| silence.until)).unwrap_or(change.due_at);
+                let silenced_until = silence.filter(|_| self.is_silenced()).map(|silence| silence.until);
+                let due_at = ends_at(&reason, silenced_until).unwrap_or(change.due_at);
                 HealingDecision::Wait(HealingChange { breaker: changed_breaker, due_at, ..change })
             }
             // People have just allowed healing again. Run the skipped commands before deciding.
             // This arm retries without delay, so it must not match while commands are still
             // skipped.
-            // `decide` handles a stop reason, and `Reaction::Wait` handles a silence.
+            // `decide` handles a stop reason, and `Reaction::Wait` handles the other decisions.
             _ if is_skipped && inherited.is_none() => {
                 HealingDecision::Wait(self.change(handling, SignedDuration::ZERO))
             }
@@ -288,16 +289,13 @@ impl Decider<'_> {
         HealingDecision::Wait(if is_new { escalate(change, self.rooms, &key, &why, None) } else { change })
     }
 
-    /// Returns why rules must request nothing, if a person took over an earlier incident or denied
-    /// its fix, and this incident has inherited that decision.
-    fn inherited(&self) -> Option<String> {
+    /// Returns why rules must request nothing for an alert, if a person took over an earlier incident
+    /// or denied its fix. `react` handles the decisions about this incident.
+    fn inherited(&self, event: &Event) -> Option<String> {
         let incident = &self.state.incident;
-        match &incident.taken {
-            Some((by, at)) if *at >= incident.times.detected => {
-                Some(format!("{by} took over before this problem began"))
-            }
+        match incident.takeover_of(event) {
             Some((by, _)) => Some(format!("{by} took over an earlier incident, and the problem is back")),
-            None if incident.denied => {
+            None if incident.is_denied_for(event) => {
                 Some("a fix for an earlier incident was denied; to request it again, take over this incident and hand it back".into())
             }
             None => None,
@@ -329,6 +327,7 @@ impl Decider<'_> {
             acted: false,
             rolled_back: false,
             retrying_since: None,
+            known_takeover: self.state.incident.taken.as_ref().map(|(_, at)| *at),
         }
     }
 

@@ -59,7 +59,7 @@ impl EscalationCall<'_> {
 pub(super) fn is_left_to_people(incident: &Incident, handling: &Handling) -> bool {
     let last = incident.healings.last().and_then(|healing| healing.result);
     let has_failed = last == Some(HealingResult::Ineffective) || handling.stop_reason.is_some();
-    let is_decided = incident.denied || incident.attended_by().is_some();
+    let is_decided = incident.is_last_fix_denied() || incident.attended_by().is_some();
     has_failed && incident.active > 0 && !is_decided && !is_escalated(incident, handling)
 }
 

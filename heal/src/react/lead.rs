@@ -9,8 +9,9 @@ use crate::healer::Rooms;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingChange, HealingState};
 use model::event::{Event, Severity};
-use model::incident::{Alert, Handling, Incident};
+use model::incident::{Alert, Handling, Incident, Silence};
 use serde_json::json;
+use std::cmp::Reverse;
 
 /// An alert of the same severity that begins this much later is a new problem, not a symptom.
 const UNRELATED_AFTER: SignedDuration = SignedDuration::from_hours(1);
@@ -27,32 +28,49 @@ pub(super) enum Succession {
     Remains,
 }
 
+/// Returns whether a silence, a takeover and a denial cover an alert. Of equally severe alerts, the
+/// one with the lowest result leads, so that no decision hides an alert that the person did not see.
+fn decisions(incident: &Incident, silences: &[Silence], event: &Event, now: Timestamp) -> [bool; 3] {
+    [
+        Silence::of_alert(silences, &incident.group, event, now).is_some(),
+        incident.takeover_of(event).is_some(),
+        incident.is_denied_for(event),
+    ]
+}
+
 /// Returns the alert that replaces the leading one.
 pub(super) fn next<'a>(
     incident: &Incident,
     handling: &Handling,
     alerts: &'a [(Alert, Event)],
+    silences: &[Silence],
+    now: Timestamp,
 ) -> Option<(&'a (Alert, Event), Succession)> {
     let lead = handling.leading_event()?;
     let is_running = handling.execution.is_some();
-    // A new problem would end the effect of a takeover on the running rule.
-    if incident.end.is_some() || is_running && incident.taken.is_some() {
+    if incident.end.is_some() {
         return None;
     }
+    let decided = |event: &Event| decisions(incident, silences, event, now);
     let is_unrelated = |earlier: &Event, later: &Event| {
-        later.name != earlier.name && later.started.duration_since(earlier.started) > UNRELATED_AFTER
+        is_other_problem(earlier, later) && later.started.duration_since(earlier.started) > UNRELATED_AFTER
     };
-    let worst @ (_, event) = alerts.iter().max_by_key(|(_, event)| (event.severity, event.started))?;
-    if event.severity > lead.severity || event.severity == lead.severity && is_unrelated(lead, event) {
+    let rank = |event: &Event| (event.severity, Reverse(decided(event)));
+    let worst @ (_, event) = alerts.iter().max_by_key(|(_, event)| (rank(event), event.started))?;
+    if rank(event) > rank(lead) || event.severity == lead.severity && is_unrelated(lead, event) {
         return Some((worst, Succession::NewProblem));
     }
     if !is_running && alerts.iter().all(|(alert, _)| alert.name != lead.name) {
         return Some((worst, Succession::Remains));
     }
     let shows_harm = |(_, event): &&(Alert, Event)| {
-        event.severity == lead.severity && reports_harm(event) && !is_unrelated(event, lead)
+        rank(event) == rank(lead) && reports_harm(event) && !is_unrelated(event, lead)
     };
     Some((alerts.iter().find(shows_harm).filter(|_| !reports_harm(lead))?, Succession::ShowsHarm))
+}
+
+fn is_other_problem(one: &Event, other: &Event) -> bool {
+    one.name != other.name || one.is_of_other_run_than(other)
 }
 
 /// Whether the leading alert has arrived after the start of the running fix.
@@ -68,13 +86,16 @@ pub(super) fn is_newer_than_fix(incident: &Incident, handling: &Handling, alerts
 /// problem gets new evidence and a new message, and an earlier takeover does not attend to it.
 pub(super) fn follow(state: &HealingState, rooms: &Rooms, now: Timestamp) -> Option<HealingChange> {
     let (mut incident, mut handling) = (state.incident.clone(), state.handling.clone());
-    let ((alert, event), why) = next(&incident, &handling, &state.alerts)?;
+    let ((alert, event), why) = next(&incident, &handling, &state.alerts, &state.silences, now)?;
     let is_new_problem = why == Succession::NewProblem;
-    let is_other_alert = handling.leading_event().is_some_and(|lead| lead.name != event.name);
+    let lead = state.handling.leading_event()?;
+    let is_other_alert = is_other_problem(lead, event);
+    let decided = |event: &Event| decisions(&state.incident, &state.silences, event, now);
+    let is_unseen = decided(event) < decided(lead);
     incident.peak_severity = incident.peak_severity.max(Some(incident.severity));
     incident.severity = event.severity;
     handling.lead = Some(event.clone());
-    if is_other_alert && !incident.denied {
+    if (is_other_alert || is_unseen) && !incident.is_denied_for(event) {
         (handling.stop_reason, handling.unplanned, handling.plan_error) = (None, None, None);
     }
     if why == Succession::Remains {
@@ -86,9 +107,9 @@ pub(super) fn follow(state: &HealingState, rooms: &Rooms, now: Timestamp) -> Opt
     }
     let (storm, _) = state.storm.storm.update(state.storm.load, now);
     let is_announced = is_new_problem
-        && now.duration_since(incident.times.detected) > CARD_IS_NEW
+        && (is_unseen || now.duration_since(incident.times.detected) > CARD_IS_NEW)
         && (storm.allows_acting_alone() || event.severity == Severity::CRITICAL)
-        && !state.silences.iter().any(|silence| silence.covers_group(&incident.group, now));
+        && Silence::of_alert(&state.silences, &incident.group, event, now).is_none();
     let mut change = HealingChange::new(incident.clone(), handling, now);
     if is_announced {
         let key =

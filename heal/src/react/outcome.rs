@@ -150,7 +150,7 @@ pub async fn record(
     event: StepEvent,
     now: Timestamp,
 ) -> Result<NextMove> {
-    let is_taken = incident.attended_by().is_some();
+    let is_taken = execution.interrupted_by(incident).is_some();
     let seems_healed = execution.heals()
         && event.next(execution.clone(), incident, is_taken, execution.id, now)
             == Next::Over(HealingResult::Effective);
@@ -242,7 +242,8 @@ fn follow_up(
         }
     }
     let in_maintenance = Silence::is_in_maintenance(&state.silences, &state.incident.group, now);
-    let is_held = in_maintenance || state.incident.attended_by().is_some();
+    let is_taken = execution.interrupted_by(&state.incident).is_some();
+    let is_held = in_maintenance || is_taken;
     let next = match event.next(ending.clone(), &state.incident, is_held, RequestId::new(), now) {
         _ if by_drill => {
             handling.note = Some("no fix worked in time, so the drill removed its own fault".into());
@@ -250,8 +251,8 @@ fn follow_up(
         }
         next => next,
     };
-    if let StepEvent::RequestEnded { view, .. } = &event {
-        state.incident.denied |= view.request.state == RequestState::Denied;
+    if matches!(&event, StepEvent::RequestEnded { view, .. } if view.request.state == RequestState::Denied) {
+        state.incident.record_denial();
     }
     let group = state.incident.group.clone();
     // A rule that has changed nothing starts again after the maintenance.
@@ -259,7 +260,10 @@ fn follow_up(
         && execution.heals()
         && !ending.acted
         && !matches!(event, StepEvent::RequestEnded { .. });
-    let allows_more_rules = is_postponed || allows_more_rules(&event, execution, &state);
+    // A takeover that ends this rule must not stop the rules for a problem that it does not cover.
+    let has_other_problem =
+        is_taken && handling.leading_event().is_some_and(|lead| !state.incident.is_held_for(lead));
+    let allows_more_rules = is_postponed || has_other_problem || allows_more_rules(&event, execution, &state);
     let mut change = match next {
         Next::Go(next) => {
             handling.execution = Some(next);
@@ -271,7 +275,7 @@ fn follow_up(
             let is_unused = pack::is_shipped(&execution.rule)
                 && result == HealingResult::NotDone
                 && !has_run
-                && !state.incident.denied;
+                && !state.incident.is_last_fix_denied();
             conclude(rooms, state, handling, &ending, result, is_unused, now)
         }
     };

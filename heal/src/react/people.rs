@@ -5,7 +5,7 @@ use crate::healer::Healer;
 use crate::intake::lost_end;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingChange, HealingEntry, HealingState, Result};
-use model::incident::{Group, HealingResult, IncidentRefusal, Matcher, Silence};
+use model::incident::{Group, HealingResult, IncidentRefusal, Matcher, Seen, Silence};
 use model::{Actor, Digest, IncidentId, Person, entry_kind};
 use serde_json::json;
 use uuid::Uuid;
@@ -15,11 +15,11 @@ const MAX_INTERVENTIONS: usize = 50;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Intervention {
-    /// The person takes over the incident. Rules no longer act on it.
+    /// The person takes over the incident. Rules no longer act on its present alerts.
     TakeOver,
     /// The person hands the incident back. Rules may act on it again.
     HandBack,
-    /// For some time, rules do not act on the target of the incident, and nobody is notified.
+    /// For some time, rules do not act on the present alerts of the incident, and nobody is notified.
     Silence { lasts: SignedDuration, why: String },
     /// The person ends all silences of the incident's target.
     EndSilence,
@@ -109,7 +109,7 @@ fn apply(
         Intervention::Silence { lasts, why } => {
             let silence =
                 Silence::new(silence_id(0), Matcher::of(&incident.group), now, *lasts, person, why)?;
-            let silence = Silence { incident: Some(id), ..silence };
+            let silence = Silence { incident: Some(id), seen: Some(Seen::of(&incident)), ..silence };
             let body = json!({ "incident": id, "silence": silence });
             (incident, entry(entry_kind::INCIDENT_SILENCED, body), vec![silence])
         }

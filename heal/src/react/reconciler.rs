@@ -18,7 +18,7 @@ use ledger::{
     CLAIMS_PER_CLUSTER, HealingChange, HealingState, HistoryWindow, Queue, Result, Ticker, Wake, Wakeups,
 };
 use model::event::Event;
-use model::incident::{Alert, Group, Handling, Incident, RuleExecution};
+use model::incident::{Alert, Group, Handling, Incident, RuleExecution, Silence};
 use model::{IncidentId, RequestId, pack};
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -184,7 +184,9 @@ pub async fn reconcile(
             Some(execution) => {
                 let standing = match std::mem::take(&mut is_new) {
                     true => Some(Standing::New),
-                    false if incident.alerts == 1 => Some(Standing::Running),
+                    false if incident.alerts == 1 && !has_grown_worse(&incident, &handling) => {
+                        Some(Standing::Running)
+                    }
                     false => Box::pin(standing_of_rule(healer, &incident, &handling, execution, now)).await?,
                 };
                 if let Some(standing) = standing
@@ -204,6 +206,10 @@ pub async fn reconcile(
     Ok(())
 }
 
+fn has_grown_worse(incident: &Incident, handling: &Handling) -> bool {
+    handling.leading_event().is_some_and(|lead| lead.severity < incident.severity)
+}
+
 /// Lets another alert lead the incident if one should. Returns the incident if it has changed.
 async fn follow_lead(
     healer: &Healer,
@@ -212,7 +218,10 @@ async fn follow_lead(
     alerts: &[(Alert, Event)],
     now: Timestamp,
 ) -> Result<Option<(Incident, Handling)>> {
-    if lead::next(incident, handling, alerts).is_none() {
+    let lead = handling.leading_event().map(|lead| lead.fingerprint);
+    let has_rival = alerts.iter().any(|(alert, _)| Some(alert.fingerprint) != lead);
+    let silences = if has_rival { healer.ledger.incidents().silences(now).await? } else { Vec::new() };
+    if lead::next(incident, handling, alerts, &silences, now).is_none() {
         return Ok(None);
     }
     let follow = |state| {
@@ -263,9 +272,7 @@ async fn try_rules(
     let diagnosed = Box::pin(crate::cause::diagnose(healer, incident, handling, now)).await?;
     let (incident, handling) =
         diagnosed.as_ref().map_or((incident, handling), |(own, handling)| (own, handling));
-    // An inherited takeover or denial counts too.
-    let is_stopped =
-        candidates::is_stopped(incident, handling) || incident.taken.is_some() || incident.denied;
+    let is_stopped = candidates::is_stopped(incident, handling);
     let rules = healer.rules.current();
     let began = Instant::now();
     let find = |installed| candidates::find(&rules, (incident, handling), &alerts, installed).all;
@@ -274,7 +281,7 @@ async fn try_rules(
         false => Timestamp::MIN,
     };
     let (mut facts, titles) =
-        evaluate_conditions(healer, &find(installed), &incident.group, is_stopped, now).await?;
+        evaluate_conditions(healer, &find(installed), incident, is_stopped, now).await?;
     facts.installed = installed;
     if let Some(request) = handling.request.filter(|_| escalation::is_left_to_people(incident, handling)) {
         facts.last_request = healer.ledger.requests().view(request).await?.map(|view| view.request.state);
@@ -331,11 +338,11 @@ fn keep_attempts_that_count(clusters: &Clusters, state: &mut HealingState) {
 
 /// Evaluates the conditions of all rules that match an alert.
 /// Also returns the titles of these rules.
-/// Runs no commands if `is_stopped`, or if a silence or a maintenance covers the alert.
+/// Runs no commands if `is_stopped`, or if a decision of a person covers the alert.
 async fn evaluate_conditions(
     healer: &Healer,
     candidates: &[Candidate<'_>],
-    group: &Group,
+    incident: &Incident,
     is_stopped: bool,
     now: Timestamp,
 ) -> Result<(HealingFacts, Vec<String>)> {
@@ -349,7 +356,7 @@ async fn evaluate_conditions(
             facts.replicas.insert(event.fingerprint, replicas);
         }
         let has_commands = rule.text.when.iter().any(|when| is_command(&when.value));
-        let skips_commands = has_commands && (is_stopped || is_silenced(healer, group, event, now).await?);
+        let skips_commands = has_commands && (is_stopped || is_held(healer, incident, event, now).await?);
         if skips_commands {
             facts.skipped.insert((event.fingerprint, rule.title.clone()));
         }
@@ -367,9 +374,9 @@ fn is_command(when: &Term) -> bool {
     matches!(when.probe(), Some(Probe::Exec { .. }))
 }
 
-async fn is_silenced(healer: &Healer, group: &Group, event: &Event, now: Timestamp) -> Result<bool> {
+async fn is_held(healer: &Healer, incident: &Incident, event: &Event, now: Timestamp) -> Result<bool> {
     let silences = healer.ledger.incidents().silences(now).await?;
-    Ok(silences.iter().any(|silence| silence.covers(event, now) || silence.covers_group(group, now)))
+    Ok(incident.is_held_for(event) || Silence::of_alert(&silences, &incident.group, event, now).is_some())
 }
 
 /// Evaluates a condition. A skipped command counts as unknown.

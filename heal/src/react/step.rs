@@ -89,7 +89,7 @@ async fn is_in_maintenance(healer: &Healer, incident: &Incident, now: Timestamp)
 
 /// Returns why Petrel must not submit a step's request, for example after a crash or a retry.
 fn why_not_submit(incident: &Incident, execution: &RuleExecution) -> Option<String> {
-    if let Some(by) = incident.attended_by() {
+    if let Some(by) = execution.interrupted_by(incident) {
         return Some(Reason::TakenOver { by: by.to_string() }.to_string());
     }
     // After a change, the next step follows at once, because it may complete the fix.

@@ -18,17 +18,18 @@ fn stormy() -> Storm {
     Storm::Calm.update(StormCounts { opened: 99, ..StormCounts::default() }, at(0)).0
 }
 
-/// Returns an incident, and the verdict of a rule that applies to it.
-fn scene() -> (Incident, RuleVerdict) {
+/// Returns an incident, the verdict of a rule that applies to it, and its alert.
+fn scene() -> (Incident, RuleVerdict, Event) {
     let event = firing("A", "checkout", 0);
-    (open(&event, 0).0, verdict(&event))
+    (open(&event, 0).0, verdict(&event), event)
 }
 
 /// Returns a situation in which the rule may act without approval.
-fn calm((incident, verdict): &(Incident, RuleVerdict)) -> Situation<'_> {
+fn calm((incident, verdict, event): &(Incident, RuleVerdict, Event)) -> Situation<'_> {
     Situation {
         verdict,
         incident,
+        event,
         silence: None,
         hidden_by: None,
         flapping: false,

@@ -118,12 +118,7 @@ fn is_unattended(incident: &Incident, handling: &Handling, silences: &[Silence],
     incident.active > 0
         && incident.attended_by().is_none()
         && handling.execution.as_ref().is_none_or(|execution| execution.retrying_since.is_some())
-        && !is_silenced(handling, silences, now)
-}
-
-pub fn is_silenced(handling: &Handling, silences: &[Silence], now: Timestamp) -> bool {
-    let covers = |event| silences.iter().any(|silence| silence.covers(event, now));
-    handling.event.as_ref().is_some_and(covers)
+        && Silence::of_incident(silences, incident, handling, now).is_none()
 }
 
 /// Returns the approvals that a request needs now, before its start or in the middle of its run.

@@ -53,10 +53,10 @@ pub async fn incident(
     let mut card = Card { picture, ..with_past(card, &incident, [&before, &since], &helped, needs) };
     let (maintenance, silences): (Vec<_>, Vec<_>) =
         app.ledger.incidents().silences(now).await?.into_iter().partition(|one| one.maintenance().is_some());
-    if let Some(silence) = Silence::covering(&silences, &incident.group, now) {
+    if let Some(silence) = Silence::of_incident(&silences, &incident, &handling, now) {
         show_silence(&mut card, id, silence, details);
     }
-    if let Some(maintenance) = Silence::covering(&maintenance, &incident.group, now)
+    if let Some(maintenance) = Silence::of_incident(&maintenance, &incident, &handling, now)
         && incident.end.is_none()
     {
         let (by, until) = (&maintenance.by, draw::time(maintenance.until));
@@ -92,7 +92,10 @@ async fn resolved_by_hand(app: &App, incident: &Incident) -> Result<Option<Reque
 /// incident.
 fn show_silence(card: &mut Card, id: IncidentId, silence: &Silence, details: bool) {
     let until = draw::time(silence.until);
-    let note = format!("Silenced by {} until {until}: no fixes, and nobody is called.", silence.by);
+    let note = format!(
+        "Silenced by {} until {until}: no fixes and no calls, unless a new or worse alert arrives.",
+        silence.by
+    );
     let end = format!("silence {} --end", id.short());
     if details {
         card.prepend_text(format!("{note} `{end}` ends the silence."));

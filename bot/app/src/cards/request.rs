@@ -75,8 +75,8 @@ fn offers_approval(card: &Card) -> bool {
 /// Warns the approvers of a fix if somebody other than its requester has taken over the incident.
 /// Only readers of the incident see the warning (G13).
 pub fn warn_of_takeover(card: &mut Card, fix: &Request, incident: &Incident) {
-    if let Some(by) = incident.attended_by()
-        && by != fix.ask.person.0
+    if let Some((by, _)) = &incident.taken
+        && *by != fix.ask.person.0
         && incident.end.is_none()
         && offers_approval(card)
     {

@@ -5,7 +5,7 @@
 //! crash, another replica submits the same request again, and the gate recognises it.
 
 use super::alert::ALERT_LAG;
-use super::incident::HealingResult;
+use super::incident::{HealingResult, Incident};
 use crate::{CATCH_UP_TIME, Recovery, RequestId, Target, event::Fingerprint};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -51,6 +51,9 @@ pub struct RuleExecution {
     /// a request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retrying_since: Option<Timestamp>,
+    /// The time of the takeover during which the rule started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub known_takeover: Option<Timestamp>,
 }
 
 /// A step of a rule with its actual target and numbers.
@@ -151,6 +154,12 @@ impl RuleExecution {
     /// circuit breaker.
     pub fn heals(&self) -> bool {
         self.then.iter().any(ProposedStep::is_request)
+    }
+
+    /// Returns who has taken over the incident since the rule started.
+    pub fn interrupted_by<'a>(&self, incident: &'a Incident) -> Option<&'a str> {
+        let (by, at) = incident.taken.as_ref()?;
+        (Some(*at) != self.known_takeover).then_some(by.as_str())
     }
 
     /// The current step, or `None` during verification.
@@ -355,6 +364,7 @@ mod tests {
             acted: false,
             rolled_back: false,
             retrying_since: None,
+            known_takeover: None,
         };
         running(running(execution.begin(NOW)).after_step(end, RequestId::new(), NOW))
     }

@@ -4,7 +4,8 @@ use super::alert::{ALERT_LAG, Alert, AlertChange};
 use super::group::Group;
 use super::inheritance::Inheritance;
 use super::refusal::IncidentRefusal;
-use crate::event::{Fingerprint, Severity};
+use super::seen::{Denial, Seen};
+use crate::event::{Event, Fingerprint, Severity};
 use crate::{IncidentId, RequestId};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -39,11 +40,17 @@ pub struct Incident {
     /// When each name after the first one appeared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub later_alerts: Vec<(Timestamp, String)>,
-    /// Who took over the incident, and when. While it is taken over, rules request nothing.
+    /// Who took over the incident, and when. Until a hand-back, rules request nothing for the
+    /// alerts in `taken_for`, and only propose fixes for others.
     pub taken: Option<(String, Timestamp)>,
-    /// Whether a person denied a rule's fix. Rules then request nothing until a hand-back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub taken_for: Option<Seen>,
+    /// Whether a person denied a rule's fix. Until a hand-back, rules request nothing for the alerts
+    /// in `denial`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub denied: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub denial: Option<Denial>,
     /// A takeover or denial of an earlier incident whose problem has not returned so far.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inheritance: Option<Box<Inheritance>>,
@@ -205,7 +212,9 @@ impl Incident {
             names: BTreeSet::new(),
             later_alerts: Vec::new(),
             taken: None,
+            taken_for: None,
             denied: false,
+            denial: None,
             inheritance,
             escalated: None,
             healings: Vec::new(),
@@ -220,7 +229,9 @@ impl Incident {
         if self.taken.is_none() && !self.denied {
             return self.inheritance;
         }
-        Some(Box::new(Inheritance { taken: self.taken, denied: self.denied, names: self.names, ended }))
+        let Incident { taken, taken_for, denied, denial, names, .. } = self;
+        let denied_for = denial.map(|denial| denial.seen);
+        Some(Box::new(Inheritance { taken, taken_for, denied, denied_for, names, ended }))
     }
 
     /// Applies a change of an alert that already belongs to this incident. Returns `None` if the
@@ -232,6 +243,13 @@ impl Incident {
 
     /// Applies a change of one alert. The incident ends when no alert is active any more.
     fn record_change(mut self, alert: &Alert, change: AlertChange, now: Timestamp) -> Incident {
+        // A decision that does not say what the person saw covers the alerts up to this change.
+        if self.taken.is_some() && self.taken_for.is_none() {
+            self.taken_for = Some(Seen::of(&self));
+        }
+        if self.denied && self.denial.is_none() {
+            self.record_denial();
+        }
         self.severity = self.severity.max(alert.severity);
         match change {
             AlertChange::Began => {
@@ -243,7 +261,9 @@ impl Incident {
                 }
                 if let Some(earlier) = self.inheritance.take_if(|one| one.applies_to(&alert.name, now)) {
                     self.taken = self.taken.or(earlier.taken);
+                    self.taken_for = self.taken_for.or(earlier.taken_for);
                     self.denied |= earlier.denied;
+                    self.denial = self.denial.or(earlier.denied_for.map(|seen| Denial { seen, healings: 0 }));
                 }
                 self
             }
@@ -269,11 +289,41 @@ impl Incident {
         self.times.recovered.filter(|_| self.end != Some(End::Expired))
     }
 
-    /// Returns who took over this incident. Ignores a takeover of an earlier incident or problem,
-    /// because that person may not know of the present one.
+    /// Returns who took over this incident. Ignores a takeover of an earlier incident, or of an
+    /// earlier or milder problem, because that person may not know of the present one.
     pub fn attended_by(&self) -> Option<&str> {
         let since = self.problem_since.unwrap_or(self.times.detected);
-        self.taken.as_ref().filter(|(_, at)| *at >= since).map(|(by, _)| by.as_str())
+        let is_worse = self.taken_for.as_ref().is_some_and(|seen| self.severity > seen.severity);
+        self.taken.as_ref().filter(|(_, at)| *at >= since && !is_worse).map(|(by, _)| by.as_str())
+    }
+
+    /// Returns who took over and when, if that covers this alert.
+    pub fn takeover_of(&self, event: &Event) -> Option<&(String, Timestamp)> {
+        self.taken.as_ref().filter(|_| self.taken_for.as_ref().is_none_or(|seen| seen.covers(event)))
+    }
+
+    /// Whether a denial covers this alert.
+    pub fn is_denied_for(&self, event: &Event) -> bool {
+        self.denied && self.denial.as_ref().is_none_or(|denial| denial.seen.covers(event))
+    }
+
+    /// Whether a takeover or a denial covers this alert, so that rules request nothing for it.
+    pub fn is_held_for(&self, event: &Event) -> bool {
+        self.takeover_of(event).is_some() || self.is_denied_for(event)
+    }
+
+    pub fn has_inherited_denial(&self) -> bool {
+        self.denied && self.denial.as_ref().map_or(self.healings.len(), |denial| denial.healings) == 0
+    }
+
+    /// Whether a person has denied a fix, and no rule has asked for another one since.
+    pub fn is_last_fix_denied(&self) -> bool {
+        self.denied && self.denial.as_ref().is_none_or(|denial| denial.healings == self.healings.len())
+    }
+
+    pub fn record_denial(&mut self) {
+        self.denied = true;
+        self.denial = Some(Denial { seen: Seen::of(self), healings: self.healings.len() });
     }
 
     fn check_not_ended(self) -> IncidentResult {
@@ -302,14 +352,14 @@ impl Incident {
         self
     }
 
-    /// Assigns the incident to a person. Rules do nothing from now on.
-    /// Replaces an inherited takeover.
+    /// Assigns the incident to a person. Replaces a takeover that does not cover the present problem.
     pub fn take(self, by: &str, now: Timestamp) -> IncidentResult {
         let mut incident = self.check_not_ended()?;
         if let Some(by) = incident.attended_by() {
             return Err(IncidentRefusal::Taken { by: by.to_string() });
         }
         incident.taken = Some((by.to_string(), now));
+        incident.taken_for = Some(Seen::of(&incident));
         Ok(incident)
     }
 
@@ -317,7 +367,7 @@ impl Incident {
     pub fn hand_back(self) -> IncidentResult {
         let mut incident = self.check_not_ended()?;
         incident.taken.take().ok_or(IncidentRefusal::NotTaken)?;
-        incident.denied = false;
+        (incident.taken_for, incident.denied, incident.denial) = (None, false, None);
         incident.inheritance = None;
         Ok(incident)
     }

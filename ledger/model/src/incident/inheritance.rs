@@ -1,5 +1,6 @@
 //! Passes a takeover or a denial to a later incident, if the same problem returns.
 
+use super::seen::Seen;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -12,8 +13,12 @@ pub const INHERITANCE_WINDOW: SignedDuration = SignedDuration::from_mins(15);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inheritance {
     pub(super) taken: Option<(String, Timestamp)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) taken_for: Option<Seen>,
     pub(super) denied: bool,
-    /// The names of the alerts that the decision was about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) denied_for: Option<Seen>,
+    /// The names of the alerts of that incident.
     pub(super) names: BTreeSet<String>,
     pub(super) ended: Timestamp,
 }

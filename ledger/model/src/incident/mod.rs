@@ -28,6 +28,7 @@ mod handling;
 mod incident;
 mod inheritance;
 mod refusal;
+mod seen;
 mod silence;
 mod storm;
 
@@ -40,5 +41,6 @@ pub use handling::{Handling, IncidentEvidence, MetricEvidence};
 pub use incident::{AwaitedEnd, End, Healing, HealingResult, Incident, Times, assign_to_incident};
 pub use inheritance::{INHERITANCE_WINDOW, Inheritance};
 pub use refusal::IncidentRefusal;
+pub use seen::{Denial, Seen};
 pub use silence::{LONGEST_SILENCE, Matcher, Silence};
 pub use storm::{STORM_INCIDENTS, Storm, StormCounts, StormTransition};

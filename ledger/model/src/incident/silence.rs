@@ -1,7 +1,10 @@
 //! Silences that people set in chat. Every silence ends.
 
 use super::group::Group;
+use super::handling::Handling;
+use super::incident::Incident;
 use super::refusal::IncidentRefusal;
+use super::seen::Seen;
 use crate::IncidentId;
 use crate::event::Event;
 use jiff::{SignedDuration, Timestamp};
@@ -12,7 +15,7 @@ use uuid::Uuid;
 /// Maximum length of a silence. An alert that needs a longer silence should be fixed or deleted.
 pub const LONGEST_SILENCE: SignedDuration = SignedDuration::from_hours(7 * 24);
 
-/// Which events a silence covers: those of one incident, or of a whole cluster or namespace.
+/// The target of a silence: that of one incident, or a whole cluster or namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Matcher {
@@ -56,8 +59,8 @@ impl Matcher {
     }
 }
 
-/// During a silence, incidents still open and close, but Petrel submits no requests for them and
-/// notifies nobody.
+/// During a silence, incidents still open and close, but Petrel submits no requests for the alerts
+/// that it covers, and notifies nobody about them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Silence {
     pub id: Uuid,
@@ -74,6 +77,10 @@ pub struct Silence {
     /// The incident that a person has silenced. `None` for maintenance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<IncidentId>,
+    /// The alerts that the silence covers. Without it, those that began before the silence. A
+    /// maintenance covers all alerts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen: Option<Seen>,
 }
 
 impl Silence {
@@ -99,7 +106,7 @@ impl Silence {
         }
         let until = from.saturating_add(lasts).unwrap_or(Timestamp::MAX);
         let (by, why) = (by.to_string(), why.to_string());
-        Ok(Silence { id, matcher, from, until, by, why, ends: None, incident: None })
+        Ok(Silence { id, matcher, from, until, by, why, ends: None, incident: None, seen: None })
     }
 
     /// Returns a new silence with the id `id`, which ends `self` early.
@@ -124,40 +131,54 @@ impl Silence {
         }
     }
 
-    /// Whether the silence covers this event at `now`.
-    pub fn covers(&self, event: &Event, now: Timestamp) -> bool {
-        let is_covered = match self.maintenance() {
-            Some((cluster, namespace)) => {
-                cluster == event.text("cluster", None)
-                    && namespace.is_none_or(|namespace| namespace == event.text("namespace", None))
-            }
-            // Compare exactly, because the policy allowed the silence only for this target. A
-            // missing cluster or namespace is not a wildcard.
-            None => self.matcher == Matcher::of(&Group::of(event)),
-        };
-        is_covered && (self.from..self.until).contains(&now)
+    /// Whether the silence covers this alert at `now`. `group` is that of its incident. It can differ
+    /// from that of the event, because Petrel does not always find the workload of a pod.
+    pub fn covers(&self, group: &Group, event: &Event, now: Timestamp) -> bool {
+        let was_seen = self.seen.as_ref().map_or(event.started <= self.from, |seen| seen.covers(event));
+        (was_seen || self.maintenance().is_some())
+            && (self.applies_to(group, now) || self.applies_to(&Group::of(event), now))
     }
 
-    /// Whether this silence or maintenance covers this target at `now`. The group of an incident
-    /// can differ from that of its newest event, because Petrel does not always find the workload
-    /// of a pod.
-    pub fn covers_group(&self, group: &Group, now: Timestamp) -> bool {
-        let is_covered = match self.maintenance() {
+    /// Whether this silence or maintenance is about this target at `now`.
+    pub fn applies_to(&self, group: &Group, now: Timestamp) -> bool {
+        let is_about = match self.maintenance() {
             Some((cluster, namespace)) => {
                 group.cluster() == Some(cluster) && (namespace.is_none() || namespace == group.namespace())
             }
+            // Compare exactly, because the policy allowed the silence only for this target. A
+            // missing cluster or namespace is not a wildcard.
             None => self.matcher == Matcher::of(group),
         };
-        is_covered && (self.from..self.until).contains(&now)
+        is_about && (self.from..self.until).contains(&now)
     }
 
-    /// Returns the silence or maintenance that covers a target now and ends last.
-    pub fn covering<'a>(silences: &'a [Silence], group: &Group, now: Timestamp) -> Option<&'a Silence> {
-        silences.iter().filter(|one| one.covers_group(group, now)).max_by_key(|one| one.until)
+    /// Returns the silence or maintenance that covers an alert now and ends last.
+    pub fn of_alert<'a>(
+        all: &'a [Silence],
+        group: &Group,
+        event: &Event,
+        now: Timestamp,
+    ) -> Option<&'a Silence> {
+        all.iter().filter(|one| one.covers(group, event, now)).max_by_key(|one| one.until)
+    }
+
+    /// Like [`Silence::of_alert`], for the leading alert and the severity of an incident.
+    pub fn of_incident<'a>(
+        all: &'a [Silence],
+        incident: &Incident,
+        handling: &Handling,
+        now: Timestamp,
+    ) -> Option<&'a Silence> {
+        let (group, lead) = (&incident.group, handling.leading_event());
+        let covers = |one: &&Silence| {
+            lead.map_or_else(|| one.applies_to(group, now), |lead| one.covers(group, lead, now))
+                && one.seen.as_ref().is_none_or(|seen| incident.severity <= seen.severity)
+        };
+        all.iter().filter(covers).max_by_key(|one| one.until)
     }
 
     pub fn is_in_maintenance(silences: &[Silence], group: &Group, now: Timestamp) -> bool {
-        silences.iter().any(|one| one.maintenance().is_some() && one.covers_group(group, now))
+        silences.iter().any(|one| one.maintenance().is_some() && one.applies_to(group, now))
     }
 
     /// Returns the state of a covered incident, for lists.

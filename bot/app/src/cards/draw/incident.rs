@@ -386,9 +386,7 @@ fn text(
     let inherited = inherited.map(|(by, at)| {
         let what =
             if *at >= incident.times.detected { "A new problem began" } else { "The problem returned" };
-        format!(
-            "{what} after {by} took over. Automatic fixes stay off until somebody hands the incident back."
-        )
+        format!("{what} after {by} took over. No fix runs by itself until somebody hands the incident back.")
     });
     let is_idle = incident.end.is_none() && handling.execution.is_none();
     let healing = healing.map(|text| match is_idle && !has_reason_field && handling.plan_error.is_some() {

@@ -377,7 +377,7 @@ pub(super) const WHY: OwnDefinition = OwnDefinition {
 
 pub(super) const TAKE: OwnDefinition = OwnDefinition {
     name: "take",
-    about: "Take over an incident; rules leave it alone until you hand it back",
+    about: "Take over an incident; rules leave its present alerts alone until you hand it back",
     arguments: || vec![incident_id(), flag("back", "Hand the incident back to the rules")],
     example: "take 1f3c9a2b",
     is_private: true,
@@ -386,7 +386,7 @@ pub(super) const TAKE: OwnDefinition = OwnDefinition {
 
 pub(super) const SILENCE: OwnDefinition = OwnDefinition {
     name: "silence",
-    about: "Stop requests and notifications about an incident and its target for a while",
+    about: "Stop requests and notifications about the present alerts of an incident for a while",
     arguments: || {
         vec![
             incident_id(),

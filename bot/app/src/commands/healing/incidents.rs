@@ -81,7 +81,7 @@ fn row(
         (.., Some(execution)) => format!("rule \"{}\"", execution.rule),
         _ => {
             let state = if incident.escalated.is_some() { "escalated" } else { "open" };
-            Silence::covering(silences, &incident.group, now).map_or(state.into(), Silence::words)
+            Silence::of_incident(silences, incident, handling, now).map_or(state.into(), Silence::words)
         }
     };
     vec![

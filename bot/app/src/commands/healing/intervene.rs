@@ -56,10 +56,14 @@ fn confirmation_text(intervention: &Intervention, id: IncidentId) -> String {
     let id = id.short();
     match intervention {
         Intervention::TakeOver => {
-            format!("You took over incident {id}. Rules leave it alone until you type `take {id} --back`.")
+            format!(
+                "You took over incident {id}. Until you type `take {id} --back`, rules leave its alerts alone, and only propose fixes for new or worse ones."
+            )
         }
         Intervention::HandBack => format!("You handed back incident {id}. Rules handle it again."),
-        Intervention::Silence { lasts, .. } => format!("Incident {id} is silenced for {lasts:#}."),
+        Intervention::Silence { lasts, .. } => format!(
+            "Incident {id} is silenced for {lasts:#}. New or worse alerts still get through; `maintenance` hides everything."
+        ),
         Intervention::EndSilence => format!("Incident {id} is no longer silenced."),
         Intervention::Resolve { .. } => {
             format!(

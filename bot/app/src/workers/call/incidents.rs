@@ -6,7 +6,6 @@
 use super::on_call::tell_on_call;
 use super::pager::{Pager, PagerMessage};
 use crate::App;
-use crate::access::needs::is_silenced;
 use crate::access::{Guard, guard};
 use crate::cards::draw;
 use crate::chat::outbox::NEWS;
@@ -90,10 +89,11 @@ async fn page_if_needed(
         Box::pin(post_summary(app, incident, handling)).await?;
         return Ok((!is_resolved).then_some(RETRY));
     }
+    let is_silenced = Silence::of_incident(silences, &incident, &handling, now).is_some();
     let needs_person = incident.attended_by().is_none() && incident.active > 0;
     if let Some(escalation) = &handling.escalation
         && needs_person
-        && !is_silenced(&handling, silences, now)
+        && !is_silenced
     {
         let card =
             draw::notice(&HealingNotice::escalation(&incident, &escalation.why), |name| app.labels(name));
@@ -105,8 +105,12 @@ async fn page_if_needed(
         return Ok(Some(IDLE));
     }
     let Some(pager) = pager else { return Ok(Some(RECHECK_WITHOUT_PAGER)) };
-    // The problem behind the page has ended, and only lesser alerts keep the incident open.
-    if let Some(key) = key.filter(|_| is_harmless) {
+    // Paging services notify nobody about a page that a person has acknowledged. So a critical
+    // problem that this person did not see needs a new page.
+    let is_unseen = incident.severity == Severity::CRITICAL && needs_person && !is_silenced;
+    let is_outdated = is_unseen && is_answered(due, &incident, silences, now);
+    // A page also ends with its problem, while lesser alerts keep the incident open.
+    if let Some(key) = key.filter(|_| is_harmless || is_outdated) {
         if !app.ledger.incidents().is_paged_for_others(due, key).await? {
             open_pages.remove(key);
             if !succeeded(app, due, pager.resolve(key).await) {
@@ -114,7 +118,7 @@ async fn page_if_needed(
             }
         }
         app.ledger.incidents().forget_page(due.incident).await?;
-        return Ok(Some(IDLE));
+        return Ok(Some(if is_outdated { SignedDuration::ZERO } else { IDLE }));
     }
     let idle = Some(if due.page.is_some() { RECHECK_AFTER_PAGE } else { IDLE });
     let Some(since) = unpaged_since(app, due, &incident, now).await? else { return Ok(idle) };
@@ -124,7 +128,7 @@ async fn page_if_needed(
     if wait > SignedDuration::ZERO {
         return Ok(Some(wait));
     }
-    if is_silenced(&handling, silences, now) || is_cause_attended(app, &handling).await? {
+    if is_silenced || is_cause_attended(app, &incident, &handling).await? {
         return Ok(Some(RETRY));
     }
     Ok(Some(if page(app, pager, due, (&incident, &handling), &why, open_pages, now).await? {
@@ -134,11 +138,20 @@ async fn page_if_needed(
     }))
 }
 
-/// Whether a person is working on the cause of a symptom.
-async fn is_cause_attended(app: &App, handling: &Handling) -> Result<bool, LedgerError> {
+/// Whether a person has taken over or silenced the incident since its last page.
+fn is_answered(due: &DueCall, incident: &Incident, silences: &[Silence], now: Timestamp) -> bool {
+    let silenced = silences.iter().filter(|one| one.incident == Some(incident.id)).map(|one| one.from);
+    let mut answers = silenced.chain(incident.taken.as_ref().map(|(_, at)| *at));
+    due.paged_at.is_some_and(|paged_at| answers.any(|at| paged_at < at && at <= now))
+}
+
+/// Whether a person is working on the cause of a symptom, and the symptom is not worse.
+async fn is_cause_attended(app: &App, incident: &Incident, handling: &Handling) -> Result<bool, LedgerError> {
     let Some(parent) = handling.parent() else { return Ok(false) };
     let parent = app.ledger.incidents().incident(parent).await?;
-    Ok(parent.is_some_and(|(parent, _)| parent.end.is_none() && parent.attended_by().is_some()))
+    Ok(parent.is_some_and(|(parent, _)| {
+        parent.end.is_none() && parent.attended_by().is_some() && parent.severity >= incident.severity
+    }))
 }
 
 /// Returns since when the incident has a problem that no page has covered. After a page, only a new

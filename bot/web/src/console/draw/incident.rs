@@ -23,8 +23,8 @@ pub fn row(
     let id = incident.id;
     let needs_approval = handling.request.is_some_and(|request| awaiting.contains(&request));
     let (state, words) = draw::tone_and_status(incident, handling, needs_approval);
-    let silence =
-        Silence::covering(silences, &incident.group, Timestamp::now()).filter(|_| incident.end.is_none());
+    let silence = Silence::of_incident(silences, incident, handling, Timestamp::now())
+        .filter(|_| incident.end.is_none());
     html! {
         li.request data-incident=(id) {
             a.main href={ "/incidents/" (id) } {
