@@ -22,9 +22,9 @@ const WANTED: [(&str, &str); 9] = [
     ("chat:write.public", "Petrel must be invited to public channels, too"),
     ("channels:history", "cards may appear twice in public channels after a network failure"),
     ("groups:history", "cards may appear twice in private channels after a network failure"),
-    ("channels:read", "Petrel cannot see who is in public channels"),
-    ("groups:read", "Petrel cannot see who is in private channels"),
-    ("users:read", "Petrel cannot recognise guests, so set `guests = true` for their rooms"),
+    ("channels:read", "Petrel cannot see who is in public channels, so its answers there are private"),
+    ("groups:read", "Petrel cannot see who is in private channels, so its answers there are private"),
+    ("users:read", "Petrel cannot recognise guests, so its answers in channels are private"),
     ("files:read", "commands cannot have attached files"),
     ("files:write", "pictures are not shown"),
 ];

@@ -2,6 +2,7 @@
 //!
 //! A channel says whether it is shared (<https://docs.slack.dev/reference/objects/conversation-object>),
 //! but not whether it has guests. So Petrel compares its members with the workspace's accounts.
+//! A channel or a member that Petrel cannot see counts as a guest.
 
 use super::api::SlackApi;
 use super::failure::SlackFailure;
@@ -86,12 +87,10 @@ impl SlackGuests {
     async fn check(self, channel: String) -> Option<bool> {
         match self.read(&channel).await {
             Ok(has_guests) => Some(has_guests),
-            // The app lacks a scope, or is no member of a private channel. Slack will never tell,
-            // so only the room's setting can say that it has guests.
-            Err(failure) if failure.code() == "missing_scope" || failure.is_out_of_reach() => Some(false),
             Err(failure) => {
                 tracing::warn!(channel, "{}", failure.explain("cannot see whether a channel has guests"));
-                None
+                // After a refusal, such as for a private channel without the app, a retry is useless.
+                matches!(failure, SlackFailure::Refused { .. }).then_some(true)
             }
         }
     }
@@ -110,12 +109,15 @@ impl SlackGuests {
         if info.channel.is_ext_shared || info.channel.is_pending_ext_shared {
             return Ok(true);
         }
-        let members: Vec<String> = self.list("conversations.members", &of_channel).await?;
+        let (members, is_complete) = self.list::<String>("conversations.members", &of_channel).await?;
+        if !is_complete {
+            return Ok(true);
+        }
         let mut known = self.accounts.lock().await;
         let accounts = match known.take().filter(|accounts| accounts.read_at.elapsed() < ACCOUNTS_LAST) {
             Some(accounts) => accounts,
             None => {
-                let all: Vec<Account> = self.list("users.list", &[]).await?;
+                let (all, _) = self.list::<Account>("users.list", &[]).await?;
                 let is_guest = all.iter().map(|account| (account.id.clone(), account.is_guest())).collect();
                 Accounts { read_at: Instant::now(), is_guest }
             }
@@ -128,11 +130,11 @@ impl SlackGuests {
             let info: AccountInfo = self.api.post_form("users.info", &[("user", member.as_str())]).await?;
             is_guest.insert(member.clone(), info.user.is_guest());
         }
-        Ok(members.iter().any(|member| is_guest.get(member) == Some(&true)))
+        Ok(members.iter().any(|member| is_guest.get(member) != Some(&false)))
     }
 
-    /// Reads the pages of a method that lists `members`.
-    async fn list<T>(&self, method: &str, form: &[(&str, &str)]) -> Result<Vec<T>, SlackFailure>
+    /// Reads the pages of a method that lists `members`. Also returns whether it has read all.
+    async fn list<T>(&self, method: &str, form: &[(&str, &str)]) -> Result<(Vec<T>, bool), SlackFailure>
     where
         T: serde::de::DeserializeOwned + Send,
     {
@@ -158,6 +160,6 @@ impl SlackGuests {
                 break;
             }
         }
-        Ok(all)
+        Ok((all, cursor.is_empty()))
     }
 }

@@ -1,6 +1,8 @@
 //! Parses clicks on Petrel's buttons, and submitted forms with a reason or a cluster's name.
 
-use super::received::{ConfirmationForm, FormMetadata, InvalidPayload, ParsedPayload, arrival, room_id};
+use super::received::{
+    ConfirmationForm, FormMetadata, InvalidPayload, ParsedPayload, actor, arrival, room_id,
+};
 use super::text;
 use app::chat::button::ButtonPayload;
 use serde::Deserialize;
@@ -74,19 +76,23 @@ fn click(click: SlackClick) -> Result<ParsedPayload, InvalidPayload> {
     let channel =
         channel.or(click.channel.map(|channel| channel.id)).ok_or(InvalidPayload::new("no channel"))?;
     let room = room_id(&team, &channel)?;
+    let user_team = click.user.team_id.unwrap_or(team);
     if action.wants_reason() || action.wants_typed() {
-        let text_shown =
-            click.message.as_ref().and_then(|message| message["text"].as_str()).unwrap_or_default();
-        let headline = text::unescaped(text_shown.lines().next().unwrap_or_default());
+        let first_line = click.message.as_ref().and_then(|message| message["text"].as_str()?.lines().next());
+        let headline = match (first_line.filter(|line| !line.trim().is_empty()), &action) {
+            (Some(line), _) => text::unescaped(line),
+            (None, ButtonPayload::Decide(token)) => format!("{} {}", action.verb(), token.subject.short()),
+            (None, ButtonPayload::Send { line, .. }) => line.clone(),
+        };
         let memo = FormMetadata { clicked: clicked.to_string(), room, url: click.response_url };
         return Ok(ParsedPayload::OpenForm(Box::new(ConfirmationForm {
             trigger: click.trigger_id,
             action,
             memo,
+            actor: actor(&user_team, &click.user.id)?,
             headline,
         })));
     }
-    let user_team = click.user.team_id.unwrap_or(team);
     let key = format!("slack:click:{}", click.trigger_id);
     arrival(key, (&user_team, &click.user.id), room, action.event(None, None), click.response_url)
 }

@@ -8,11 +8,12 @@ use super::interaction::{INPUT, interaction};
 use super::payload::{self, SlashCommand};
 use super::received::{ConfirmationForm, ParsedPayload};
 use super::reply::SlackReplyTarget;
-use app::App;
 use app::chat::button::ButtonPayload;
 use app::chat::{inbox, thread};
+use app::{App, cards};
 use jiff::Timestamp;
 use ledger::{Arrival, ChatEvent, ClaimedEvent, LedgerError};
+use model::{Actor, Request, SubjectId};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,8 +21,8 @@ use std::time::{Duration, Instant};
 /// Maximum time for storing an event. Slack waits three seconds for the acknowledgement, which
 /// leaves some time for the network.
 const STORE_TIMEOUT: Duration = Duration::from_millis(2_300);
-/// Maximum time for checking a cluster's name that a person typed into a form.
-const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+/// Maximum time for reading the request of a form.
+const READ_TIMEOUT: Duration = Duration::from_millis(800);
 /// Petrel acknowledges a click after this time, even if Slack has not opened its form yet.
 const FORM_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Tells a person that Petrel may or may not have stored their command or click. Even an insert
@@ -138,12 +139,17 @@ impl Receiver {
     /// text, so that they cannot guess the name.
     async fn wrong_cluster(&self, arrival: &Arrival) -> Option<String> {
         let ChatEvent::Click { subject, typed: Some(typed), .. } = &arrival.event else { return None };
+        let cluster = self.request(&arrival.actor, *subject).await?.plan.target.cluster;
+        (*typed != cluster).then(|| "This is not the cluster's name. Type it as the card shows it.".into())
+    }
+
+    /// Returns a request if the person may read it, and the database answers in time.
+    async fn request(&self, actor: &Actor, subject: SubjectId) -> Option<Request> {
         let view = async {
-            let who = self.app.gate.who(&arrival.actor).await.ok()??;
+            let who = self.app.gate.who(actor).await.ok()??;
             self.app.view_for(&who, subject.as_request(), Timestamp::now()).await.ok()?
         };
-        let cluster = tokio::time::timeout(CHECK_TIMEOUT, view).await.ok()??.request.plan.target.cluster;
-        (*typed != cluster).then(|| "This is not the cluster's name. Type it as the card shows it.".into())
+        Some(tokio::time::timeout(READ_TIMEOUT, view).await.ok()??.request)
     }
 
     async fn store(&self, arrival: &Arrival, within: Duration) -> IsStored {
@@ -176,7 +182,15 @@ impl Receiver {
 
     /// Opens a form, and stops waiting for Slack after [`FORM_TIMEOUT`]. Stores nothing, because a
     /// click counts only when the person submits the form.
-    async fn open_form(&self, form: ConfirmationForm) {
+    async fn open_form(&self, mut form: ConfirmationForm) {
+        if let ButtonPayload::Decide(token) = &form.action
+            && let Some(request) = self.request(&form.actor, token.subject).await
+        {
+            // Leave out the cluster, whose name the form can ask for.
+            let namespace = cards::draw::namespace(&request).map(|name| format!(" in namespace {name}"));
+            let (title, namespace) = (cards::draw::title(&request), namespace.unwrap_or_default());
+            form.headline = format!("{title}{namespace} (request {})", request.id.short());
+        }
         let opened = tokio::spawn(open_form(self.api.clone(), form));
         let _ = tokio::time::timeout(FORM_TIMEOUT, opened).await;
     }

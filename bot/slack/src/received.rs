@@ -39,7 +39,9 @@ pub struct ConfirmationForm {
     /// The action of the clicked button.
     pub action: ButtonPayload,
     pub memo: FormMetadata,
-    /// The first line of the clicked card's text.
+    /// The person who has clicked.
+    pub actor: Actor,
+    /// Says what the button is about. A click on a private message does not contain that message.
     pub headline: String,
 }
 
@@ -59,7 +61,7 @@ pub fn room_id(team: &str, channel: &str) -> Result<RoomId, InvalidPayload> {
     Ok(RoomId(format!("slack:{}:{}", id(team)?, id(channel)?)))
 }
 
-fn actor(team: &str, user: &str) -> Result<Actor, InvalidPayload> {
+pub fn actor(team: &str, user: &str) -> Result<Actor, InvalidPayload> {
     format!("slack:{}:{}", id(team)?, id(user)?).parse().map_err(InvalidPayload::new)
 }
 

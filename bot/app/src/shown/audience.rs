@@ -19,8 +19,8 @@ pub enum Audience {
 
 /// Asks a chat platform who is in a channel.
 pub trait GuestLookup: Send + Sync {
-    /// Whether a room has guests or people of other companies. False for rooms of other platforms,
-    /// and `None` if the platform does not answer.
+    /// Whether a room has guests, people of other companies, or members that Petrel cannot see.
+    /// False for rooms of other platforms, and `None` if the platform does not answer.
     fn has_guests<'a>(&'a self, room: &'a RoomId) -> BoxFuture<'a, Option<bool>>;
 }
 

@@ -7,7 +7,9 @@ use crate::cards::{Button, ButtonAction, ButtonStyle, Card};
 /// privately.
 pub fn card_for(audience: Audience, card: Card) -> Card {
     match audience {
-        Audience::Guests if card.is_about_cluster() => closed(card, "This channel has guests"),
+        Audience::Guests if card.is_about_cluster() => {
+            closed(card, "This channel has guests, or members that Petrel cannot see")
+        }
         Audience::Private => released(card),
         Audience::Room | Audience::Guests if card.is_free_text => closed(card, "It quotes a cluster"),
         Audience::Room | Audience::Guests => with_stand_ins(card),

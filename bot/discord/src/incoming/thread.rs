@@ -1,6 +1,6 @@
 //! Threads. Discord gives a thread its own channel id, so the `[[room]]` of its channel does not
-//! apply to it. If that room sets `commands` or `groups`, Petrel takes no commands and clicks in
-//! the thread. The exception is the thread of an incident, which counts as a part of its channel.
+//! apply to it. If that room sets `commands`, `groups` or `guests`, Petrel takes no commands and
+//! clicks in the thread. The exception is the thread of an incident, which counts as a part of its channel.
 
 use super::interaction::Sender;
 use crate::client::Discord;
@@ -22,7 +22,7 @@ pub async fn incident(app: &App, from: &Sender) -> Result<Option<(RoomId, Incide
 }
 
 /// Whether Petrel refuses commands in the sender's thread. It does if the thread has no `[[room]]`
-/// of its own, and the room of the channel `parent` sets `commands` or `groups`.
+/// of its own, and the room of the channel `parent` sets `commands` or `groups`, or has guests.
 pub fn is_closed(rooms: &[Room], from: &Sender, parent: &str) -> bool {
     let channel = Sender { channel: parent.into(), ..from.clone() };
     let room = |sender: &Sender| rooms.iter().find(|room| room.id == sender.room_id());
@@ -30,7 +30,7 @@ pub fn is_closed(rooms: &[Room], from: &Sender, parent: &str) -> bool {
 }
 
 fn is_limited(room: &Room) -> bool {
-    room.commands.is_some() || room.groups.is_some()
+    room.commands.is_some() || room.groups.is_some() || room.guests == Some(true)
 }
 
 /// Like [`is_closed`] for a message, which does not name the parent. Asks Discord if necessary.
@@ -63,5 +63,13 @@ mod tests {
         assert!(is_closed(&rooms, &from("11"), "10"));
         assert!(!is_closed(&rooms, &from("21"), "20"), "the channel has no limits");
         assert!(!is_closed(&rooms, &from("20"), "10"), "the thread has its own room");
+    }
+
+    #[test]
+    fn the_guests_of_a_channel_close_its_threads() {
+        let rooms = json!([{"id": "discord:1:10", "guests": true}, {"id": "discord:1:20", "guests": false}]);
+        let rooms: Vec<Room> = serde_json::from_value(rooms).unwrap();
+        let thread = Sender { guild: Some("1".into()), channel: "11".into(), user: "5".into() };
+        assert_eq!(["10", "20"].map(|parent| is_closed(&rooms, &thread, parent)), [true, false]);
     }
 }

@@ -27,12 +27,9 @@ pub fn form(asked: &ConfirmationForm) -> SlackView {
         .with_focus_on_load(true);
     let input =
         SlackInputBlock::new(plain(label), input.into()).with_block_id(INPUT.0.into()).with_hint(plain(hint));
-    let mut blocks: Vec<SlackBlock> = Vec::new();
-    if !asked.headline.trim().is_empty() {
-        let headline = plain_text(limit::line(&quoted(&asked.headline), limit::SECTION));
-        blocks.push(SlackSectionBlock::new().with_text(headline.into()).into());
-    }
-    blocks.push(input.into());
+    let headline = plain_text(limit::line(&quoted(&asked.headline), limit::SECTION));
+    let blocks: Vec<SlackBlock> =
+        vec![SlackSectionBlock::new().with_text(headline.into()).into(), input.into()];
     let title: String = verb.chars().take(limit::FORM_TITLE).collect();
     let memo = |memo: &FormMetadata| serde_json::json!(memo).to_string();
     let mut metadata = memo(&asked.memo);

@@ -11,6 +11,19 @@ pub(super) fn visible(state: &State, id: &str) -> Result<String, No> {
     if seen { Ok(id.to_string()) } else { Err("channel_not_found".into()) }
 }
 
+/// Returns the id of the conversation in `arguments`. Fails if the bot cannot see it, or lacks the
+/// scope for reading this kind of conversation.
+pub(super) fn readable(state: &State, arguments: &Value) -> Result<String, No> {
+    let id = visible(state, text(arguments, "channel").ok_or("channel_not_found")?)?;
+    let scope = match state.channels[&id].kind {
+        Kind::Public => "channels:read",
+        Kind::Private => "groups:read",
+        Kind::Group => "mpim:read",
+        Kind::Direct(_) => "im:read",
+    };
+    if state.scopes.contains(scope) { Ok(id) } else { Err(No("missing_scope", json!({"needed": scope}))) }
+}
+
 /// Returns an error if the bot cannot write to this conversation.
 pub(super) fn writable(state: &State, id: &str) -> Result<(), No> {
     let id = visible(state, id)?;
@@ -53,6 +66,7 @@ pub(super) fn history(state: &State, arguments: &Value, thread: Option<&str>) ->
     let scope = match channel.kind {
         Kind::Public => "channels:history",
         Kind::Private => "groups:history",
+        Kind::Group => "mpim:history",
         Kind::Direct(_) => "im:history",
     };
     if !state.scopes.contains(scope) {
@@ -89,14 +103,15 @@ pub(super) fn describe(state: &State, id: &str) -> Value {
     json!({
         "id": channel.id, "name": channel.name, "is_archived": channel.archived,
         "is_im": matches!(channel.kind, Kind::Direct(_)), "is_channel": channel.kind == Kind::Public,
-        "is_private": channel.kind == Kind::Private, "is_member": channel.members.contains(BOT),
+        "is_mpim": channel.kind == Kind::Group,
+        "is_private": channel.kind != Kind::Public, "is_member": channel.members.contains(BOT),
         "is_shared": state.connected.contains(id), "is_ext_shared": state.connected.contains(id),
         "is_pending_ext_shared": false,
     })
 }
 
 pub(super) fn members(state: &State, arguments: &Value) -> Answer {
-    let id = visible(state, text(arguments, "channel").ok_or("channel_not_found")?)?;
+    let id = readable(state, arguments)?;
     page(state.channels[&id].members.iter().map(|member| json!(member)).collect(), arguments)
 }
 

@@ -72,12 +72,22 @@ impl Slack {
 
     /// Adds a guest account, which is a member of only one channel.
     pub fn add_guest(&self, name: &str, channel: &str) {
+        self.add_member(name, channel);
+        self.lock().guests.insert(account(name));
+    }
+
+    /// Adds an account, and makes it a member of one channel.
+    pub fn add_member(&self, name: &str, channel: &str) {
         let (id, mut state) = (account(name), self.lock());
         state
             .users
             .insert(id.clone(), User { id: id.clone(), name: name.into(), bot: false, disabled: false });
-        state.guests.insert(id.clone());
         state.channels.get_mut(channel).expect("a channel").members.insert(id);
+    }
+
+    /// Adds a member whose account the app cannot read, such as a person of another workspace.
+    pub fn add_invisible_member(&self, name: &str, channel: &str) {
+        self.lock().channels.get_mut(channel).expect("a channel").members.insert(account(name));
     }
 
     pub fn share_with_other_company(&self, channel: &str) {

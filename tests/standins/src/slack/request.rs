@@ -33,8 +33,9 @@ pub(super) fn method(name: &str) -> Option<About> {
         "chat.update" => (Some("chat:write"), 50.0, true),
         "chat.postEphemeral" => (Some("chat:write"), 100.0, true),
         "conversations.history" | "conversations.replies" => (Some("channels:history"), 50.0, false),
-        "conversations.info" => (Some("channels:read"), 50.0, false),
-        "conversations.members" => (Some("channels:read"), 100.0, false),
+        // The scope of these two depends on the kind of the conversation.
+        "conversations.info" => (None, 50.0, false),
+        "conversations.members" => (None, 100.0, false),
         "users.info" => (Some("users:read"), 100.0, false),
         "users.list" => (Some("users:read"), 20.0, false),
         "conversations.open" => (Some("im:write"), 50.0, true),

@@ -32,6 +32,8 @@ pub enum Kind {
     Public,
     /// A private channel, which people can join only after an invitation.
     Private,
+    /// Direct messages between several people.
+    Group,
     /// A channel for direct messages between Petrel and this person.
     Direct(String),
 }

@@ -1,7 +1,7 @@
 //! Simulates Slack's Web API.
 //! Methods, arguments, errors and limits come from the reference page of each method.
 
-use super::conversation::{account, accounts, describe, history, members, visible};
+use super::conversation::{account, accounts, describe, history, members, readable};
 use super::request::{About, Answer, No, arguments, method, text};
 use super::state::{APP, APP_TOKEN, BOT, BOT_ID, BOT_TOKEN, State, TEAM};
 use super::{Call, Slack, files, post};
@@ -127,11 +127,7 @@ impl Slack {
             "conversations.replies" => {
                 history(state, arguments, Some(text(arguments, "ts").ok_or("invalid_arguments")?))
             }
-            "conversations.info" => {
-                let id = text(arguments, "channel").ok_or("channel_not_found")?;
-                let channel = visible(state, id)?;
-                Ok(json!({"channel": describe(state, &channel)}))
-            }
+            "conversations.info" => Ok(json!({"channel": describe(state, &readable(state, arguments)?)})),
             "conversations.members" => members(state, arguments),
             "users.list" => accounts(state, arguments),
             "users.info" => {

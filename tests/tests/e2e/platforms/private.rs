@@ -31,6 +31,28 @@ async fn answers_are_private_in_slack_channels_with_guests_or_other_companies() 
 }
 
 #[tokio::test]
+async fn answers_are_private_in_slack_if_petrel_cannot_see_every_member() {
+    let env = start_environment(over_connections()).await;
+    let slack = env.slack();
+    let uninvited = slack.add_channel("closed", slack::Kind::Private, false);
+    let group = slack.add_channel("group", slack::Kind::Group, true);
+    let [known, foreign, crowd] =
+        ["known", "foreign", "crowd"].map(|name| slack.add_channel(name, slack::Kind::Private, true));
+    slack.add_invisible_member("xia", &foreign);
+    assert_eq!(answer_in(&env, &known).await.only_for, None);
+    // The guest is on a page of members that Petrel does not read.
+    for number in 0..40 {
+        slack.add_member(&format!("new{number}x"), &crowd);
+    }
+    slack.add_guest("zed", &crowd);
+    let mut public = Vec::new();
+    for channel in [uninvited, group, foreign, crowd] {
+        public.extend(answer_in(&env, &channel).await.only_for.is_none().then_some(channel));
+    }
+    assert!(public.is_empty(), "{public:?}");
+}
+
+#[tokio::test]
 async fn a_private_answer_reaches_a_slack_channel_when_its_reader_posts_it() {
     let env = start_environment(over_connections()).await;
     let (slack, ops) = (env.slack(), slack::channel_id("ops"));

@@ -18,6 +18,27 @@ async fn approvers_must_type_the_right_name_of_a_protected_cluster() {
     assert_discord_offers_the_button_again_after_a_typo(&env).await;
 }
 
+#[tokio::test]
+async fn a_form_names_its_request_also_after_a_click_on_a_private_message() {
+    let env = start_environment(over_connections()).await;
+    env.cluster.deployment(GUARDED, 1).await.expect("a deployment");
+    let (slack, bob) = (env.slack(), slack::account("bob"));
+    let agency = slack.add_channel("agency", slack::Kind::Public, true);
+    slack.add_guest("gus", &agency);
+    let line = format!("scale deploy/{GUARDED} 2{}", env.scope_options());
+    slack.command(&slack::account("ann"), &agency, &line).await;
+
+    for button in ["Review", "Approve"] {
+        let message = wait::until(button, || async {
+            slack.seen_by(&bob, &agency).into_iter().find(|one| one.content.button(button).is_some())
+        })
+        .await;
+        slack.click(&bob, &agency, &message.ts, button).await.expect("a button");
+    }
+    let form = wait::until("the form", || async { slack.modal(&bob) }).await.view["blocks"].to_string();
+    assert!(form.contains("guarded from 1 to 2 replicas") && form.contains(&env.cluster.namespace), "{form}");
+}
+
 async fn assert_slack_keeps_the_form_open_after_a_typo(env: &Environment) {
     let (slack, chat) = (env.slack(), ViaSlack::new(env.slack()));
     let (bob, ops) = (slack::account("bob"), slack::channel_id("ops"));
