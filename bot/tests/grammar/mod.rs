@@ -3,6 +3,7 @@
 mod completion;
 mod docs;
 mod errors;
+mod examples;
 mod kubectl;
 mod runbooks;
 
