@@ -39,6 +39,18 @@ impl Policy {
         ExplainedDecision { decision: Decision::refuse(rule, reason.into()), ..other }
     }
 
+    /// Like [`Policy::is_enough`], for the decision of a stored request. While too few were on call,
+    /// its rule has named everybody who can be. A new shift does not make that rule stricter.
+    pub fn is_still_enough(&self, stored: &Decision, now: &Decision) -> bool {
+        match now {
+            Decision::Needs { rule, quorum } if rule == stored.rule() => {
+                let in_any_shift = Decision::Needs { rule: rule.clone(), quorum: self.with_substitutes(quorum) };
+                self.is_enough(stored, now) || self.is_enough(stored, &in_any_shift)
+            }
+            _ => self.is_enough(stored, now),
+        }
+    }
+
     /// Returns true if an approval that was enough for `before` is also enough for `now`.
     pub fn is_enough(&self, before: &Decision, now: &Decision) -> bool {
         match (before, now) {

@@ -180,6 +180,11 @@ impl Policy {
         if self.has_enough_voters(requester, &written.groups, written.votes) {
             return written.clone();
         }
+        self.with_substitutes(written)
+    }
+
+    /// Returns the quorum in which everybody who can be on call may approve.
+    pub(super) fn with_substitutes(&self, written: &Quorum) -> Quorum {
         let mut groups: Vec<String> = Vec::new();
         for group in &written.groups {
             let rotation = self.rotations.iter().find(|rotation| rotation.name == *group);

@@ -92,6 +92,12 @@ impl Environment {
         Environment { gate, ledger, practice, now: Timestamp::now(), folder }
     }
 
+    /// Loads another policy file, which has these rules.
+    pub fn edit_rules(&mut self, rules: &str) {
+        let policy = Policy::parse("test.toml", &format!("{PEOPLE}\n{rules}"), &*CATALOGUE).unwrap();
+        self.gate.policy = PolicyHandle::fixed(policy);
+    }
+
     /// Connects to `lab` again, with another `timeout_s`.
     pub fn set_timeout(&mut self, seconds: u64) {
         let kubeconfig = self.folder.path().join("kubeconfig");

@@ -261,3 +261,31 @@ async fn a_long_freeze_changes_neither_the_answer_to_a_late_vote_nor_who_may_can
     ));
     assert_eq!(env.cancel(allowed.id, "console:bob", None).await.unwrap().state, RequestState::Cancelled);
 }
+
+#[tokio::test]
+async fn a_request_survives_a_new_shift_and_an_edit_unless_its_rule_becomes_stricter() {
+    // With a cap, already the vote checks whether the request may start.
+    let rules = |from: &str| {
+        format!(
+            "[[on_call]]\nname = 'on-call'\nfrom = ['sre']\n\
+             [[cap]]\nname = 'few'\neach = 'cluster'\nat_once = 9\n\
+             [[rule]]\nname = 'ask'\naction = 'restart'\ndecide = 'approve'\nfrom = ['{from}']\n"
+        )
+    };
+    let on_call = |env: &Environment, name: &str| {
+        env.gate.policy.set_on_call("on-call", Some([model::Person(name.into())].into()));
+    };
+    let mut env = Environment::new("shift_and_edit", &rules("on-call")).await;
+    on_call(&env, "ann");
+    let request = env.request(ask("console:ann", "restart", "checkout", json!({}))).await;
+    let other = env.request(ask("console:ann", "restart", "cart", json!({}))).await;
+
+    env.edit_rules(&(rules("on-call") + "[[rule]]\nname = 'new'\naction = 'scale'\ndecide = 'allow'"));
+    on_call(&env, "bob");
+    let approved = env.click(&request, "console:bob", Verdict::Approve).await;
+    assert_eq!(approved.map(|request| request.state), Ok(RequestState::Approved));
+
+    env.edit_rules(&rules("leads"));
+    let refusal = env.click(&other, "console:bob", Verdict::Approve).await.unwrap_err();
+    assert!(refusal.to_string().contains("The policy has become stricter"), "{refusal}");
+}

@@ -54,7 +54,7 @@ fn check_approval_suffices(
 ) -> Result<(), Refusal> {
     let decide = |policy: &Policy| decide_again(clusters, policy, request, who, &request.plan, now);
     let current = decide(policy);
-    let is_enough = policy.is_enough(&request.decision, &current);
+    let is_enough = policy.is_still_enough(&request.decision, &current);
     let asks_less = |best_case: &Policy| {
         let best = decide(best_case);
         // A new on-call shift can change the approver groups, so that the approval covers not even
@@ -62,7 +62,7 @@ fn check_approval_suffices(
         let has_stricter_rule =
             current.rule() != request.decision.rule() && !policy.is_enough(&best, &current);
         !matches!(best, Decision::Refuse { .. })
-            && (policy.is_enough(&request.decision, &best) || has_stricter_rule)
+            && (policy.is_still_enough(&request.decision, &best) || has_stricter_rule)
     };
     let has_policy_changed = policy.is_newer_than(request, now);
     let earlier_labels = request.ask.cluster_labels.as_ref();
@@ -105,7 +105,8 @@ pub fn approval_covers(
     let decide = |plan| decide_again(clusters, policy, request, &who, plan, now);
     let decision = decide(current);
     // If both impacts get the same decision, only the policy has changed. `start` checks that case.
-    !has_new_obstacle && (policy.is_enough(&request.decision, &decision) || decision == decide(&request.plan))
+    !has_new_obstacle
+        && (policy.is_still_enough(&request.decision, &decision) || decision == decide(&request.plan))
 }
 
 /// Returns what the policy decides about a plan at the time for which the requester asked.
