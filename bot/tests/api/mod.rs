@@ -271,9 +271,18 @@ async fn an_invalid_command_line_gets_an_error_that_names_the_word() {
         assert!(status.is_client_error(), "{status}");
         assert!(problem.to_string().contains(part), "{part}: {problem}");
     }
-    let huge = json!({"line": "x".repeat(4 << 20)});
-    let (status, _) = env.call("ann", Method::POST, "/api/v1/ask", Some(huge)).await;
-    assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE);
+}
+
+#[tokio::test]
+async fn an_oversized_call_names_the_limit_of_its_endpoint() {
+    let env = Environment::new("api_oversized").await;
+    let votes = format!("requests/{}/votes", RequestId::new());
+    for (path, mib) in [("ask", 3), ("approvals", 3), (votes.as_str(), 3), ("charts", 2)] {
+        let huge = json!("x".repeat(mib << 20));
+        let (status, problem) = env.call("ann", Method::POST, &format!("/api/v1/{path}"), Some(huge)).await;
+        assert_eq!(status, StatusCode::PAYLOAD_TOO_LARGE, "{path}");
+        assert_eq!(problem["detail"], format!("The body is larger than the limit of {mib} MiB."), "{path}");
+    }
 }
 
 #[tokio::test]

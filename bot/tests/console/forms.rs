@@ -196,3 +196,12 @@ async fn maintenance_from_the_page_of_a_cluster_ignores_the_namespace_of_the_roo
     let field = form.split('<').find(|tag| tag.contains(" name=\"namespace\"")).unwrap();
     assert!(!field.contains("value=\"shop\""), "{field}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_oversized_form_names_its_limit() {
+    let (_env, ann) = open("forms_oversized", "").await;
+    for (path, bytes, limit) in [("/say", 32 << 10, "32 KiB"), ("/commands/apply", 3 << 20, "3 MiB")] {
+        let page = ann.post(path, &[("text", &"x".repeat(bytes))], "text/html").await;
+        assert!(page.text.contains(&format!("larger than the limit of {limit}.")), "{}", page.text);
+    }
+}

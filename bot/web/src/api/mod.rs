@@ -25,13 +25,10 @@ pub use health::while_starting;
 pub use problem::ApiProblem;
 pub use wire::*;
 
+use crate::server::BodyLimit;
 use app::App;
 use auth::{Bearer, Scheme, who};
-use axum::{
-    Json, Router,
-    extract::{DefaultBodyLimit, State},
-    routing,
-};
+use axum::{Json, Router, extract::State, middleware, routing};
 use std::sync::Arc;
 use utoipa::OpenApi;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt};
@@ -55,6 +52,7 @@ struct ApiDocument;
 
 /// Routes `/api/v1`, `/api/openapi.json`, `/healthz` and `/readyz`.
 pub fn router() -> Router<App> {
+    let limit = |bytes| middleware::from_fn_with_state(BodyLimit::of_api(bytes), BodyLimit::enforce);
     let (api, description) = OpenApiRouter::with_openapi(ApiDocument::openapi())
         .routes(routes!(requests::ask))
         .routes(routes!(requests::requests))
@@ -70,7 +68,7 @@ pub fn router() -> Router<App> {
         .routes(routes!(forecast::forecast))
         .routes(routes!(approvals::request_approval))
         .routes(routes!(approvals::approval))
-        .routes(routes!(charts::push).layer(DefaultBodyLimit::max(charts::MAX_CHART_BYTES)))
+        .routes(routes!(charts::push).layer(limit(charts::MAX_CHART_BYTES)))
         .split_for_parts();
     // Build the OpenAPI description for each call, because runbooks can change at any time. It
     // names the runbooks, so only people and machines in the policy file may read it.
@@ -80,7 +78,7 @@ pub fn router() -> Router<App> {
         async move { who(&app, &actor).await.map(|_| Json(action::describe(&description, &app.catalogue))) }
     };
     api.route("/api/openapi.json", routing::get(describe))
-        .layer(DefaultBodyLimit::max(BODY_BYTES))
+        .layer(limit(BODY_BYTES))
         .route("/healthz", routing::get(health::alive))
         .route("/readyz", routing::get(health::ready))
         .route("/readyz/workers", routing::get(health::workers))

@@ -17,9 +17,11 @@ mod pages;
 mod problem;
 mod zone;
 
+use crate::server::BodyLimit;
 use app::App;
 pub use auth::oidc::check as check_identity_provider;
-use axum::extract::DefaultBodyLimit;
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use axum::{Extension, Router, middleware};
 use problem::ErrorPage;
@@ -31,8 +33,11 @@ const FORM_BYTES: usize = 32 * 1024;
 const FILE_BYTES: usize = 3 << 20;
 
 pub fn router() -> Router<App> {
-    let commands =
-        get(chat::command::page).post(chat::command::send).layer(DefaultBodyLimit::max(FILE_BYTES));
+    let limit = |bytes| {
+        let refuse = |why| ErrorPage::Unreadable(StatusCode::PAYLOAD_TOO_LARGE, why).into_response();
+        middleware::from_fn_with_state(BodyLimit { bytes, refuse }, BodyLimit::enforce)
+    };
+    let commands = get(chat::command::page).post(chat::command::send).layer(limit(FILE_BYTES));
     Router::new()
         .route("/", get(pages::home::page))
         .route("/rooms/{room}", get(chat::room::page))
@@ -40,7 +45,7 @@ pub fn router() -> Router<App> {
         .route("/click", post(chat::room::click))
         .route("/complete", get(chat::complete::words))
         .route("/commands/{name}", commands)
-        .route("/manifests", post(chat::manifests::help).layer(DefaultBodyLimit::max(FILE_BYTES)))
+        .route("/manifests", post(chat::manifests::help).layer(limit(FILE_BYTES)))
         .route("/events", get(live::events))
         .route("/requests", get(pages::requests::list))
         .route("/requests/{id}", get(pages::requests::one))
@@ -77,7 +82,7 @@ pub fn router() -> Router<App> {
         .route("/pictures/{file}", get(chat::picture::file))
         .route("/static/{file}", get(assets::file))
         .fallback(|| async { ErrorPage::NotFound("This page does not exist.") })
-        .layer(DefaultBodyLimit::max(FORM_BYTES))
+        .layer(limit(FORM_BYTES))
         .layer(Extension(Arc::new(auth::sign_in::Failures::default())))
         .layer(Extension(auth::oidc::ProviderCache::default()))
         .layer(Extension(Arc::new(live::Streams::default())))

@@ -24,6 +24,8 @@ pub enum ErrorPage {
     Forged,
     /// The form or the URL is invalid.
     Bad(String),
+    /// The body is too large or incomplete.
+    Unreadable(StatusCode, String),
     NotFound(&'static str),
     TooMany(&'static str),
     Ledger(LedgerError),
@@ -63,6 +65,7 @@ impl IntoResponse for ErrorPage {
                     .into(),
             ),
             ErrorPage::Bad(why) => (StatusCode::BAD_REQUEST, "Invalid request", why),
+            ErrorPage::Unreadable(status, why) => (status, "Invalid request", why),
             ErrorPage::NotFound(what) => (StatusCode::NOT_FOUND, "Not found", what.into()),
             ErrorPage::TooMany(what) => (StatusCode::TOO_MANY_REQUESTS, "Too many requests", what.into()),
             ErrorPage::Ledger(error) => {

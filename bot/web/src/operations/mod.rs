@@ -13,8 +13,9 @@ use app::settings::Operations;
 use axum::{
     Json, Router,
     body::Bytes,
-    extract::{DefaultBodyLimit, FromRequest, Path, Request, State},
+    extract::{FromRequest, Path, Request, State},
     http::StatusCode,
+    middleware,
     routing::post,
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -57,7 +58,10 @@ pub fn router(app: &App, config: &Operations) -> Router {
     let server = WebhookServer { app: app.clone(), config: Arc::new(config.clone()) };
     Router::new()
         .route("/{cluster}/{token}/admit", post(admit))
-        .layer(DefaultBodyLimit::max(BODY_BYTES))
+        .layer(middleware::from_fn_with_state(
+            server::BodyLimit::of_api(BODY_BYTES),
+            server::BodyLimit::enforce,
+        ))
         .with_state(server)
 }
 

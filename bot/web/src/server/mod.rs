@@ -3,11 +3,13 @@
 
 pub mod bearer;
 mod body;
+mod body_limit;
 mod client;
 mod connections;
 pub mod tls;
 
 pub use body::KnownSender;
+pub use body_limit::BodyLimit;
 pub use client::{ClientAddress, network};
 pub use connections::ConnectionLimits;
 

@@ -61,7 +61,7 @@ impl<T: DeserializeOwned, By: SignedIn> FromRequest<App> for VerifiedForm<T, By>
         let by = By::from_request_parts(&mut parts, app).await?;
         KnownSender::confirm(&parts.extensions, by.actor().as_str());
         let body = Bytes::from_request(Request::from_parts(parts.clone(), body), app);
-        let body = body.await.map_err(|error| ErrorPage::Bad(error.to_string()))?;
+        let body = body.await.map_err(|error| ErrorPage::Unreadable(error.status(), error.to_string()))?;
         // Check again, because the person may have lost their access while the body arrived.
         let by = By::from_request_parts(&mut parts, app).await?;
         let form =
