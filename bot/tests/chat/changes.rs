@@ -5,6 +5,7 @@ use crate::environment::{self, Environment, POLICY, ROOM, WITHIN, actor};
 use app::access::GuardedPart;
 use app::cards::request::request_with_warnings;
 use app::cards::{Card, CardField, StepLineState, draw};
+use app::commands::reply::Reply;
 use app::workers::drill;
 use jiff::Timestamp;
 use ledger::testing::eventually;
@@ -210,4 +211,24 @@ async fn drills_whose_runs_end_in_the_future_block_no_other_drill() {
     eventually("the row of the last drill", async || ledger.requests().drill(last).await.unwrap()).await;
     assert_eq!(ledger.requests().drills_to_report(99).await.unwrap().len(), 20, "the others still wait");
     app.stop.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_list_of_requests_names_their_cluster_and_namespace() {
+    let bob = "[[console.person]]\nperson = \"bob\"\ntoken_env = \"bob\"\n";
+    let env = Environment::with("chat_lists", &format!("{ROOM}{bob}")).await;
+    env.ask("scale deploy/checkout 9").await;
+    for line in ["waiting", "requests", "history deploy/checkout"] {
+        let table = match env.reply("bob", line).await {
+            Reply::Public(card) | Reply::Private(card) => card.table.expect(line),
+            other => panic!("{other:?}"),
+        };
+        let cell = |name: &str| table.header.iter().position(|one| one == name).map(|at| &*table.rows[0][at]);
+        assert_eq!([cell("cluster"), cell("namespace")], [Some("prod-eu"), Some("shop")], "{line}");
+    }
+    let suggestion = private_answer(&env, "bob", "approve").await;
+    assert!(suggestion.contains("replicas in prod-eu/shop"), "{suggestion}");
+    let browser = crate::browser::Browser::sign_in(bot::serve::router(env.app.clone()), "bob").await;
+    let page = browser.get("/requests").await.text;
+    assert!(page.contains("replicas in prod-eu/shop") && page.contains("namespace shop"), "{page}");
 }

@@ -35,6 +35,7 @@ pub struct AttentionLink {
     /// What to do, such as `Approve`, or what happened, such as `Denied by bob`.
     pub verb: String,
     pub what: String,
+    /// The cluster. For a request, also its namespace.
     pub cluster: String,
     /// The reason that somebody gave for a denial.
     pub why: Option<String>,
@@ -86,7 +87,7 @@ impl Menu {
 
 impl AttentionLink {
     fn request(verb: &str, request: &Request) -> AttentionLink {
-        let (what, cluster) = (draw::title(request), request.plan.target.cluster.clone());
+        let (what, cluster) = (draw::title(request), draw::place(request));
         AttentionLink {
             link: format!("/requests/{}", request.id),
             verb: verb.into(),

@@ -1,4 +1,4 @@
-//! The title of a request: one line that says what changes.
+//! The title of a request, which says what changes, and the place of that change.
 
 use super::upper;
 use model::{ImageChange, ImageRef, MaskedPlan, Request, action_name};
@@ -8,6 +8,18 @@ use text::duration::duration;
 pub fn title(request: &Request) -> String {
     let change = change(request);
     if request.ask.break_glass { format!("Break-glass: {change}") } else { upper(&change) }
+}
+
+/// Returns the namespace of a request. The target of `apply` and its like is the namespace itself.
+pub fn namespace(request: &Request) -> Option<&str> {
+    let target = &request.plan.target;
+    if target.kind == "Namespace" { Some(&target.name) } else { target.namespace.as_deref() }
+}
+
+/// Returns the cluster and the namespace of a request, such as `prod-eu/shop`.
+pub fn place(request: &Request) -> String {
+    let cluster = &request.plan.target.cluster;
+    namespace(request).map_or_else(|| cluster.clone(), |namespace| format!("{cluster}/{namespace}"))
 }
 
 /// Returns the change, such as `update checkout 3.0.7 → 3.1.0`, or the plan's summary.

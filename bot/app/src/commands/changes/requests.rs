@@ -114,10 +114,11 @@ async fn table(
             format!("{}{starts}", draw::lower(&listed.status)),
             people,
             request.plan.target.cluster.clone(),
+            draw::namespace(request).unwrap_or_default().into(),
             draw::title(request),
         ]
     };
-    let header = ["id", "asked at", "state", "by", "cluster", "what"];
+    let header = ["id", "asked at", "state", "by", "cluster", "namespace", "what"];
     let links = requests.iter().map(|one| format!("/requests/{}", one.request.id));
     Ok(match requests.as_slice() {
         [] => Card { text: Some(none.into()), ..Card::titled(Tone::Neutral, title) },

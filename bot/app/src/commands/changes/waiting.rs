@@ -54,7 +54,7 @@ pub async fn suggest_request_ids(
                 if command == "approve" { (command, "") } else { ("deny", " --why \"...\"") };
             let approvals = app.needs(&caller.who, caller.now).await?.approvals;
             let line = |request: &Request| {
-                let what = format!("{} on {}", draw::title(request), request.plan.target.cluster);
+                let what = format!("{} in {}", draw::title(request), draw::place(request));
                 format!("`{command} {}{why}`: {}", request.id.short(), without_markup(&what))
             };
             approvals.iter().filter(|one| only.is_none_or(|id| id == one.id.short())).map(line).collect()
@@ -88,7 +88,8 @@ fn card(needs: &AttentionItems, mine: &[ListedRequest], conflicts: &Conflicts) -
     };
     let request = |request: &Request, what: String| {
         let title = conflicts.added_to(request.id, draw::title(request));
-        let row = vec![request.id.short(), what, request.plan.target.cluster.clone(), title];
+        let namespace = draw::namespace(request).unwrap_or_default().into();
+        let row = vec![request.id.short(), what, request.plan.target.cluster.clone(), namespace, title];
         (row, format!("/requests/{}", request.id))
     };
     let (critical, other) = needs.critical_and_other_incidents();
@@ -122,7 +123,7 @@ fn card(needs: &AttentionItems, mine: &[ListedRequest], conflicts: &Conflicts) -
     }
     Card {
         text: (more > 0).then(|| format!("{more} more: `incidents` lists all open incidents.")),
-        table: Table::new(&["id", "waiting for", "cluster", "what"], rows, links),
+        table: Table::new(&["id", "waiting for", "cluster", "namespace", "what"], rows, links),
         footer: Some(help),
         link: Some("/requests".into()),
         ..Card::titled(tone, title)
@@ -132,9 +133,13 @@ fn card(needs: &AttentionItems, mine: &[ListedRequest], conflicts: &Conflicts) -
 /// Returns the row of an incident, and its link.
 fn row(incident: &Incident) -> (Vec<String>, String) {
     let cluster = incident.group.cluster().unwrap_or_default();
+    let namespace = incident.group.namespace().unwrap_or_default();
     let what = format!("{} at {}", incident.alert_names(), incident.group.place());
     let waits_for = format!("somebody to look ({})", incident.severity.word());
-    (vec![incident.id.short(), waits_for, cluster.into(), what], format!("/incidents/{}", incident.id))
+    (
+        vec![incident.id.short(), waits_for, cluster.into(), namespace.into(), what],
+        format!("/incidents/{}", incident.id),
+    )
 }
 
 #[cfg(test)]

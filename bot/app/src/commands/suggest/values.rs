@@ -69,12 +69,7 @@ async fn ids(
     };
     let completion = |request: &Request| Completion {
         word: request.id.short(),
-        help: format!(
-            "{} in {}, by {}",
-            draw::title(request),
-            request.plan.target.cluster,
-            request.ask.person
-        ),
+        help: format!("{} in {}, by {}", draw::title(request), draw::place(request), request.ask.person),
     };
     Ok(requests.iter().take(MAX_IDS as usize).map(completion).collect())
 }

@@ -33,6 +33,7 @@ pub fn row(listed: &ListedRequest, production: bool, approvers: &[model::Person]
             }
             div.where { (state_pill(listed)) (cluster_badge(&request.plan.target.cluster, production)) }
             p.small {
+                @if let Some(namespace) = draw::namespace(request) { "namespace " (visible::line(namespace)) " · " }
                 "requested by " (visible::line(&request.ask.person.0)) " · " (time(request.created_at)) " · " code.id data-copy { (request.id.short()) }
                 @if let Some(at) = listed.starts() { " · starts " (time(at)) }
                 @for (place, person) in approvers.iter().enumerate() {

@@ -199,7 +199,7 @@ async fn requests(
         ..RequestFilter::default()
     };
     let all = app.requests_for(who, filter, now).await?.rows.into_iter();
-    Ok(all.map(|one| found(format!("/requests/{}", one.id), title(&one), one.plan.target.cluster)).collect())
+    Ok(all.map(|one| found(format!("/requests/{}", one.id), title(&one), draw::place(&one))).collect())
 }
 
 /// Marks dry runs, because search results show no state.
