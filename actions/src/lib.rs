@@ -14,6 +14,7 @@ pub mod rights;
 pub mod runbook;
 pub mod script;
 pub mod secret_files;
+pub mod secrets;
 pub mod standing;
 pub mod watcher;
 pub mod words;

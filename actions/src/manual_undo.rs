@@ -150,7 +150,7 @@ pub fn prior_state(plan: &Plan, records: &[StepRecord]) -> Option<String> {
         return Some(format!("revision {revision}"));
     }
     // The message goes to chats and to the audit log, so it must not contain secrets.
-    let mut prior = masked(&plan.prior);
+    let mut prior = masked(&plan.prior_without_copies());
     if let Some(objects) = prior.as_object_mut().filter(|_| applies_manifests(plan)) {
         let changed = not_restored(plan, records).map(|object| label(object, Some(&plan.target.name)));
         let changed: Vec<String> = changed.collect();
@@ -185,7 +185,10 @@ fn undo_command(plan: &Plan) -> Option<String> {
     let patch = body.to_string();
     // Shells and chats treat these characters specially, or may change them.
     let is_literal = patch.chars().all(|c| c.is_ascii_graphic() && !matches!(c, '\'' | '`' | '\\'));
-    (*body == plan.prior && masked(body) == *body && is_literal && patch.len() <= MAX_PRIOR_CHARS)
+    (*body == plan.prior
+        && masked(&plan.prior_without_copies()) == *body
+        && is_literal
+        && patch.len() <= MAX_PRIOR_CHARS)
         .then(|| format!("`{KUBECTL} patch {} --type {kind} -p '{patch}'`", kubectl_name(object)))
 }
 

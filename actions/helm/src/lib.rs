@@ -29,7 +29,7 @@ mod values;
 
 pub use chart::release as approved_release;
 pub use chart::{has_definitions, is_revision_of, removed_by_uninstall};
-pub use copies::Copies;
+pub use copies::{ChartSecretReader, ChartSecrets};
 pub use fetch::{FetchError, HelmChart, fetch};
 pub use health::{health, object_names};
 pub use history::{HistoryEntry, PlannedBase, UpgradedRevision, history};

@@ -6,9 +6,11 @@ use super::change;
 use super::effect::{Diff, Effect, Impact, warnings};
 use super::pod_impact::waits_for_deletion;
 use super::workload::LiveTarget;
+use crate::secrets;
 use cluster::ClusterError;
 use cluster::objects::{WORKLOADS, image_change};
 use cluster::views::Replicas;
+use helm::{ChartSecretReader, ChartSecrets};
 use model::{BlastRadius, Condition, PatchKind, Plan, Risk, Step, Verify};
 use serde_json::Value;
 
@@ -26,6 +28,9 @@ pub struct Draft {
     pub is_for_holder: bool,
     /// True if the change sets `spec.replicas`. If false, the diff leaves this field out.
     pub about_replicas: bool,
+    /// True if the requester has written free text for the change. See [`Diff::of_written`].
+    pub is_written: bool,
+    pub chart_secrets: ChartSecrets,
     pub blast: BlastRadius,
     /// Overrides the risk in the action's definition.
     pub risk: Option<Risk>,
@@ -46,6 +51,8 @@ impl Draft {
             after,
             is_for_holder: false,
             about_replicas: false,
+            is_written: false,
+            chart_secrets: ChartSecretReader::new(&subject.cluster).read(&subject.object).await,
             blast: BlastRadius::default(),
             risk: None,
             conditions: Vec::new(),
@@ -107,7 +114,13 @@ impl Draft {
     pub fn plan(mut self, context: PlanContext<'_>, subject: &LiveTarget) -> Result<Plan> {
         let (effect, subject) = (self.effect(subject), self.changed(subject));
         let warnings = warnings(&effect, subject.reference.namespace.as_deref());
-        let diff = Diff::of(&if self.about_replicas { effect } else { effect.without_replicas() });
+        let shown = if self.about_replicas { effect } else { effect.without_replicas() };
+        let diff = match self.is_written {
+            true => Diff::of_written(&shown, &self.chart_secrets),
+            false => {
+                Diff::hiding(&shown, &secrets::known(&self.chart_secrets, &[&shown.before, &shown.after]))
+            }
+        };
         if diff.effects.is_empty() {
             let why = format!("a dry run shows that {} would not change", subject.kind_and_name());
             return Err(PlanError::Nothing(why));

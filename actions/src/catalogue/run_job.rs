@@ -112,7 +112,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     super::room::quota::warn_of_pods_of(&subject.cluster, &object, [&Value::Null, &body], &mut blast).await;
     let created = subject.cluster.create(&object, &body, WriteMode::DryRun).await?;
     let summary = format!("run {} as Job {name}", subject.kind_and_name());
-    Ok(Diff::of(&Effect::creation(&object, &without_generated(created))).added_to(Plan {
+    let secrets = crate::secrets::read(&subject.cluster, &[source]).await;
+    Ok(Diff::hiding(&Effect::creation(&object, &without_generated(created)), &secrets).added_to(Plan {
         steps: vec![Step::Create { object: object.clone(), body }],
         blast,
         risk: Risk::Medium,

@@ -246,7 +246,9 @@ async fn restore_objects(
         let comparison =
             footprint(view, &object).map(|written| written.compare(ledger.keys(), live.as_ref()));
         let Some(restoration) = restoration(context, object, live, &own).await? else { continue };
-        let shown = Diff::of(&restoration.effect);
+        let Effect { before, after, .. } = &restoration.effect;
+        let shown =
+            Diff::hiding(&restoration.effect, &crate::secrets::read(context.cluster, &[before, after]).await);
         if shown.effects.is_empty() {
             continue;
         }

@@ -3,7 +3,7 @@
 use super::events;
 use super::question::{Answer, Query, QueryContext, Result, flag, place, reference, scope_of, target, typed};
 use crate::policy::Scope;
-use cluster::objects::{WORKLOADS, events_about, yaml};
+use cluster::objects::{WORKLOADS, events_about, masked_view, yaml};
 use cluster::views::core::{ContainerStateTerminated, PodTemplateSpec};
 use cluster::views::{self, Container, Node, Pod, StatusCondition, View, Workload, WorkloadKind};
 use cluster::views::{QueryTable, is_quota_usage};
@@ -14,7 +14,7 @@ use model::ObjectRef;
 use serde_json::{Map, Value, json};
 use text::duration::duration;
 use text::json::items;
-use text::mask::{masked, redact, redact_image};
+use text::mask::{redact, redact_image};
 
 /// Maximum number of pods of a workload in the answer.
 const PODS: usize = 20;
@@ -57,11 +57,10 @@ impl Query for Describe {
 
 async fn describe(cluster: &Cluster, target: &ObjectRef, with_events: bool) -> Result<Answer> {
     let (object, printed) = try_join(cluster.get_with_template(target), cluster.table_of(target)).await?;
-    let copies = helm::Copies::in_object(Some(cluster), &object).await;
-    let [object] = copies.hide([object]);
     let printed = QueryTable::read(&target.kind, &printed, false);
     let now = Timestamp::now();
     let workload = Workload::at(target, &object);
+    let object = masked_view(&object, &crate::secrets::read(cluster, &[&object]).await);
     let events = with_events.then(|| events_about(cluster, target.namespace.as_deref(), Some(target)));
     let (events, pods, revisions) = futures::join!(
         OptionFuture::from(events),
@@ -304,18 +303,17 @@ fn capitalised(label: &str) -> String {
     })
 }
 
-/// Returns YAML with the containers of an object, or with the spec of some other kinds.
-/// Hides secrets, and never shows the data of a Secret or ConfigMap.
+/// Returns YAML with the containers of a masked object, or with the spec of some other kinds.
+/// Never shows the data of a Secret or ConfigMap.
 fn spec_section(kind: &str, object: &Value) -> Option<String> {
     if matches!(kind, "Secret" | "ConfigMap") {
         let data = ["data", "binaryData"].map(|field| object[field].as_object());
         let keys: Vec<&String> = data.into_iter().flatten().flat_map(Map::keys).collect();
         return Some(yaml(&json!({"keys": keys})));
     }
-    let safe = masked(object);
     let pod_spec = ["/spec/template/spec", "/spec/jobTemplate/spec/template/spec", "/spec"]
         .iter()
-        .filter_map(|pointer| safe.pointer(pointer))
+        .filter_map(|pointer| object.pointer(pointer))
         .find(|spec| spec["containers"].is_array());
     if let Some(pod_spec) = pod_spec {
         let mut shown = Map::new();
@@ -334,7 +332,7 @@ fn spec_section(kind: &str, object: &Value) -> Option<String> {
         | "Ingress"
         | "NetworkPolicy"
         | "ResourceQuota"
-        | "LimitRange" => Some(yaml(&json!({"spec": safe["spec"]}))),
+        | "LimitRange" => Some(yaml(&json!({"spec": object["spec"]}))),
         _ => None,
     }
 }
@@ -377,7 +375,7 @@ mod tests {
     #[test]
     fn environment_that_looks_secret_is_hidden() {
         let deployment = json!({"spec": {"template": {"spec": {"containers": [{"name": "app", "env": [{"name": "API_TOKEN", "value": "abc123"}, {"name": "LEVEL", "value": "info"}]}]}}}});
-        let shown = spec_section("Deployment", &deployment).unwrap();
+        let shown = spec_section("Deployment", &masked_view(&deployment, &Default::default())).unwrap();
         assert!(shown.contains("info") && shown.contains("(hidden)") && !shown.contains("abc123"), "{shown}");
     }
 

@@ -83,9 +83,10 @@ impl Planner<'_> {
             self.dry_run_patches(&steps, &live).await?;
         }
         let mut planned: Vec<PlannedStep> = steps.into_iter().map(PlannedStep::new).collect();
+        let secrets = crate::secrets::read(self.scope.context.cluster, &[&live]).await;
         // Show the diff only at the first step. The other steps change the object's subresources.
-        planned[0].diff =
-            Diff::from_iter(changes.iter().map(|change| change.diff(&object))).of_workload(effect.workload());
+        planned[0].diff = Diff::from_iter(changes.iter().map(|change| change.diff(&object, &secrets)))
+            .of_workload(effect.workload());
         planned.iter_mut().for_each(|one| one.acts = changes.iter().any(FieldChange::changes_something));
         if !is_new {
             planned[0].undo = Undo::Fields(object, changes);

@@ -3,6 +3,7 @@
 mod plans;
 mod promises;
 mod refusals;
+mod secrets;
 
 use model::Plan;
 use serde::Serialize;

@@ -24,8 +24,8 @@ const NOISY_ANNOTATIONS: [&str; 6] = [
 
 /// Returns a unified diff of an object before and after a change, or an empty text if both match.
 /// Leaves out the status, managed fields and versions.
-pub fn diff(before: &Value, after: &Value) -> String {
-    compare(Some(&configured(before)), Some(&configured(after)), &Secrets::default()).0
+pub fn diff(before: &Value, after: &Value, copies: &Secrets) -> String {
+    compare(Some(&configured(before)), Some(&configured(after)), [copies; 2]).0
 }
 
 /// Returns the object without `spec.replicas`.
@@ -90,8 +90,12 @@ pub fn hides_command(object: &Value) -> bool {
 }
 
 /// Returns the unified diff of two values, and the same change as an effect without an object.
-/// Hides secrets, and the `copies` of further secrets.
-pub fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> (String, MaskedEffect) {
+/// Hides secrets, and the `copies` of further secrets in the old and in the new value.
+pub fn compare(
+    before: Option<&Value>,
+    after: Option<&Value>,
+    copies: [&Secrets; 2],
+) -> (String, MaskedEffect) {
     let bytes = before.into_iter().chain(after).map(json::length).sum();
     run_cpu_bound(bytes, || {
         let (diff, effect) = masked_diff(before, after, copies);
@@ -142,7 +146,11 @@ mod tests {
     use text::secret::growth::assert_linear;
 
     fn diff_with_copies(before: Option<&Value>, after: &Value, copies: &Secrets) -> String {
-        compare(before, Some(after), copies).0
+        compare(before, Some(after), [copies; 2]).0
+    }
+
+    fn diff(before: &Value, after: &Value) -> String {
+        super::diff(before, after, &Secrets::default())
     }
 
     fn diff_new(object: &Value) -> String {
@@ -342,7 +350,7 @@ mod tests {
                 let secrets = Secrets::of([&json!({ "password": password }), &requested]);
                 let url = format!("postgres://app:{password}@db/?u=db://a:{marker}@h");
                 let object = json!({"kind": "ConfigMap", "data": {"url": url}});
-                let diff = compare(None, Some(&object), &secrets);
+                let diff = compare(None, Some(&object), [&secrets; 2]);
                 (secrets.hide(&url), hides_copies(None, &object, &secrets), diff)
             });
             assert_eq!(right, wrong, "{guess}");

@@ -1,7 +1,7 @@
-//! Compares two objects line by line. Shows which secrets have changed, but never their values.
-//! The comparison has four stages:
+//! Masks objects for views and for diffs. A diff shows which secrets have changed, but never their
+//! values. It has four stages:
 //!
-//! 1. [`with_placeholders`] replaces the secrets.
+//! 1. [`with_placeholders`] replaces the secrets. Views use only this stage.
 //! 2. [`keep_hidden`] keeps old secrets hidden in the new object.
 //! 3. [`align_lines`] pairs the old lines with the new lines.
 //! 4. [`label_secrets`] labels the secrets that have changed.
@@ -13,7 +13,8 @@ use model::{MaskedEffect, Secrecy};
 use serde_json::Value;
 use similar::{Algorithm, ChangeTag, TextDiff, capture_diff_slices};
 use std::collections::{BTreeSet, HashMap};
-use text::json::flat;
+use text::compute::run_cpu_bound;
+use text::json::{flat, length};
 use text::mask::{Secrets, free_texts, mask_with};
 use text::secret::{HIDDEN, may_run, placeholder_prefix};
 
@@ -26,17 +27,25 @@ const NEW_LABEL: &str = "new";
 /// Replaces [`NEW_LABEL`] if the secret may be a shell command.
 const COMMAND_LABEL: &str = "command";
 
+/// Returns an object without its secrets, and without the `copies` of further secrets.
+pub fn masked_view(object: &Value, copies: &Secrets) -> Value {
+    let prefix = placeholder_prefix();
+    run_cpu_bound(length(object), || {
+        without_labels(with_placeholders(object, copies, &prefix, &mut Vec::new()), &prefix)
+    })
+}
+
 /// Compares two objects as YAML. Secrets are hidden, but a changed secret appears as a changed
 /// line. In the effect, all secrets look the same.
 pub(super) fn masked_diff(
     before: Option<&Value>,
     after: Option<&Value>,
-    copies: &Secrets,
+    [old_copies, new_copies]: [&Secrets; 2],
 ) -> (String, MaskedEffect) {
     let prefix = placeholder_prefix();
     let mut secrets = Vec::new();
-    let [masked_before, mut masked_after] =
-        [before, after].map(|object| Some(with_placeholders(object?, copies, &prefix, &mut secrets)));
+    let [masked_before, mut masked_after] = [(before, old_copies), (after, new_copies)]
+        .map(|(object, copies)| Some(with_placeholders(object?, copies, &prefix, &mut secrets)));
     if let Some(before) = before
         && let Some(after) = after
         && let Some(masked_before) = &masked_before
@@ -179,8 +188,29 @@ pub(super) fn keep_hidden(before: &Value, masked_before: &Value, after: &Value, 
         (Value::Array(before), Value::Array(after), Value::Array(masked_after)) => {
             keep_items_hidden(before, masked_before, after, masked_after);
         }
+        (Value::String(before), Value::String(after), Value::String(masked_after)) => {
+            keep_lines_hidden(before, masked_before.as_str().unwrap_or_default(), after, masked_after);
+        }
         _ => {}
     }
+}
+
+/// Like [`keep_hidden`], for the lines of a file. Compares each line with the old one at the same
+/// distance from the start and from the end, so that a dry run can test few guesses of a secret.
+fn keep_lines_hidden(before: &str, masked_before: &str, after: &str, masked_after: &mut String) {
+    let [old, masked_old, new, mut masked_new] =
+        [before, masked_before, after, masked_after.as_str()].map(|text| Vec::from_iter(text.split('\n')));
+    if old.len() != masked_old.len() || new.len() != masked_new.len() {
+        return;
+    }
+    let from_both_ends =
+        (0..old.len()).zip(0..new.len()).chain((0..old.len()).rev().zip((0..new.len()).rev()));
+    for (was, is) in from_both_ends {
+        if old[was] == new[is] && masked_new[is] == new[is] {
+            masked_new[is] = masked_old[was];
+        }
+    }
+    *masked_after = masked_new.join("\n");
 }
 
 /// Like [`keep_hidden`], for lists. Compares each old item with the new item at its position, and

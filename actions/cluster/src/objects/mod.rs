@@ -32,6 +32,7 @@ pub use diff::{
 };
 pub(crate) use events::warnings_about;
 pub use events::{cluster_event, event_time, event_times, events_about};
+pub use masked_diff::masked_view;
 pub use metadata::{
     annotation, controlled_by, has_owner, label, lacks_annotations, name, namespace, require_version,
     resource_version,

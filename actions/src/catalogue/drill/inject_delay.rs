@@ -239,10 +239,11 @@ async fn amend(
             .push(json!({"op": "test", "path": path, "value": fault_in_dry_run(&object, &path, &after)?}));
         undo_ops.push(json!({"op": "remove", "path": path}));
     }
+    let secrets = crate::secrets::read(&subject.cluster, &[found]).await;
     Ok(DelayChange {
         step: patch(ops),
         undo: patch(undo_ops),
-        diff: Diff::of(&Effect::new(&object, found, &after)),
+        diff: Diff::hiding(&Effect::new(&object, found, &after), &secrets),
         prior: json!({"http": routes.len(), "fault": null}),
         until_removed: repair_condition(&object, &pointer(first_route), &after)?,
         object,

@@ -1,10 +1,13 @@
 //! Shows effects without their secrets: as text for people, and as values for code.
 
 use super::{Effect, workload_of_pod};
+use crate::secrets;
 use cluster::objects::{compare, configured, mask_for_approvers};
 use cluster::views::{OfKind, Pod};
+use helm::ChartSecrets;
 use model::{
-    EffectVerb, MaskedEffect, MaskedPlan, ObjectRef, Plan, Risk, Secrecy, Timing, marked_secrets, readable,
+    EffectVerb, MaskedEffect, MaskedPlan, ObjectRef, Plan, Risk, Secrecy, SecretCopies, Timing,
+    marked_secrets, readable,
 };
 use serde_json::{Value, json};
 use text::mask::Secrets;
@@ -17,13 +20,24 @@ pub(crate) struct Diff {
 }
 
 impl Diff {
-    /// Returns a unified diff. It is empty if only the status or other generated fields differ.
+    /// Like [`Diff::of_written`], for an object whose release nobody has read, such as a new one.
     pub fn of(effect: &Effect) -> Diff {
-        Diff::hiding(effect, &Secrets::default())
+        Diff::of_written(effect, &ChartSecrets::without_cluster(&effect.before))
     }
 
-    /// Like [`Diff::of`], but also hides the copies of these secrets.
+    /// Shows a change whose new texts the requester has written. Searches only the old texts for
+    /// copies of secrets, because a dry run could otherwise test thousands of guesses.
+    pub fn of_written(effect: &Effect, chart: &ChartSecrets) -> Diff {
+        Diff::of_sides(effect, [&secrets::known(chart, &[&effect.before]), &Secrets::default()])
+    }
+
+    /// Shows a change whose new texts can come from the cluster, such as a rollback.
     pub fn hiding(effect: &Effect, copies: &Secrets) -> Diff {
+        Diff::of_sides(effect, [copies; 2])
+    }
+
+    /// Returns a unified diff. It is empty if only the status or other generated fields differ.
+    fn of_sides(effect: &Effect, copies: [&Secrets; 2]) -> Diff {
         let Effect { object, before, after } = effect;
         let diff = if effect.deletes() {
             Diff::of_deletion(object, &json!({"kind": object.kind, "metadata": {"name": object.name}}))
@@ -36,11 +50,19 @@ impl Diff {
 
     /// Shows a deletion by the fields that tell approvers which object it is.
     pub fn of_deletion(object: &ObjectRef, key_fields: &Value) -> Diff {
-        Diff::compared(object, Some(key_fields), None, &Secrets::default())
+        Diff::compared(object, Some(key_fields), None, [&Secrets::default(); 2])
     }
 
-    fn compared(object: &ObjectRef, before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> Diff {
+    fn compared(
+        object: &ObjectRef,
+        before: Option<&Value>,
+        after: Option<&Value>,
+        copies: [&Secrets; 2],
+    ) -> Diff {
         let (text, effect) = compare(before, after, copies);
+        let [old, new] = [(before, copies[0]), (after, copies[1])]
+            .map(|(state, copies)| secrets::texts_with_copies(state.unwrap_or(&Value::Null), copies));
+        let effect = MaskedEffect { copies: SecretCopies { old, new }, ..effect };
         let verb = match (before, after) {
             (None, _) => EffectVerb::Create,
             (_, None) => EffectVerb::Delete,

@@ -149,13 +149,14 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             notes.into_iter().next().unwrap_or("all objects already match the file".into()),
         ));
     }
+    let mut charts = helm::ChartSecretReader::new(context.cluster);
     let mut impact = Impact::new(context.cluster, context.target, Risk::Medium);
     let (mut steps, mut undo, mut prior, mut diff) = (Vec::new(), Vec::new(), Map::new(), Diff::default());
     for (effect, body) in effects.iter().zip(bodies) {
         let Effect { object, before, after } = effect;
         let named = label(object, Some(&context.target.name));
         let shown = Effect { after: without_dry_run_values(effect, &body), ..effect.clone() };
-        diff.append(Diff::of(&shown).titled(&named));
+        diff.append(Diff::of_written(&shown, &charts.read(before).await).titled(&named));
         if effect.creates() {
             steps.push(Step::Create { object: object.clone(), body });
             match adoption_warning(&context, effect).await? {

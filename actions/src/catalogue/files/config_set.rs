@@ -135,6 +135,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     draft.summary = format!("set {} of {}", listed(&keys, " and "), subject.kind_and_name());
     draft.conditions = keys.iter().map(field).collect();
     draft.within_s = 300;
+    draft.is_written = true;
     let mut impact = Impact::new(context.cluster, context.target, Risk::Medium);
     impact.add_manifests(&[draft.effect(&subject)], context.ledger).await?;
     let mut plan = draft.plan(context, &subject)?;

@@ -2,9 +2,11 @@
 
 use super::{FieldChange, PatchEndpoint, slot};
 use crate::catalogue::effect::{Diff, mask_field};
-use model::{Formula, ObjectRef, Read, has_placeholder};
-use serde_json::Value;
-use text::mask::{mask_in_place, masked};
+use crate::secrets::texts_with_copies;
+use cluster::objects::masked_view;
+use model::{Formula, ObjectRef, Read, SecretCopies, has_placeholder};
+use serde_json::{Value, json};
+use text::mask::{Secrets, mask_in_place, masked};
 
 impl FieldChange {
     /// Whether only the rest of `object` reveals a secret in this field, such as the word after
@@ -24,15 +26,22 @@ impl FieldChange {
         mask_field(&self.names(), value.clone(), mask_in_place)
     }
 
-    pub fn diff(&self, object: &ObjectRef) -> Diff {
-        let preview = self.preview(object);
+    /// Shows the change, without the copies of `secrets` in the old value.
+    pub fn diff(&self, object: &ObjectRef, secrets: &Secrets) -> Diff {
+        let (names, mut old, mut copies) = (self.names(), self.prior().1, SecretCopies::default());
+        copies.old = texts_with_copies(&json!({"value": old}), secrets);
+        if !copies.is_empty() {
+            old = mask_field(&names, old, |part| *part = masked_view(part, secrets));
+        }
+        let preview = self.preview(object).filter(|_| copies.is_empty());
         let comment = if preview.is_some() { "  # computed again when the step runs" } else { "" };
         let subresource = match self.endpoint(object) {
             PatchEndpoint::Object => "",
             PatchEndpoint::Status => "status",
             PatchEndpoint::Resize => "resize",
         };
-        Diff::of_field(object, &self.names(), &self.prior().1, preview.as_ref().unwrap_or(&self.new), comment)
+        Diff::of_field(object, &names, &old, preview.as_ref().unwrap_or(&self.new), comment)
+            .with(|effect| effect.copies.clone_from(&copies))
             .with(|effect| effect.subresource = subresource.into())
     }
 
@@ -71,7 +80,6 @@ fn has_only_input(formula: &Formula, input: &Formula) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn a_diff_shows_the_result_of_a_formula_only_if_it_reads_its_own_field() {
@@ -81,7 +89,7 @@ mod tests {
             let read = Box::new(Formula::Read(Read::Object(object.clone())));
             let new = model::placeholder(&Formula::Field(read, Box::new(Formula::Value(source.into()))));
             let change = FieldChange::apply(&mut before.clone(), &["level".into()], new).unwrap();
-            change.diff(&object).text.split_once('\n').unwrap().1.to_string()
+            change.diff(&object, &Secrets::default()).text.split_once('\n').unwrap().1.to_string()
         };
         assert_eq!(added("level"), "+level: \"info\"  # computed again when the step runs\n");
         assert_eq!(added("missing"), "+level: \"now(ConfigMap web).missing\"\n");

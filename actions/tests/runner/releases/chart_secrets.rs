@@ -4,7 +4,7 @@ use crate::runner::environment::{NAMESPACE, RunnerTask};
 use crate::runner::releases::chart_sources::source;
 use crate::runner::releases::charts::{SECRET, submit, upgrade};
 use crate::runner::releases::release::{Helm, LEVEL};
-use actions::catalogue::Catalogue;
+use actions::catalogue::{Catalogue, masked_plan};
 use actions::query::QueryContext;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use engine::gate::{Rejection, SubmitOutcome};
@@ -284,7 +284,7 @@ async fn an_approved_chart_does_not_bring_back_a_replaced_password() {
 }
 
 #[tokio::test]
-async fn describe_hides_the_copies_of_what_a_chart_writes_into_a_secret() {
+async fn views_and_plans_hide_the_copies_of_what_a_chart_writes_into_a_secret() {
     const COPIES: &str = r#"
 {{ $generated := printf "made-%s" (randAlphaNum 12) }}
 apiVersion: apps/v1
@@ -308,7 +308,7 @@ stringData: {dsn: "app/{{ .Values.login }}@db", salt: {{ $generated }} }
     let Some(helm) = Helm::new("charts_copies").await else { return };
     let _runner = helm.env.runner("w1").await;
     let chart = helm.upload("1.0.0", COPIES).await;
-    helm.succeeds(&format!("helm-install web {chart} --set login=Zq7rT2mX")).await;
+    helm.succeeds(&format!("helm-install web {chart} --set login=correcthorse")).await;
     let query = Catalogue::QUERIES.iter().find(|query| query.name() == "describe").expect("the query");
     let cluster = helm.env.cluster();
     for target in ["deploy/web".to_string(), format!("pod/{}", helm.env.pod("web").await)] {
@@ -317,8 +317,13 @@ stringData: {dsn: "app/{{ .Values.login }}@db", salt: {{ $generated }} }
             QueryContext { cluster: &cluster, namespace: Some(NAMESPACE), matches: &matches, ledger: None };
         let shown = query.answer(context).await.expect("an answer").code.expect("the containers");
         assert!(
-            shown.contains("verbose") && !shown.contains("Zq7rT2mX") && !shown.contains("made-"),
+            shown.contains("verbose") && !shown.contains("correcthorse") && !shown.contains("made-"),
             "{shown}"
         );
     }
+    helm.succeeds(&format!("helm-upgrade web {chart} --set login=batterystaple")).await;
+    let plan =
+        helm.env.plan_at("rollback deploy/web --to 1", jiff::Timestamp::now()).await.1.expect("a plan");
+    let shown = json!(masked_plan(&plan, &model::examples::test_keys()).plan).to_string();
+    assert!(!["correcthorse", "batterystaple", "made-"].iter().any(|one| shown.contains(one)), "{shown}");
 }

@@ -1,6 +1,6 @@
 //! The effects of a plan without their secrets. Code reads these, and people read the diff.
 
-use crate::{ObjectRef, PatchKind, Plan, Step};
+use crate::{ObjectRef, PatchKind, Plan, SecretCopies, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -31,6 +31,9 @@ pub struct MaskedEffect {
     pub new: Value,
     pub secrecy: Secrecy,
     pub timing: Timing,
+    /// Empty in a masked plan.
+    #[serde(skip_serializing_if = "SecretCopies::is_empty")]
+    pub copies: SecretCopies,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! Plans: their steps, conditions, effects and impact.
 
 mod condition;
+mod copies;
 mod difference;
 mod effect;
 mod impact;
@@ -8,6 +9,7 @@ mod plan;
 mod standing;
 
 pub use condition::*;
+pub use copies::*;
 pub use difference::*;
 pub use effect::*;
 pub use impact::*;

@@ -8,7 +8,7 @@ use crate::mask::Mask;
 use crate::step::MaskedStep;
 use crate::{
     BlastRadius, Condition, Digest, Formula, ImageChange, Keys, MaskedEffect, ObjectRef, Phase, Read, Risk,
-    Step, StepRecord, StepState, Target, Timing, Verify,
+    SecretCopies, Step, StepRecord, StepState, Target, Timing, Verify,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -434,26 +434,35 @@ impl Plan {
     /// Returns the parts of the plan that may be stored unencrypted. `hide` replaces the secrets in
     /// a JSON value and keeps its structure.
     pub fn masked(&self, keys: &Keys, hide: impl Fn(&mut Value)) -> MaskedPlanWithDigest {
-        let mask = Mask(&hide);
-        let step = |step: &Step| MaskedStep(mask.step(step));
+        let copies = self.copies();
+        let [hide_old, hide_new] = [&copies.old, &copies.new].map(|marked| {
+            let hide = &hide;
+            move |value: &mut Value| {
+                marked.hide(value);
+                hide(value);
+            }
+        });
+        let (old, mask) = (Mask(&hide_old), Mask(&hide_new));
         let mut flow = Flow { basis: None, ..self.flow.clone() };
-        flow.takes_over.iter_mut().for_each(|one| one.way_back = mask.value(one.way_back.clone()));
-        flow.corrects.iter_mut().flat_map(|one| &mut one.own_undo).for_each(|step| *step = mask.step(step));
+        flow.takes_over.iter_mut().for_each(|one| one.way_back = old.value(one.way_back.clone()));
+        flow.corrects.iter_mut().flat_map(|one| &mut one.own_undo).for_each(|step| *step = old.step(step));
         flow.requirements.iter_mut().for_each(|one| one.condition = mask.formula(&one.condition));
+        let without_copies =
+            |one: &MaskedEffect| MaskedEffect { copies: SecretCopies::default(), ..one.clone() };
         let plan = MaskedPlan {
             action: self.action.clone(),
             parameters: self.parameters.clone(),
             target: self.target.clone(),
             resource_version: self.resource_version.clone(),
             summary: self.summary.clone(),
-            steps: self.steps.iter().map(step).collect(),
+            steps: self.steps.iter().map(|step| MaskedStep(mask.step(step))).collect(),
             diff: self.diff.clone(),
-            effects: self.effects.clone(),
+            effects: self.effects.iter().map(without_copies).collect(),
             image_change: self.image_change.clone(),
             blast: self.blast.clone(),
             risk: self.risk,
-            prior: mask.value(self.prior.clone()),
-            undo: self.undo.iter().map(step).collect(),
+            prior: old.value(self.prior.clone()),
+            undo: self.undo.iter().map(|step| MaskedStep(old.step(step))).collect(),
             flow,
             verify: Verify {
                 conditions: self.verify.conditions.iter().map(|one| mask.condition(one)).collect(),
@@ -461,6 +470,17 @@ impl Plan {
             },
         };
         MaskedPlanWithDigest { plan, digest: self.digest(keys) }
+    }
+
+    /// Returns the previous values without the copies of secrets. The usual masking hides the rest.
+    pub fn prior_without_copies(&self) -> Value {
+        let mut prior = self.prior.clone();
+        self.copies().old.hide(&mut prior);
+        prior
+    }
+
+    fn copies(&self) -> SecretCopies {
+        SecretCopies::union(self.effects.iter().map(|effect| &effect.copies))
     }
 
     /// Returns the digest that an approval is bound to (G3). It covers the target, the steps, the

@@ -7,11 +7,13 @@ use crate::commands::grammar::OwnLine;
 use crate::commands::line::target;
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
 use actions::policy::Access;
-use cluster::objects::{diff, yaml};
+use actions::secrets;
+use cluster::objects::{diff, masked_view, yaml};
+use helm::{ChartSecretReader, ChartSecrets};
 use ledger::{LedgerError, RequestFilter, VersionFilter};
-use model::{ObjectVersion, Refusal, Request, Target, is_of_release};
+use model::{ObjectRef, ObjectVersion, Refusal, Request, Target, is_of_release};
 use serde_json::Value;
-use text::mask::mask_in_place;
+use text::mask::Secrets;
 use text::secret::has_hidden_value;
 
 const MAX_VERSIONS: u32 = 30;
@@ -68,10 +70,7 @@ pub async fn manifest(
         None => None,
     };
     let Some(newest) = newest else { return refused("Petrel has not stored this object yet.") };
-    let cluster = app.clusters.get(&target.cluster).ok();
-    let [mut object] = helm::Copies::in_object(cluster.as_ref(), &newest).await.hide([newest]);
-    mask_in_place(&mut object);
-    let manifest = yaml(&object);
+    let manifest = yaml(&masked_view(&newest, &known_secrets(app, target, &[&newest]).await));
     if has_hidden_value(&manifest) {
         return refused(
             "This object contains secrets, which Petrel does not show. Apply its own file instead.",
@@ -120,13 +119,23 @@ fn restore_button(target: &Target, version: u32) -> Button {
     Button::command("restore-version", &format!("Restore version {version}"), line)
 }
 
-/// Returns the diff of two stored versions, without the secrets that a Helm chart has copied into them.
+/// Returns the secrets of stored versions. Only the live object has the values of its named secrets.
+async fn known_secrets(app: &App, target: &Target, versions: &[&Value]) -> Secrets {
+    let newest = versions.last().copied().unwrap_or(&Value::Null);
+    let of_release = versions.iter().copied().rfind(|one| is_of_release(one)).unwrap_or(newest);
+    let Ok(cluster) = app.clusters.get(&target.cluster) else {
+        return secrets::known(&ChartSecrets::without_cluster(of_release), versions);
+    };
+    let chart = ChartSecretReader::new(&cluster).read(of_release).await;
+    let api_version = newest["apiVersion"].as_str().unwrap_or_default();
+    let object = ObjectRef::new(api_version, &target.kind, target.namespace.as_deref(), &target.name);
+    let live = cluster.get(&object).await.unwrap_or_default();
+    secrets::known(&chart, &[versions, &[&live]].concat())
+}
+
+/// Returns the diff of two stored versions, without secrets and their copies.
 pub(super) async fn shown_diff(app: &App, target: &Target, before: Value, after: Value) -> String {
-    let cluster = app.clusters.get(&target.cluster).ok();
-    let of_release = if is_of_release(&after) { &after } else { &before };
-    let copies = helm::Copies::in_object(cluster.as_ref(), of_release).await;
-    let [before, after] = copies.hide([before, after]);
-    draw::head(&diff(&before, &after))
+    draw::head(&diff(&before, &after, &known_secrets(app, target, &[&before, &after]).await))
 }
 
 async fn compare(app: &App, target: &Target, old: u32, new: u32) -> Result<Card, Stop> {
