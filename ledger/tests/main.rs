@@ -9,6 +9,7 @@ mod changes;
 mod forged;
 mod incidents;
 mod people;
+mod pooler;
 mod private;
 mod queries;
 mod rooms;

@@ -1,5 +1,6 @@
 //! Reads the URL of a database, and decides whether to verify the server's certificate.
 
+use super::session::ensure_own_sessions;
 use crate::{Result, sql};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
@@ -47,16 +48,18 @@ impl ServerTrust {
 }
 
 /// Parses the URL of a database. Removes the brackets around an IPv6 address, which sqlx would look
-/// up as a host name.
+/// up as a host name. Omits the startup parameter `extra_float_digits`, which PgBouncer refuses.
 pub(crate) fn parse_url(url: &str) -> sqlx::Result<PgConnectOptions> {
     let options = PgConnectOptions::from_str(url)?;
     let host = options.get_host().trim_matches(['[', ']']).to_string();
-    Ok(options.host(&host))
+    Ok(options.host(&host).extra_float_digits(None))
 }
 
 /// Opens one connection with the settings of the URL and the role.
 pub(crate) async fn connect(url: &str) -> sqlx::Result<PgConnection> {
-    PgConnection::connect_with(&parse_url(url)?).await
+    let options = parse_url(url)?;
+    ensure_own_sessions(&options).await?;
+    PgConnection::connect_with(&options).await
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Sends and receives wake-ups between processes. `notify.rs` explains the transport.
 
-use super::server::{CONNECT_TIMEOUT, Server};
+use super::server::Server;
+use super::session::{CONNECT_TIMEOUT, SETTINGS};
 use crate::{Ledger, Result, Wake, sql};
 use sqlx::postgres::{PgListener, PgNotification, PgPoolOptions};
 use sqlx::{Executor, Row};
@@ -100,6 +101,8 @@ async fn receive_until(
 async fn open_listener(server: &Server) -> sqlx::Result<(PgListener, ServerProcess)> {
     // The listener of sqlx needs a pool of sqlx to connect again.
     let pool = PgPoolOptions::new().max_connections(1).acquire_timeout(CONNECT_TIMEOUT);
+    let pool = pool
+        .after_connect(|connection, _| Box::pin(async move { connection.execute(SETTINGS).await.map(drop) }));
     let mut listener = PgListener::connect_with(&pool.connect_lazy_with(server.options.clone())).await?;
     server.answer(listener.listen("petrel")).await?;
     let process = server.answer(server_process(&mut listener)).await?;

@@ -13,5 +13,6 @@ pub(crate) mod pool;
 pub(crate) mod record;
 pub(crate) mod rows;
 pub(crate) mod server;
+pub(crate) mod session;
 pub(crate) mod time;
 pub(crate) mod transaction;

@@ -3,9 +3,13 @@
 //! The pool of sqlx pings the server after each use, which doubles the round trips. It also takes
 //! its connections in turns, so each of them prepares each statement. This pool pings only after an
 //! error or an interruption, and prefers the connection that was used last.
+//!
+//! Behind a pooler, all replicas share a few connections: 20 by default with PgBouncer. So the pool
+//! soon closes those that a burst has opened, and gets along with fewer than it may open.
 
 use super::connection::{DbConnection, State};
-use super::server::{CONNECT_TIMEOUT, Server};
+use super::server::Server;
+use super::session::CONNECT_TIMEOUT;
 use async_stream::try_stream;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
@@ -14,7 +18,7 @@ use sqlx::postgres::{PgQueryResult, PgRow, PgStatement, PgTypeInfo};
 use sqlx::{Describe, Either, Execute, Executor, Postgres, SqlStr};
 use std::io::ErrorKind;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -28,6 +32,11 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_IDLE: Duration = Duration::from_secs(100);
 /// A new connection frees the server's caches, and follows a new address of its name.
 const MAX_AGE: Duration = Duration::from_mins(30);
+/// The number of idle connections that stay open after [`SURPLUS_IDLE`].
+const KEPT: usize = 3;
+const SURPLUS_IDLE: Duration = Duration::from_secs(2);
+/// If a new connection takes longer, the caller also accepts one that has become idle.
+const SLOW_OPEN: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(200);
 /// "Too many connections", and "the database system is starting up".
 const TRY_LATER: [&str; 2] = ["53300", "57P03"];
@@ -53,6 +62,7 @@ struct Member {
     connection: DbConnection,
     opened_at: Instant,
     tested_at: Instant,
+    used_at: Instant,
 }
 
 /// A connection that returns to its pool when it is dropped.
@@ -75,14 +85,16 @@ impl Deref for Pool {
 
 impl Pool {
     pub fn new(server: Server, size: u32) -> Pool {
-        Pool(Arc::new(Shared {
+        let shared = Arc::new(Shared {
             server: Arc::new(server),
             closed: CancellationToken::new(),
             used: Arc::default(),
             size,
             places: Arc::new(Semaphore::new(size as usize)),
             idle: Mutex::default(),
-        }))
+        });
+        tokio::spawn(close_surplus(Arc::downgrade(&shared)));
+        Pool(shared)
     }
 
     /// The caller may drop this future at any time. The box keeps the futures of callers small.
@@ -99,7 +111,7 @@ impl Pool {
         let place = place.ok().filter(|_| !self.closed.is_cancelled()).ok_or(sqlx::Error::PoolClosed)?;
         let member = match self.reuse().await {
             Some(member) => member,
-            None => Box::pin(self.open(refusal)).await?,
+            None => Box::pin(self.open_or_reuse(refusal)).await?,
         };
         Ok(PooledConnection { held: Some((member, place)), pool: self.clone(), is_in_transaction: false })
     }
@@ -140,6 +152,22 @@ impl Pool {
         None
     }
 
+    async fn open_or_reuse(&self, refusal: &mut Option<sqlx::Error>) -> sqlx::Result<Member> {
+        let returned = async {
+            sleep(SLOW_OPEN).await;
+            loop {
+                match self.reuse().await {
+                    Some(member) => return member,
+                    None => sleep(RETRY).await,
+                }
+            }
+        };
+        tokio::select! {
+            opened = self.open(refusal) => opened,
+            member = returned => Ok(member),
+        }
+    }
+
     /// Opens a connection. Waits for a server that restarts, and meanwhile notes its `refusal`.
     async fn open(&self, refusal: &mut Option<sqlx::Error>) -> sqlx::Result<Member> {
         let mut connection = loop {
@@ -150,11 +178,12 @@ impl Pool {
             sleep(RETRY).await;
         };
         prepare_session(&mut connection).await?;
-        Ok(Member { connection, opened_at: Instant::now(), tested_at: Instant::now() })
+        let now = Instant::now();
+        Ok(Member { connection, opened_at: now, tested_at: now, used_at: now })
     }
 
     fn put_back(&self, member: Member, _place: OwnedSemaphorePermit) {
-        self.idle().push(member);
+        self.idle().push(Member { used_at: Instant::now(), ..member });
         self.used.notify_one();
     }
 
@@ -177,6 +206,20 @@ impl Pool {
     }
 }
 
+/// Closes the idle connections beyond [`KEPT`], until the pool is dropped.
+async fn close_surplus(pool: Weak<Shared>) {
+    loop {
+        sleep(SURPLUS_IDLE / 2).await;
+        let Some(pool) = pool.upgrade().map(Pool) else { return };
+        let surplus: Vec<Member> = {
+            let mut idle = pool.idle();
+            let beyond = idle.len().saturating_sub(KEPT);
+            idle.extract_if(..beyond, |member| member.used_at.elapsed() >= SURPLUS_IDLE).collect()
+        };
+        futures::future::join_all(surplus.into_iter().map(|member| member.connection.close())).await;
+    }
+}
+
 fn may_accept_soon(error: &sqlx::Error) -> bool {
     match error {
         sqlx::Error::Io(error) => error.kind() == ErrorKind::ConnectionRefused,
@@ -187,8 +230,7 @@ fn may_accept_soon(error: &sqlx::Error) -> bool {
 
 /// Prepares a connection of the pool. Migrations and `audit verify` open their own connections.
 ///
-/// Limits the time of each statement, so that a bad query plan stops no worker for long. This is a
-/// statement and no startup parameter, because poolers drop or refuse such parameters.
+/// Limits the time of each statement, so that a bad query plan stops no worker for long.
 ///
 /// Also overrides a weak `synchronous_commit` of the role, which everybody with its password can
 /// set. A crash or a failover could otherwise lose votes and the records of steps.

@@ -5,18 +5,17 @@
 //! whether the server still works on a statement.
 
 use super::address::parse_url;
+use super::session;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection, PgConnection};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an answer may take before Petrel asks the server why.
 const LATE_AFTER: Duration = Duration::from_secs(10);
-const GENERIC_PLANS: &str = "force_generic_plan";
 
 #[derive(Debug)]
 pub(crate) struct Server {
@@ -27,32 +26,25 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Connects once, to fail with the reason if the URL is wrong. Also checks that the settings of
-    /// [`with_session_settings`] reach the server.
+    /// Connects once, to fail with the reason if the URL is wrong, or leads to a pooler that Petrel
+    /// cannot use.
     pub async fn find(url: &str) -> sqlx::Result<Server> {
-        Server::new(with_session_settings(parse_url(url)?)).checked().await
+        let options = parse_url(url)?
+            // Keep all statements prepared, also those of filtered lists.
+            .statement_cache_capacity(512)
+            // The name of this process in `pg_stat_activity`. Other replicas use it to see whether
+            // the process still holds its leases.
+            .application_name(&format!("petrel-{}-{}", std::process::id(), Uuid::new_v4().simple()));
+        Box::pin(session::ensure_own_sessions(&options)).await?;
+        Ok(Server::new(options))
     }
 
     fn new(options: PgConnectOptions) -> Server {
         Server { options, late_after: LATE_AFTER, last_check: Mutex::default() }
     }
 
-    async fn checked(self) -> sqlx::Result<Server> {
-        let mut connection = self.connect().await?;
-        let query = sqlx::query_scalar("show plan_cache_mode");
-        let mode: String = self.answer(query.fetch_one(&mut connection)).await?;
-        connection.close().await?;
-        if mode == GENERIC_PLANS {
-            return Ok(self);
-        }
-        let why =
-            "a pooler such as PgBouncer drops Petrel's session settings; connect directly to PostgreSQL";
-        Err(sqlx::Error::Configuration(why.into()))
-    }
-
     pub async fn connect(&self) -> sqlx::Result<PgConnection> {
-        let connected = timeout(CONNECT_TIMEOUT, PgConnection::connect_with(&self.options)).await;
-        connected.unwrap_or_else(|_| Err(sqlx::Error::Io(ErrorKind::TimedOut.into())))
+        session::open(&self.options).await
     }
 
     /// Waits for an answer of the server. Fails if it is late, and the server does not work on it.
@@ -85,7 +77,7 @@ impl Server {
             return is_working;
         }
         let ask = async {
-            let mut connection = PgConnection::connect_with(&self.options).await?;
+            let mut connection = self.connect().await?;
             let query = sqlx::query_scalar(
                 "select exists (select from pg_stat_activity
                  where application_name = current_setting('application_name') and pid <> pg_backend_pid()
@@ -109,43 +101,6 @@ impl Server {
     }
 }
 
-/// Adds the Postgres settings that every connection of this process uses.
-fn with_session_settings(options: PgConnectOptions) -> PgConnectOptions {
-    options
-        // Keep all statements prepared, also those of filtered lists.
-        .statement_cache_capacity(512)
-        // The name of this process in `pg_stat_activity`. Other replicas use it to see whether
-        // the process still holds its leases.
-        .application_name(&format!("petrel-{}-{}", std::process::id(), Uuid::new_v4().simple()))
-        // A statement after a lock must see all earlier commits, whatever the role's settings say.
-        .options([("default_transaction_isolation", "read committed")])
-        // Release the locks of a replica that has disappeared.
-        .options([("idle_in_transaction_session_timeout", "30s")])
-        // End sessions that a proxy keeps open after this process has given up on them. The pool
-        // replaces a connection that was idle for this long before it uses it.
-        .options([("idle_session_timeout", "2min")])
-        // End the sessions of a replica whose machine has disappeared.
-        .options([
-            ("tcp_keepalives_idle", "15"),
-            ("tcp_keepalives_interval", "5"),
-            ("tcp_keepalives_count", "3"),
-            // Also end a session whose sent data stays unacknowledged, because keepalives do
-            // not detect this case. The value is in milliseconds.
-            ("tcp_user_timeout", "30000"),
-        ])
-        // Use generic plans: statements find rows by key, so planning each call would take
-        // longer than running it. The generic plan assumes that a bound `LIMIT` selects 10 % of
-        // a table, so some long lists write their limit into the text of the statement.
-        .options([("plan_cache_mode", GENERIC_PLANS)])
-        // Ignore other schemas, in which an attacker could imitate tables.
-        .options([("search_path", "public")])
-        // Avoid sequential scans. Generic plans are cached, so a scan that was chosen for a
-        // small table would stay in use after the table has grown.
-        .options([("enable_seqscan", "off")])
-        // JIT compilation would take longer than running these queries.
-        .options([("jit", "off")])
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -159,22 +114,15 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     #[tokio::test]
-    async fn a_connection_that_has_lost_its_settings_is_refused() {
-        let (url, _) = test_database("lost_settings").await.unwrap();
-        let error = Server::new(parse_url(&url).unwrap()).checked().await.unwrap_err();
-        assert!(error.to_string().contains("connect directly"), "{error}");
-    }
-
-    #[tokio::test]
     async fn the_server_soon_ends_a_session_that_is_idle_or_has_unacknowledged_data() {
         let (url, _) = test_database("user_timeout").await.unwrap();
         let ledger =
             Ledger::connect(&ConnectSettings { url, connections: 2, keys: test_keys() }).await.unwrap();
-        // Read `reset_val`, because `show tcp_user_timeout` always returns 0 on a Unix socket.
-        for (name, expected) in [("tcp_user_timeout", "30000"), ("idle_session_timeout", "120000")] {
-            let query = sqlx::query_scalar("select reset_val from pg_settings where name = $1").bind(name);
-            let timeout: String = query.fetch_one(&ledger.pool).await.unwrap();
-            assert_eq!(timeout, expected);
+        // On a Unix socket, `tcp_user_timeout` always shows 0.
+        for (name, value) in [("tcp_user_timeout", "0"), ("idle_session_timeout", "120000")] {
+            let query = sqlx::query_as("select setting, source from pg_settings where name = $1").bind(name);
+            let setting: (String, String) = query.fetch_one(&ledger.pool).await.unwrap();
+            assert_eq!(setting, (value.into(), "session".into()));
         }
     }
 
