@@ -2,6 +2,7 @@
 
 pub mod argument;
 mod client;
+mod endpoints;
 pub mod evidence;
 pub mod footprint;
 pub mod gitops;

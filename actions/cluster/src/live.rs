@@ -1,10 +1,11 @@
 //! Reads the live state of clusters and services for the formulas of runbooks.
 
 use crate::Cluster;
+use crate::endpoints::Endpoints;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use model::{LiveValues, Read};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -37,6 +38,10 @@ pub async fn read_one(cluster: &Cluster, read: &Read) -> Result<Value, String> {
         Read::Object(object) => {
             let found = cluster.find(object).await.map_err(|error| failed(error.to_string()))?;
             Ok(found.unwrap_or_default())
+        }
+        Read::Endpoints(service) => {
+            let found = Endpoints::read(cluster, service).await.map_err(|error| failed(error.to_string()))?;
+            Ok(json!(found))
         }
         Read::Promql(query) => {
             let prometheus = cluster.prometheus().map_err(|error| failed(error.to_string()))?;

@@ -109,6 +109,10 @@ impl RunbookRights {
                 match (name.as_str(), self.kind_of(formula)) {
                     ("object", Some(kind)) => self.add(&kind, &[Get]),
                     ("pods", _) => self.add("Pod", &[List]),
+                    ("endpoints", _) => {
+                        self.add("Endpoints", &[Get]);
+                        self.add("Pod", &[List]);
+                    }
                     ("snapshot_class", _) => self.add(super::snapshot::CLASS_KIND, &[List]),
                     _ => {}
                 }

@@ -245,6 +245,17 @@ impl<'a> VariableScope<'a> {
                 }
                 Formula::Name(key)
             }
+            ("endpoints", [argument]) => {
+                let (_, service) = self.object(argument).await?;
+                if (service.api_version.as_str(), service.kind.as_str()) != ("v1", "Service") {
+                    return Err(PlanError::Invalid(format!("{argument} is not a Service")));
+                }
+                // Read the endpoints now to check the requester's permission.
+                let endpoints =
+                    self.named("Endpoints", service.name.clone(), service.namespace.clone()).await?;
+                self.context.cluster.find(&endpoints).await?;
+                Formula::Read(Read::Endpoints(ObjectRef { uid: None, ..service }))
+            }
             ("snapshot_class", [volume]) => {
                 let (volume, _) = self.object(volume).await?;
                 if self.snapshot_classes.is_none() {

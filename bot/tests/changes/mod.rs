@@ -8,4 +8,5 @@ mod plans;
 mod releases;
 mod runbook;
 mod schedule;
+mod services;
 mod volumes;

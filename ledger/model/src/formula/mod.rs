@@ -52,6 +52,8 @@ pub enum Formula {
 pub enum Read {
     /// The object that has this name when the formula is evaluated. Null if it does not exist.
     Object(ObjectRef),
+    /// Compares the endpoints of this Service with the pods that it selects.
+    Endpoints(ObjectRef),
     /// The result of a PromQL query that returns one number.
     Promql(String),
     /// The answer of a configured service, such as `elasticsearch/_cluster/health`.

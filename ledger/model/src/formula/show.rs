@@ -15,6 +15,7 @@ impl fmt::Display for Read {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Read::Object(object) => write!(f, "now({} {})", object.kind, object.name),
+            Read::Endpoints(service) => write!(f, "endpoints({} {})", service.kind, service.name),
             Read::Promql(query) => write!(f, "promql({})", Value::from(query.as_str())),
             Read::Get(path) => write!(f, "get({})", Value::from(path.as_str())),
             Read::Answer(name) => f.write_str(name),

@@ -1,4 +1,7 @@
 //! The endpoints controller lists the ready pods that each Service selects.
+//!
+//! With the annotation `practice.petrel.dev/stalled`, a Service keeps its endpoints, as it does while
+//! the real controller is down or overloaded.
 
 use super::{Control, pod};
 use crate::api::selector::Labels;
@@ -29,7 +32,8 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
         }
         return;
     };
-    let Some(selector) = selector(&service) else { return };
+    let is_stalled = !at(&service, &["metadata", "annotations", "practice.petrel.dev/stalled"]).is_null();
+    let Some(selector) = selector(&service).filter(|_| !is_stalled) else { return };
     let (mut ready, mut others) = (Vec::new(), Vec::new());
     for pod in control.store.candidates("pods", &place.0, &selector) {
         let ip = at(pod, &["status", "podIP"]);

@@ -10,10 +10,11 @@ use crate::{Span, WithSpan, suggest};
 use std::{ops::RangeInclusive, time::Duration};
 
 /// All functions, with the number of their arguments.
-static FUNCTIONS: [(&str, RangeInclusive<usize>); 15] = [
+static FUNCTIONS: [(&str, RangeInclusive<usize>); 16] = [
     ("now", 1..=1),
     ("object", 2..=3),
     ("pods", 1..=1),
+    ("endpoints", 1..=1),
     ("snapshot_class", 1..=1),
     ("promql", 1..=1),
     ("get", 1..=1),
@@ -47,7 +48,7 @@ const INTERPRETERS: [(&str, &str); 13] = [
 
 /// Functions that read the current state. A `wait` condition must call one of them, because
 /// otherwise the condition could never change.
-const LIVE: [&str; 3] = ["now", "promql", "get"];
+const LIVE: [&str; 4] = ["now", "endpoints", "promql", "get"];
 
 impl Leaves for Checker<'_> {
     fn problems(&mut self) -> &mut Problems {
@@ -106,7 +107,7 @@ impl Checker<'_> {
                 template::query(self.problems, query, &known.map(String::as_str).collect::<Vec<_>>());
             }
             ("get", [address]) => self.address(address),
-            ("now", [object]) => self.known_before_the_run(object),
+            ("now" | "endpoints", [object]) => self.known_before_the_run(object),
             ("header", [answer, header]) => {
                 let is_answer =
                     matches!(&answer.value, Part::Name(name) if self.answers.get(name) == Some(&true));
