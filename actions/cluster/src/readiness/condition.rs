@@ -7,7 +7,7 @@ use super::{
     ChangeContext, Facts, Lack, LastWrites, Readiness, Unready, autoscaler, fault, replicas, rollout,
 };
 use crate::objects::{WORKLOADS, as_workload};
-use crate::views::Workload;
+use crate::views::{Pod, Workload};
 use model::{Condition, ObjectRef};
 use serde_json::Value;
 
@@ -19,6 +19,10 @@ impl Readiness {
             return Ok(replicas::owns_pods(facts.controlled_pods()?, *count, change));
         }
         let by_status = evaluate(condition, facts.object()?, change.written.as_ref());
+        if let Failed(Unready::JobFailed { job, why, .. }) = by_status {
+            let exit = if_readable(facts.job_pods())?.and_then(last_failure).map(Box::new);
+            return Ok(Failed(Unready::JobFailed { job, why, exit }));
+        }
         let (Current | InProgress(_), Some(object)) = (&by_status, facts.object()?) else {
             return Ok(by_status);
         };
@@ -84,7 +88,7 @@ pub fn evaluate(condition: &Condition, seen: Option<&Value>, written: Option<&La
         (Condition::NoSurplusPods { .. }, Some(seen)) => {
             Readiness::unless((!workload(seen).is_observed()).then_some(Unready::NotObserved))
         }
-        (Condition::JobComplete { .. }, Some(seen)) => job(&workload(seen)),
+        (Condition::JobComplete { .. }, Some(seen)) => job(object, &workload(seen)),
         (Condition::ScalingActive { .. }, Some(seen)) => Readiness::unless(autoscaler::reason_to_wait(seen)),
         (Condition::Field { pointer, equals, .. }, Some(seen)) => field(object, seen, pointer, equals),
         (
@@ -154,14 +158,29 @@ fn lacks_only_unready_nodes(
     Ok(nodes.unwrap_or_default().iter().filter(|node| !node.is_ready()).count() as u64 >= missing)
 }
 
-fn job(job: &Workload) -> Readiness {
+fn job(reference: &ObjectRef, job: &Workload) -> Readiness {
     let end = |name| job.condition(name).filter(|condition| condition.status == "True");
     match end("Failed") {
-        Some(end) => Failed(Unready::JobFailed(end.reason.iter().chain(&end.message).cloned().collect())),
+        Some(end) => Failed(Unready::JobFailed {
+            job: reference.clone().into(),
+            why: end.reason.iter().chain(&end.message).cloned().collect(),
+            exit: None,
+        }),
         None if end("Complete").is_some() => Current,
         None if job.is_paused => InProgress(Unready::JobSuspended),
         None => {
             InProgress(Unready::JobRunning { active: job.status.replicas, succeeded: job.status.succeeded })
         }
     }
+}
+
+/// Returns the name and the exit code of the container that has failed last. Ignores sidecars, which
+/// Kubernetes stops after the other containers.
+fn last_failure(pods: &[Pod]) -> Option<(String, i32)> {
+    let failures = pods.iter().filter_map(|pod| {
+        let failed = pod.containers().filter(|container| container.exit_code().is_some_and(|code| code != 0));
+        failed.min_by_key(|container| (container.is_init, container.ended_at()))
+    });
+    let last = failures.max_by_key(|container| container.ended_at())?;
+    Some((last.name().into(), last.exit_code()?))
 }

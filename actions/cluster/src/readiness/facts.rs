@@ -18,6 +18,7 @@ pub struct Facts {
     pub(super) object: Fact<Option<Value>>,
     pub(super) workload: Fact<Workload>,
     pub(super) pods: Fact<Vec<Pod>>,
+    pub(super) job_pods: Fact<Vec<Pod>>,
     pub(super) nodes: Fact<Vec<Node>>,
     pub(super) revisions: Fact<Vec<TemplateRevision>>,
     pub(super) is_metrics_api_down: Option<bool>,
@@ -47,6 +48,7 @@ pub enum NeededFact {
     Pods,
     /// The pods of a controller that Petrel may not be able to read.
     ControlledPods,
+    JobPods,
     Nodes(BTreeSet<String>),
     Revisions,
     MetricsApi,
@@ -72,6 +74,7 @@ impl Facts {
             object: None,
             workload: None,
             pods: None,
+            job_pods: None,
             nodes: None,
             revisions: None,
             is_metrics_api_down: None,
@@ -129,6 +132,12 @@ impl Facts {
         known(&self.pods, || NeededFact::Pods).map(Vec::as_slice)
     }
 
+    /// Returns the pods of a Job, also those that have ended.
+    pub(super) fn job_pods(&self) -> Result<&[Pod], Lack> {
+        self.workload()?;
+        known(&self.job_pods, || NeededFact::JobPods).map(Vec::as_slice)
+    }
+
     pub(super) fn controlled_pods(&self) -> Result<&[Pod], Lack> {
         known(&self.pods, || NeededFact::ControlledPods).map(Vec::as_slice)
     }
@@ -178,11 +187,15 @@ impl Facts {
             (NeededFact::Pods, Some(Ok(workload))) => {
                 self.pods = listed("pods", workload.pods(cluster).await.and_then(PartialList::complete));
             }
+            (NeededFact::JobPods, Some(Ok(job))) => {
+                self.job_pods =
+                    listed("pods", job.pods_with_logs(cluster).await.and_then(PartialList::complete));
+            }
             (NeededFact::Revisions, Some(Ok(workload))) => {
                 let template = self.existing().map(|object| canonical(&object["spec"]["template"]));
                 self.revisions = listed("replica sets", revisions(cluster, workload, template).await);
             }
-            (NeededFact::Object | NeededFact::Pods | NeededFact::Revisions, _) => {
+            (NeededFact::Object | NeededFact::Pods | NeededFact::JobPods | NeededFact::Revisions, _) => {
                 let object = match cluster.get_with_template(&self.reference).await {
                     Err(ClusterError::NotFound { .. }) => Ok(None),
                     read => read.map(Some).map_err(|error| Unready::unreadable(None, &error)),

@@ -52,8 +52,8 @@ impl Readiness {
     pub fn worse(self, other: Readiness) -> Readiness {
         let rank = |readiness: &Readiness| match readiness {
             Readiness::Current => 0,
-            // Any other wait outranks this one, after which an undo would do harm.
-            Readiness::InProgress(Unready::SurplusPods(_)) => 1,
+            // Any other wait outranks these, after which an undo would do harm.
+            Readiness::InProgress(Unready::SurplusPods(_) | Unready::JobRunning { .. }) => 1,
             Readiness::InProgress(_) => 2,
             Readiness::Unknown(_) => 3,
             Readiness::Failed(_) => 4,

@@ -68,8 +68,13 @@ pub enum Unready {
         succeeded: u32,
     },
     JobSuspended,
-    /// With the reason and the message of the controller.
-    JobFailed(Vec<String>),
+    JobFailed {
+        job: Box<ObjectRef>,
+        /// The reason and the message of the controller.
+        why: Vec<String>,
+        /// The container that has failed last, with its exit code.
+        exit: Option<Box<(String, i32)>>,
+    },
     /// The Job was deleted before Petrel read its result.
     JobLost(Box<ObjectRef>),
     AutoscalerWithoutStatus,
@@ -200,7 +205,11 @@ impl Unready {
             PodInTrouble(pod) => format!("{pod} crash-loops or cannot pull its image"),
             JobRunning { active, succeeded } => format!("job: {active} active, {succeeded} succeeded"),
             JobSuspended => "the job is suspended".into(),
-            JobFailed(why) => format!("the job failed: {}", why.join(": ")),
+            JobFailed { job, why, exit } => {
+                let exit =
+                    exit.as_deref().map(|(name, code)| format!(" with exit code {code} in container {name}"));
+                format!("{} failed{}: {}", named(job), exit.unwrap_or_default(), why.join(": "))
+            }
             JobLost(job) => format!("{} no longer exists, so its result is unknown", named(job)),
             AutoscalerWithoutStatus => "waiting for the first status of the autoscaler".into(),
             AutoscalerNotObserved => "waiting for the autoscaler to see the change".into(),

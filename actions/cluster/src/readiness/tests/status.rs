@@ -216,7 +216,7 @@ fn a_job_has_succeeded_failed_or_not_ended() {
     };
     let condition = Condition::JobComplete { object: object("Job") };
     assert_eq!(look(&condition, Some(&done("Complete"))), current());
-    assert_eq!(look(&condition, Some(&done("Failed"))), failed("the job failed: R: m"));
+    assert_eq!(look(&condition, Some(&done("Failed"))), failed("Job checkout failed: R: m"));
     let found = look(&condition, Some(&workload(1, json!({}), json!({"active": 1}))));
     assert_eq!(found, waiting("job: 1 active, 0 succeeded"));
     let found = look(&condition, Some(&workload(1, json!({"suspend": true}), json!({}))));
@@ -324,6 +324,7 @@ fn of_several_conditions_the_worst_decides() {
 
 #[test]
 fn the_message_of_a_controller_shows_no_secret() {
-    let failed = Failed(Unready::JobFailed(vec!["cannot reach postgres://app:hunter2@db".into()]));
-    assert_eq!(failed.to_string(), "the job failed: cannot reach postgres://app:(hidden)@db");
+    let why = vec!["cannot reach postgres://app:hunter2@db".into()];
+    let failed = Failed(Unready::JobFailed { job: object("Job").into(), why, exit: None });
+    assert_eq!(failed.to_string(), "Job checkout failed: cannot reach postgres://app:(hidden)@db");
 }
