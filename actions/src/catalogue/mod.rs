@@ -52,7 +52,7 @@ pub(crate) use drain::plan as plan_drain;
 pub use effect::label;
 pub(crate) use effect::loss;
 pub use external::shorten_approval_timeout;
-pub use files::restores_settings;
+pub use files::{EditOrigin, restores_settings};
 pub use helm::{helm_undo_differs, is_refusal, with_release_metadata};
 pub(crate) use hpa::proposal::{ProposalEvidence, ProposalSubject};
 pub use hpa::standing::{marked_patch, scaling_in_words};

@@ -27,7 +27,11 @@ const DEFINITION: Definition = Definition {
     parameters: &[Parameter::option("unless-running", Kind::Switch, "Do nothing if it is running")],
     example: "run-job cj/nightly-report -n shop -c prod-eu --why \"last night's failed\"",
     risk: Risk::Medium,
-    rights: &[(&[Get], &[CRON_JOBS]), (&[Get, List, Create], &[JOBS]), (&[List], &[QUOTAS, LIMIT_RANGES])],
+    rights: &[
+        (&[Get], &[CRON_JOBS]),
+        (&[Get, List, Create], &[JOBS]),
+        (&[List], &[PODS, QUOTAS, LIMIT_RANGES]),
+    ],
 };
 
 #[derive(Deserialize)]
@@ -64,7 +68,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         job
     };
     let pods = original.parallelism;
-    let within = body["spec"]["activeDeadlineSeconds"].as_u64().unwrap_or(USUAL_S).min(24 * 3600) as u32 + 60;
+    let verify = verify_job(&object, &body["spec"]);
     let mut blast = super::effect::scaled(0, pods);
     if original.is_paused {
         blast.notes.push(format!("{} is suspended; this runs it anyway", subject.kind_and_name()));
@@ -117,9 +121,24 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         steps: vec![Step::Create { object: object.clone(), body }],
         blast,
         risk: Risk::Medium,
-        verify: Verify { conditions: vec![Condition::JobComplete { object }], within_s: within },
+        verify,
         ..subject.blank_plan(&context, summary)
     }))
+}
+
+/// Returns the verification that waits for the end of a Job with this spec.
+pub(super) fn verify_job(job: &ObjectRef, spec: &Value) -> Verify {
+    let within_s = spec["activeDeadlineSeconds"].as_u64().unwrap_or(USUAL_S).min(24 * 3600) as u32 + 60;
+    Verify { conditions: vec![Condition::JobComplete { object: job.clone() }], within_s }
+}
+
+/// Makes sure that a finished Job exists until Petrel has read its result.
+pub(super) fn keep_result(spec: &mut Value) {
+    if let Some(ttl) =
+        spec.get_mut("ttlSecondsAfterFinished").filter(|ttl| ttl.as_u64().is_some_and(|ttl| ttl < SEEN_S))
+    {
+        *ttl = SEEN_S.into();
+    }
 }
 
 /// Returns the CronJob that owns a Job, if it exists and the requester may read it.
@@ -198,10 +217,8 @@ fn startable(spec: &Value) -> Value {
     let mut spec = spec.clone();
     if let Some(spec) = spec.as_object_mut() {
         spec.remove("suspend");
-        if let Some(ttl) = spec.get_mut("ttlSecondsAfterFinished") {
-            *ttl = ttl.as_u64().unwrap_or_default().max(SEEN_S).into();
-        }
     }
+    keep_result(&mut spec);
     spec
 }
 

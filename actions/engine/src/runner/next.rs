@@ -284,6 +284,11 @@ impl Run<'_> {
             WatchEnd::Checked(Readiness::InProgress(Unready::SurplusPods(_))) if !is_temporary => {
                 leave(why, UndoObstacle::PodsWouldReturn, Advice::CheckSurplusPods)
             }
+            WatchEnd::Checked(Readiness::InProgress(Unready::JobRunning { .. }))
+                if plan.flow.applies_file =>
+            {
+                leave(why, UndoObstacle::JobStillRuns, summary::by_hand(plan, records))
+            }
             _ if verification.is_unknowable() => Stop::end(Outcome::unknown(Reason::error(why))),
             WatchEnd::Checked(_) if self.seen.is_in_rollout && !is_temporary => {
                 leave(why, UndoObstacle::RolloutInProgress, summary::by_hand(plan, records))

@@ -1,13 +1,14 @@
 //! `apply` creates and changes the objects in a manifest file, with server-side apply.
 
-use super::manifest;
+use super::{EditOrigin, manifest};
 use crate::catalogue::effect::{CONCURRENT_CALLS, Diff, Effect, Impact, Severity, count_objects, label};
+use crate::catalogue::run_job::{keep_result, verify_job};
 use crate::catalogue::workload::bounds::replicas_stay;
 use crate::catalogue::{change::undo_patch, draft::unblock, overlap, prelude::*};
 use crate::listed::{ListedObjects, version_of_all};
 use crate::policy::{Access, Scope};
 use cluster::objects::{can_adopt, configured, listed, text, would_adopt};
-use cluster::views::ReplicaOwner;
+use cluster::views::{ReplicaOwner, Workload, WorkloadKind};
 use cluster::{
     CONFIG_MAPS, CRON_JOBS, ClusterError, FIELD_MANAGER, JOBS, RbacResource, SERVICES, WriteMode,
     normalize_target,
@@ -29,10 +30,14 @@ const DEFINITION: Definition = Definition {
     name: action_name::APPLY,
     about: "Create or change the objects in an attached file, or in the YAML below the command",
     targets: Targets { kinds: &["Namespace"], refusal: "is not a namespace", many: false },
-    parameters: &[Parameter::file(
-        "manifests",
-        "YAML or JSON. Objects without a namespace use the command's namespace",
-    )],
+    parameters: &[
+        Parameter::file("manifests", "YAML or JSON. Objects without a namespace use the command's namespace"),
+        Parameter::option(
+            EditOrigin::OPTION,
+            Kind::Text,
+            "Send only what differs from this version of the object: prod-eu/shop/deploy/checkout@12",
+        ),
+    ],
     example: "apply shop -c prod-eu --why \"release 1.42\"",
     risk: Risk::High,
     rights: &[
@@ -65,6 +70,7 @@ const DEFINITION: Definition = Definition {
 struct Parameters {
     /// The text of the file.
     manifests: Option<String>,
+    edit_of: Option<String>,
 }
 
 impl Action for Apply {
@@ -73,7 +79,7 @@ impl Action for Apply {
     }
 
     fn changes(&self, target: &Target, parameters: &Value) -> Vec<Target> {
-        let Parameters { manifests } = read_parameters(parameters).unwrap_or_default();
+        let Parameters { manifests, .. } = read_parameters(parameters).unwrap_or_default();
         let objects = manifest::read(&manifests.unwrap_or_default()).unwrap_or_default();
         if objects.is_empty() {
             return vec![target.clone()];
@@ -102,8 +108,9 @@ fn namespace_of(object: &Value, target: &Target) -> String {
 /// An object of the file.
 struct FileObject {
     effect: Effect,
-    /// The object as Petrel sends it.
+    /// The object as Petrel sends it, or the merge patch of an edit.
     body: Value,
+    kind: PatchKind,
     /// Says that the file's number of replicas has no effect.
     note: Option<String>,
 }
@@ -111,7 +118,9 @@ struct FileObject {
 /// Reads the file with manifests, and returns what it would do to each object.
 async fn read_changes(context: PlanContext<'_>) -> Result<Vec<FileObject>> {
     let invalid = |why: &str| PlanError::Invalid(why.into());
-    let Parameters { manifests } = read_parameters(context.parameters)?;
+    let Parameters { manifests, edit_of } = read_parameters(context.parameters)?;
+    let unreadable = || invalid("write --edit-of as CLUSTER/NAMESPACE/KIND/NAME@VERSION");
+    let origin = edit_of.map(|written| EditOrigin::parse(&written).ok_or_else(unreadable)).transpose()?;
     let file =
         manifests.ok_or_else(|| invalid("attach a file with manifests, or write them below the command"))?;
     let objects = manifest::read(&file).map_err(PlanError::Invalid)?;
@@ -129,7 +138,8 @@ async fn read_changes(context: PlanContext<'_>) -> Result<Vec<FileObject>> {
     let existing = Box::pin(ListedObjects::read(context.cluster, references.iter().collect())).await;
     let mut effects = Vec::new();
     for batch in objects.chunks(CONCURRENT_CALLS) {
-        let dry_runs = batch.iter().map(|object| dry_run(context, object, &objects, &existing));
+        let dry_runs =
+            batch.iter().map(|object| dry_run(context, object, &objects, &existing, origin.as_ref()));
         effects.extend(try_join_all(dry_runs).await?);
     }
     Ok(effects)
@@ -141,8 +151,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     objects.retain(|one| {
         one.effect.creates() || configured(&one.effect.before) != configured(&one.effect.after)
     });
-    let (effects, bodies): (Vec<Effect>, Vec<Value>) =
-        objects.into_iter().map(|one| (one.effect, one.body)).unzip();
+    let (effects, bodies): (Vec<Effect>, Vec<(PatchKind, Value)>) =
+        objects.into_iter().map(|one| (one.effect, (one.kind, one.body))).unzip();
     if effects.is_empty() {
         ensure_none_is_being_applied(&context).await?;
         return Err(PlanError::Nothing(
@@ -152,7 +162,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let mut charts = helm::ChartSecretReader::new(context.cluster);
     let mut impact = Impact::new(context.cluster, context.target, Risk::Medium);
     let (mut steps, mut undo, mut prior, mut diff) = (Vec::new(), Vec::new(), Map::new(), Diff::default());
-    for (effect, body) in effects.iter().zip(bodies) {
+    for (effect, (kind, body)) in effects.iter().zip(bodies) {
         let Effect { object, before, after } = effect;
         let named = label(object, Some(&context.target.name));
         let shown = Effect { after: without_dry_run_values(effect, &body), ..effect.clone() };
@@ -164,18 +174,20 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 None => undo.push(Step::Delete { object: object.clone(), grace_period_seconds: None }),
             }
         } else {
-            steps.push(Step::Patch { object: object.clone(), kind: PatchKind::Apply, body });
+            steps.push(Step::Patch { object: object.clone(), kind, body });
             let back = undo_patch(&configured(after), &configured(before));
             prior.insert(named, back.clone());
             undo.push(Step::Patch { object: object.clone(), kind: PatchKind::Merge, body: back });
         }
     }
-    let verify = impact.add_manifests(&effects, context.ledger).await?;
+    let mut verify = impact.add_manifests(&effects, context.ledger).await?;
+    for job in effects.iter().filter(|effect| starts_job(effect)) {
+        let Verify { conditions, within_s } = verify_job(&job.object, &job.after["spec"]);
+        verify.conditions.extend(conditions);
+        verify.within_s = verify.within_s.max(within_s);
+    }
     let (mut blast, risk) = impact.finish();
     blast.notes.extend(notes);
-    if effects.iter().any(|effect| effect.creates() && effect.object.kind == "Job") {
-        blast.notes.push("Petrel does not wait for new Jobs, and does not check their results".into());
-    }
     blast.objects = Some(count_objects(&effects));
     steps.extend(unblock(&verify.conditions));
     undo.reverse();
@@ -197,6 +209,18 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         resource_version: version_of_all(effects.iter().map(|effect| &effect.before)),
         ..context.blank_plan(summary(&effects))
     }))
+}
+
+fn is_job(object: &ObjectRef) -> bool {
+    WorkloadKind::of(&object.api_version, &object.kind) == Some(WorkloadKind::Job)
+}
+
+/// Returns true if an effect creates a Job that is not suspended, or resumes one.
+fn starts_job(effect: &Effect) -> bool {
+    let is_suspended = |job| Workload::of(WorkloadKind::Job, job).is_paused;
+    is_job(&effect.object)
+        && (effect.creates() || is_suspended(&effect.before))
+        && !is_suspended(&effect.after)
 }
 
 /// Returns the object after a change, with [`ASSIGNED`] instead of the ports and addresses that
@@ -285,6 +309,7 @@ async fn dry_run(
     manifest: &Value,
     file: &[Value],
     existing: &ListedObjects,
+    origin: Option<&EditOrigin>,
 ) -> Result<FileObject> {
     let (version, kind, name) =
         (text(manifest, "/apiVersion"), text(manifest, "/kind"), text(manifest, "/metadata/name"));
@@ -300,11 +325,21 @@ async fn dry_run(
     if let Some(namespace) = &namespace {
         body["metadata"]["namespace"] = namespace.as_str().into();
     }
+    let mut object = ObjectRef { api_version: version, kind, namespace, name, uid: None };
+    if let Some(spec) = body.get_mut("spec").filter(|_| is_job(&object)) {
+        keep_result(spec);
+    }
     // Show a new Secret as it is written, because masking finds commands only in plain text.
     let written = body.clone();
     manifest::encode_string_data(&mut body);
-    let mut object = ObjectRef { api_version: version, kind, namespace, name, uid: None };
+    let origin = origin.filter(|origin| origin.is_of(&context.target.cluster, &object));
     let Some(before) = existing.find(context.cluster, &object).await? else {
+        if origin.is_some() {
+            let ObjectRef { kind, name, .. } = object;
+            return Err(PlanError::Invalid(format!(
+                "somebody else has deleted {kind} {name}; omit --edit-of to create it again"
+            )));
+        }
         match context.cluster.create(&object, &body, WriteMode::DryRun).await {
             Err(ClusterError::NotFound { .. }) => {
                 if let Some(name) = object
@@ -318,7 +353,7 @@ async fn dry_run(
             tried => drop(tried?),
         }
         let effect = Effect { object, before: Value::Null, after: written };
-        return Ok(FileObject { effect, body, note: None });
+        return Ok(FileObject { effect, body, kind: PatchKind::Apply, note: None });
     };
     if cluster::readiness::is_terminating(&before) {
         let ObjectRef { kind, name, .. } = object;
@@ -328,12 +363,25 @@ async fn dry_run(
     }
     object.uid = Some(text(&before, "/metadata/uid"));
     let owner = ReplicaOwner::find(context.cluster, &object).await?;
-    let owner = owner.filter(|owner| owner.keep_replicas(&before, &mut body, Some(FIELD_MANAGER)));
-    let note = owner.map(|owner| replicas_stay(&object, &owner));
+    let (kind, body, is_overruled) = match origin {
+        Some(origin) => {
+            let no_versions = || PlanError::Invalid("--edit-of needs Petrel's database".into());
+            let ledger = context.ledger.ok_or_else(no_versions)?;
+            let (edited, is_overruled) =
+                Box::pin(origin.apply(ledger, body, &before, owner.as_ref())).await?;
+            (PatchKind::Merge, undo_patch(&configured(&before), &edited), is_overruled)
+        }
+        None => {
+            let keeps = |owner: &ReplicaOwner| owner.keep_replicas(&before, &mut body, Some(FIELD_MANAGER));
+            let is_overruled = owner.as_ref().is_some_and(keeps);
+            (PatchKind::Apply, body, is_overruled)
+        }
+    };
+    let note = owner.filter(|_| is_overruled).map(|owner| replicas_stay(&object, &owner));
     let mut trial = body.clone();
     trial["metadata"]["resourceVersion"] = before["metadata"]["resourceVersion"].clone();
-    let after = context.cluster.try_patch(&object, PatchKind::Apply, &trial).await?;
-    Ok(FileObject { effect: Effect { object, before, after }, body, note })
+    let after = context.cluster.try_patch(&object, kind, &trial).await?;
+    Ok(FileObject { effect: Effect { object, before, after }, body, kind, note })
 }
 
 fn is_named(object: &Value, kind: &str, name: &str) -> bool {

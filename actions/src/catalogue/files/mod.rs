@@ -3,9 +3,12 @@
 
 mod apply;
 mod config_set;
+mod edit;
 mod manifest;
+mod merge;
 mod restore;
 
 pub use apply::{Apply, restores_settings};
 pub use config_set::ConfigSet;
+pub use edit::EditOrigin;
 pub use restore::Restore;

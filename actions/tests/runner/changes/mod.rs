@@ -1,6 +1,7 @@
 //! Tests single actions, from the command to the end of the run.
 
 pub mod apply;
+mod apply_jobs;
 mod argo;
 pub mod autoscaled;
 pub mod config_set;

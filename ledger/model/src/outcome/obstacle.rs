@@ -62,6 +62,7 @@ pub enum UndoObstacle {
     NoUndoSteps,
     PodsWouldReturn,
     RolloutInProgress,
+    JobStillRuns,
     /// What a cluster, a service, Helm or an undo step has reported.
     Reported(String),
 }
@@ -111,6 +112,7 @@ impl Display for UndoObstacle {
             RolloutInProgress => {
                 f.write_str("a rollout has not ended, and an undo could remove healthy pods")
             }
+            JobStillRuns => f.write_str("a Job has not ended, and an undo would interrupt it"),
             Reported(text) => f.write_str(text),
         }
     }

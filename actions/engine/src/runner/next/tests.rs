@@ -178,6 +178,15 @@ fn the_verification_decides_between_success_and_undo() {
 }
 
 #[test]
+fn a_file_whose_job_outlasts_the_verification_stays_in_effect() {
+    let mut file = case(UndoWhen::AfterFailure, &[Done; 3]);
+    file.plan.flow.applies_file = true;
+    let running = Readiness::InProgress(Unready::JobRunning { active: 1, succeeded: 0 });
+    let command = file.stop(|seen| seen.verification = Some(WatchEnd::Checked(running)));
+    assert_eq!(grade(command), (RequestState::Failed, Some(RunFailure::Unverified)));
+}
+
+#[test]
 fn the_fault_of_a_drill_is_undone_after_a_cancellation() {
     let mut drill = case(UndoWhen::Asked, &[Done; 3]);
     let object = drill.plan.steps[0].object().unwrap().clone();
