@@ -2,6 +2,7 @@
 
 mod auditors;
 mod calendar;
+mod editor;
 mod environment;
 mod forms;
 mod incidents;

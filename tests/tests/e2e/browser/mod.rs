@@ -4,6 +4,7 @@ mod approvals;
 mod changes;
 mod charts;
 mod driver;
+mod editor;
 mod keyboard;
 mod pages;
 mod room;

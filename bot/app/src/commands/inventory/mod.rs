@@ -4,6 +4,7 @@ pub mod capacity;
 pub mod clusters;
 pub mod cost;
 pub mod drift;
+pub mod edit;
 pub mod find;
 pub mod releases;
 pub mod timeline;

@@ -53,30 +53,30 @@ pub async fn table(app: &App, caller: &Caller, target: &Target) -> Result<Option
     Ok(list(app, caller, target).await?.table)
 }
 
-/// Returns the newest version as YAML, to edit and apply. Refuses an object with secrets, because
-/// `apply` would write their placeholders.
+/// Returns the newest version with its number, as YAML to edit and apply. Refuses an object with
+/// secrets, because `apply` would write their placeholders.
 pub async fn manifest(
     app: &App,
     caller: &Caller,
     target: &Target,
-) -> Result<Result<String, Refusal>, LedgerError> {
+) -> Result<Result<(u32, String), Refusal>, LedgerError> {
     if let Err(refusal) = may_read(app, caller, target).await {
         return Ok(Err(refusal));
     }
     let refused = |reason: &str| Ok(Err(Refusal::Invalid { reason: reason.into() }));
     let inventory = app.ledger.inventory();
     let newest = match inventory.versions(&VersionFilter::of(target, 1)).await?.pop() {
-        Some(newest) => inventory.configuration(target, newest.number).await?,
+        Some(newest) => inventory.configuration(target, newest.number).await?.map(|doc| (newest.number, doc)),
         None => None,
     };
-    let Some(newest) = newest else { return refused("Petrel has not stored this object yet.") };
+    let Some((number, newest)) = newest else { return refused("Petrel has not stored this object yet.") };
     let manifest = yaml(&masked_view(&newest, &known_secrets(app, target, &[&newest]).await));
     if has_hidden_value(&manifest) {
         return refused(
             "This object contains secrets, which Petrel does not show. Apply its own file instead.",
         );
     }
-    Ok(Ok(manifest))
+    Ok(Ok((number, manifest)))
 }
 
 async fn list(app: &App, caller: &Caller, target: &Target) -> Result<Card, LedgerError> {

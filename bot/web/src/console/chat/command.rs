@@ -6,10 +6,12 @@ use crate::console::auth::form::VerifiedForm;
 use crate::console::auth::viewer::Viewer;
 use crate::console::draw::command::Form;
 use crate::console::problem::ErrorPage;
+use actions::catalogue::EditOrigin;
 use actions::policy::Principal;
 use app::App;
 use app::cards::{Card, Tone};
 use app::commands::grammar::{AskLine, DRY_RUN, ParsedCommand, WHY};
+use app::commands::inventory::edit::{self, EditConflict};
 use app::commands::inventory::versions;
 use app::commands::reply::{Caller, Reply};
 use app::commands::suggest::{completion, nearest};
@@ -23,6 +25,7 @@ use ledger::{InventoryFilter, LedgerError};
 use maud::Html;
 use model::{KnownObject, RoomId, Target, action_name};
 use std::collections::BTreeMap;
+use text::compute::in_queue_of;
 
 /// Names of the form's own fields. They cannot clash with a command's parameters, whose names
 /// contain no underscore.
@@ -30,6 +33,7 @@ const ROOM: &str = "form_room";
 const KEY: &str = "form_key";
 /// The field of a link to `apply` that names the object whose manifest fills the editor.
 pub(crate) const EDIT: &str = "edit";
+const MANIFESTS: &str = "manifests";
 /// Fields with which people confirm what they have read. A link must not fill them.
 const CONFIRMATIONS: [&str; 2] = ["typed", "code"];
 
@@ -48,7 +52,10 @@ pub(crate) async fn page(
     let mut wrong = None;
     if let Some(target) = edited(&values).filter(|_| name == action_name::APPLY) {
         match versions::manifest(&app, &caller(&viewer, None), &target).await? {
-            Ok(manifest) => values.extend([("manifests".to_string(), manifest)]),
+            Ok((version, manifest)) => {
+                let origin = EditOrigin { target, opened: version, seen: version }.to_string();
+                values.extend([(MANIFESTS.to_string(), manifest), (EditOrigin::OPTION.to_string(), origin)]);
+            }
             Err(refusal) => wrong = Some(app::cards::draw::refusal(&refusal)),
         }
     }
@@ -90,6 +97,11 @@ pub(crate) async fn send(
             return Ok(draw(&app, &viewer, &name, values, Some(&*wrong), None).await?.into_response());
         }
     };
+    if let Some(EditConflict { card, origin }) = conflict(&app, &viewer, &parsed, &values).await? {
+        let mut values = values;
+        values.insert(EditOrigin::OPTION.into(), origin.to_string());
+        return Ok(draw(&app, &viewer, &name, values, Some(&card), None).await?.into_response());
+    }
     let closed = app.config.room(&room).and_then(|settings| line::refusal_in_room(settings, &parsed));
     if let ParsedCommand::Ask(parsed) = parsed
         && parsed.dry_run
@@ -115,6 +127,23 @@ pub(crate) async fn send(
         return Ok(draw(&app, &viewer, &name, values, wrong, None).await?.into_response());
     }
     room::answered(&app, &viewer, room.local_id(), whisper).await
+}
+
+/// Returns the conflict of an edited object with the changes of others.
+async fn conflict(
+    app: &App,
+    viewer: &Viewer,
+    parsed: &ParsedCommand,
+    values: &FieldValues,
+) -> Result<Option<EditConflict>, LedgerError> {
+    let origin = values.get(EditOrigin::OPTION).and_then(|written| EditOrigin::parse(written));
+    let (ParsedCommand::Ask(line), Some(origin), Some(file)) = (parsed, origin, values.get(MANIFESTS)) else {
+        return Ok(None);
+    };
+    if line.target.cluster != origin.target.cluster {
+        return Ok(None);
+    }
+    in_queue_of(viewer.actor.as_str(), edit::conflict(app, &caller(viewer, None), origin, file)).await
 }
 
 /// Plans a dry run and posts nothing in a room. Returns the card of the error, or that of the plan.

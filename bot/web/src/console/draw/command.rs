@@ -6,6 +6,7 @@ use super::parts::cluster_badge;
 use super::place::workloads;
 use crate::console::assets;
 use crate::console::auth::viewer::Viewer;
+use actions::catalogue::EditOrigin;
 use app::cards::draw::upper;
 use app::cards::{Card, Table, Tone, visible};
 use app::commands::grammar::{DRY_RUN, Field, FieldType, WHY};
@@ -45,6 +46,8 @@ const FOLDED: u8 = 6;
 fn rank(field: &Field, value: &str) -> u8 {
     let is_option = field.before.contains("--");
     match field.name.as_str() {
+        // The link to the editor fills this field, and people seldom need it.
+        EditOrigin::OPTION => FOLDED,
         _ if field.takes == FieldType::Switch && !value.is_empty() => 0,
         _ if field.is_required || !is_option => 1,
         _ if field.is_parameter && field.takes != FieldType::Switch => 2,
