@@ -8,6 +8,7 @@ use crate::controllers::volume::may_resize;
 use crate::failure::{Cause, Failure};
 use crate::managed;
 use crate::object::{self, at, name, set, text};
+use crate::operators::admit_scaled_object;
 use crate::resource::Resource;
 use crate::store::Store;
 use serde_json::{Value, json};
@@ -79,6 +80,7 @@ impl Store {
         if !causes.is_empty() {
             return Err(Failure::invalid(&resource.group, &resource.kind, name(&new), &causes));
         }
+        admit_scaled_object(resource, &new, writer)?;
         if self.get(&resource.id(), namespace, name(&new)).is_some() {
             return Err(Failure::exists(resource, name(&new)));
         }
@@ -168,6 +170,7 @@ impl Store {
         if !causes.is_empty() {
             return Err(Failure::invalid(&resource.group, &resource.kind, name(old), &causes));
         }
+        admit_scaled_object(resource, &new, writer)?;
         if resource.is("persistentvolumeclaims") {
             may_resize(self, resource, old, &new)?;
         }

@@ -20,6 +20,7 @@ mod rollout;
 mod sample;
 mod strimzi;
 
+pub(crate) use keda::admit as admit_scaled_object;
 pub use sample::kafka;
 pub(crate) use strimzi::samples;
 
