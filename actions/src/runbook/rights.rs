@@ -168,7 +168,7 @@ impl RunbookRights {
         if built_in_kind(&kind).is_some_and(|known| WORKLOADS.contains(&known.kind)) {
             self.list([PODS, REPLICA_SETS, CONTROLLER_REVISIONS]);
             // Planning finds what the change of its pods would meet.
-            self.list([DISRUPTION_BUDGETS, AUTOSCALERS, QUOTAS, LIMIT_RANGES]);
+            self.list([DISRUPTION_BUDGETS, AUTOSCALERS, cluster::SCALED_OBJECTS, QUOTAS, LIMIT_RANGES]);
         }
         // The undo of a pod template deletes the pods that block its rollout.
         let is_stateful_or_daemon_set =

@@ -90,7 +90,7 @@ rules:
   - {apiGroups: [helm.toolkit.fluxcd.io], resources: [helmreleases], verbs: [get]}
   # describe, get, nodes-forecast, prepare, scale-nodes, spare-nodes
   - {apiGroups: [karpenter.sh], resources: [nodepools], verbs: [get, list]}
-  # apply, describe, floor, get, hpa, prepare, resize, scale
+  # apply, describe, floor, get, hpa, prepare, resize, restore, scale, set-resources
   - {apiGroups: [keda.sh], resources: [scaledobjects], verbs: [get, list]}
   # warnings that GitOps reverts a change
   - {apiGroups: [kustomize.toolkit.fluxcd.io], resources: [kustomizations], verbs: [get, list]}

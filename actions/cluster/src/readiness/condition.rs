@@ -89,6 +89,9 @@ pub fn evaluate(condition: &Condition, seen: Option<&Value>, written: Option<&La
             Readiness::unless((!workload(seen).is_observed()).then_some(Unready::NotObserved))
         }
         (Condition::JobComplete { .. }, Some(seen)) => job(object, &workload(seen)),
+        (Condition::ScalingActive { .. }, Some(seen)) if object.kind == "ScaledObject" => {
+            autoscaler::of_scaled_object(seen, written)
+        }
         (Condition::ScalingActive { .. }, Some(seen)) => Readiness::unless(autoscaler::reason_to_wait(seen)),
         (Condition::Field { pointer, equals, .. }, Some(seen)) => field(object, seen, pointer, equals),
         (

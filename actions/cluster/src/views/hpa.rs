@@ -1,7 +1,7 @@
 //! HorizontalPodAutoscalers, and who decides how many replicas a workload has.
 
 use super::autoscaling::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec, MetricSpec};
-use super::{Listing, ObjectMeta, OfKind, Replicas, Unreadable, View, count, typed};
+use super::{Listing, ObjectMeta, OfKind, Replicas, Scaler, Unreadable, View, count, typed};
 use crate::footprint::{FieldPath, authors};
 use crate::objects::SCALABLE;
 use crate::{Cluster, PartialList, Result};
@@ -126,6 +126,8 @@ pub enum ReplicaOwner {
     Hpa(Hpa),
     /// KEDA overwrites this HPA from a ScaledObject, and scales to and from zero by itself.
     Keda(Hpa),
+    /// KEDA deletes the HPA during a pause, and writes none from a ScaledObject that it refuses.
+    KedaWithoutHpa(Scaler),
 }
 
 impl ReplicaOwner {
@@ -133,7 +135,11 @@ impl ReplicaOwner {
     pub async fn of(cluster: &Cluster, workload: &ObjectRef) -> Result<PartialList<ReplicaOwner>> {
         let PartialList { items, unknown } =
             PartialList::if_readable("HPAs", Hpa::of_workload::<Hpa>(cluster, workload).await)?;
-        Ok(PartialList { items: items.into_iter().map(ReplicaOwner::from).collect(), unknown })
+        if !items.is_empty() || unknown.is_some() {
+            return Ok(PartialList { items: items.into_iter().map(ReplicaOwner::from).collect(), unknown });
+        }
+        let PartialList { items, unknown } = Box::pin(Scaler::scaled_objects(cluster, workload)).await?;
+        Ok(PartialList { items: items.into_iter().map(ReplicaOwner::KedaWithoutHpa).collect(), unknown })
     }
 
     /// Returns the owner of the replicas of any object, if Petrel can find one.
@@ -146,7 +152,10 @@ impl ReplicaOwner {
 
     /// Returns the object that people edit: the HPA or the ScaledObject.
     pub fn reference(&self) -> ObjectRef {
-        let hpa = self.hpa();
+        let hpa = match self {
+            ReplicaOwner::Hpa(hpa) | ReplicaOwner::Keda(hpa) => hpa,
+            ReplicaOwner::KedaWithoutHpa(scaler) => return ObjectRef { uid: None, ..scaler.reference() },
+        };
         match hpa.scaled_object() {
             Some(name) => ObjectRef::new(super::scaler::KEDA.0, super::scaler::KEDA.1, hpa.namespace(), name),
             None => ObjectRef { uid: None, ..hpa.reference() },
@@ -170,9 +179,11 @@ impl ReplicaOwner {
         asked != Replicas::Unset && asked != now
     }
 
-    pub fn hpa(&self) -> &Hpa {
-        let (ReplicaOwner::Hpa(hpa) | ReplicaOwner::Keda(hpa)) = self;
-        hpa
+    pub fn hpa(&self) -> Option<&Hpa> {
+        match self {
+            ReplicaOwner::Hpa(hpa) | ReplicaOwner::Keda(hpa) => Some(hpa),
+            ReplicaOwner::KedaWithoutHpa(_) => None,
+        }
     }
 }
 

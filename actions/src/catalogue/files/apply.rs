@@ -61,7 +61,7 @@ const DEFINITION: Definition = Definition {
             ],
         ),
         (&[List], ROLLOUT),
-        (&[List], &[AUTOSCALERS]),
+        (&[List], &[AUTOSCALERS, cluster::SCALED_OBJECTS]),
         (&[Delete], &[PODS]),
     ],
 };

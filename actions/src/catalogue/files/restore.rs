@@ -58,7 +58,7 @@ const DEFINITION: Definition = Definition {
         ),
         (&[List], ROLLOUT),
         (&[Delete], &[PODS]),
-        (&[List], &[AUTOSCALERS]),
+        (&[List], &[AUTOSCALERS, cluster::SCALED_OBJECTS]),
     ],
 };
 

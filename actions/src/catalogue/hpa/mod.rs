@@ -40,7 +40,7 @@ const DEFINITION: Definition = Definition {
         Parameter::option("max", Kind::Count(1..=10_000), "Maximum number of replicas"),
         // `target` is the name of the workload in forms and in the API.
         Parameter::option("target-value", Kind::Text, "For set, also as --target: the metric's value per pod, such as 70 for 70 % of the CPU request").alias("target"),
-        Parameter::option("metric", Kind::Text, "For set: the metric that gets the target; by default the only one, or cpu"),
+        Parameter::option("metric", Kind::Text, "For set: the name, type or number of the metric that gets the target; by default the only one, or cpu"),
         Parameter::option(
             "external",
             Kind::Text,

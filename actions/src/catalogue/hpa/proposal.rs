@@ -6,7 +6,7 @@ use crate::catalogue::effect::{Diff, Effect, scaled};
 use crate::catalogue::loss;
 use crate::catalogue::prelude::*;
 use crate::catalogue::room::growth;
-use crate::catalogue::workload::bounds::ScalerChange;
+use crate::catalogue::workload::bounds::{ScalerChange, why_not_zero};
 use cluster::views::{Budget, Hpa, Listing, OfKind, PlanMark, Pod, Scaler, WithJson, Workload};
 use cluster::{ClusterError, WriteMode, gitops};
 use forecast::capacity::scaling::{HIGHEST_TARGET, LOWEST_TARGET, USUAL_TARGET};
@@ -54,6 +54,7 @@ impl ProposalSubject {
             Some(scaler) if scaler.is_paused => {
                 Some(format!("{} is paused; resume it first", scaler.title()))
             }
+            Some(scaler) if is_keda && options.min == Some(0) && !scaler.can_start => why_not_zero(scaler),
             _ if is_keda => options.external.as_ref().map(|_| "--external needs an HPA without KEDA".into()),
             _ if options.min == Some(0) => Some("--min 0 needs a ScaledObject".into()),
             _ if subject.replicas() == 0 => {

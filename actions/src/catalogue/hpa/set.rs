@@ -1,9 +1,10 @@
 //! `hpa set` changes the bounds or the target of any HPA or ScaledObject.
 
+use super::standing::find_scaler;
 use crate::catalogue::prelude::*;
-use crate::catalogue::workload::bounds::{ScalerChange, before_correction, range_in_words};
+use crate::catalogue::workload::bounds::{ScalerChange, before_correction, range_in_words, why_not_zero};
 use crate::catalogue::workload::scale;
-use cluster::views::{ReplicaRange, Scaler, WithJson};
+use cluster::views::{KedaReport, ReplicaRange};
 use model::{Quantity, Request};
 
 #[derive(Deserialize)]
@@ -54,7 +55,10 @@ impl SetParameters {
 pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let asked: SetParameters = read_parameters(context.parameters)?;
     let subject = LiveTarget::read(&context).await?;
-    let scaler = find(&subject).await?;
+    let scaler = find_scaler(&subject).await?.ok_or_else(|| {
+        let advice = "`hpa propose` creates one, and `scale` sets the replicas";
+        PlanError::Invalid(format!("{} has no autoscaler; {advice}", subject.kind_and_name()))
+    })?;
     // A mistyped bound can have moved the other one.
     let names_same_bounds = |older: &Request| {
         older.ask.action == action_name::HPA
@@ -63,10 +67,8 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     };
     let before = before_correction(context, &scaler, names_same_bounds);
     let (title, range) = (scaler.title(), asked.range(before.map_or(scaler.range, |(range, _)| range)));
-    if range.min == 0 && scaler.range.min > 0 && !scaler.is_keda {
-        return Err(PlanError::Invalid(format!(
-            "{title} needs a minimum of 1; `scale` to 0 stops the workload"
-        )));
+    if let Some(why) = why_not_zero(&scaler).filter(|_| range.min == 0 && scaler.range.min > 0) {
+        return Err(PlanError::Invalid(why));
     }
     let (mut patch, mut changes) = (scaler.range_patch(range), Vec::new());
     if range != scaler.range {
@@ -85,22 +87,17 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let risk = if allows_fewer_pods || asked.target.is_some() { risk.max(Risk::Medium) } else { risk };
     let summary = format!("set {title} of {} {}", subject.kind_and_name(), changes.join(", and "));
     let change = ScalerChange { subject: &subject, scaler: &scaler, patch, summary, blast, risk };
-    apply_time_limit(context, change.plan(context).await?).await
-}
-
-async fn find(subject: &LiveTarget) -> Result<WithJson<Scaler>> {
-    let (cluster, name) = (&subject.cluster, subject.kind_and_name());
-    let why = match subject.autoscalers().await?.complete()?.as_slice() {
-        [owner] => return Ok(Scaler::of(cluster, owner).await?),
-        [] => match Scaler::without_hpa(cluster, &subject.reference).await? {
-            Some(scaler) => return Ok(scaler),
-            None => {
-                format!("{name} has no autoscaler; `hpa propose` creates one, and `scale` sets the replicas")
-            }
-        },
-        _ => format!("{name} has several HPAs, and Kubernetes ignores them all; delete all but one"),
-    };
-    Err(PlanError::Invalid(why))
+    let mut plan = change.plan(context).await?;
+    // KEDA's webhook accepts triggers that its operator cannot read.
+    if scaler.is_keda && !scaler.is_paused {
+        match KedaReport::of(&scaler.json) {
+            KedaReport::Failing(_) => plan.blast.notes.push(format!(
+                "{title} is already failing, so Petrel cannot check that it is ready afterwards"
+            )),
+            _ => plan.verify.conditions.push(Condition::ScalingActive { object: scaler.reference() }),
+        }
+    }
+    apply_time_limit(context, plan).await
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ const SCHEDULE: &str = "petrel.dev/floors";
 pub(super) async fn find_scaler(subject: &LiveTarget) -> Result<Option<WithJson<Scaler>>> {
     match subject.autoscalers().await?.complete()?.as_slice() {
         [owner] => Ok(Some(Scaler::of(&subject.cluster, owner).await?)),
-        [] => Ok(Scaler::without_hpa(&subject.cluster, &subject.reference).await?),
+        [] => Ok(None),
         _ => Err(PlanError::Invalid(format!(
             "{} has several HPAs, and Kubernetes ignores them all; delete all but one",
             subject.kind_and_name()

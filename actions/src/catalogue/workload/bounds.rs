@@ -2,7 +2,7 @@
 
 use crate::catalogue::prelude::*;
 use crate::catalogue::{correction, loss};
-use cluster::views::{ReplicaOwner, ReplicaRange, Scaler, WithJson};
+use cluster::views::{ReplicaOwner, ReplicaRange, Replicas, Scaler, WithJson};
 use model::Request;
 
 /// Returns a text such as `2 to 10 replicas`.
@@ -56,7 +56,16 @@ impl ScalerChange<'_> {
         }
         let object = subject.reference.clone();
         let mut conditions = Vec::new();
-        if scaler.is_paused {
+        if let Some(count) = after.held_at.filter(|_| after.held_at != scaler.held_at) {
+            blast.notes.push(takes_over_later(scaler));
+            if blast.was_failing {
+                let pointer = Replicas::POINTER.into();
+                conditions.push(Condition::Field { object, pointer, equals: count.into() });
+            } else {
+                conditions.push(Condition::ReplicasWithin { object: object.clone(), min: count, max: count });
+                conditions.push(Condition::NotCrashLooping { object });
+            }
+        } else if scaler.is_paused {
             blast.notes.push(format!("{title} is paused, so the change has no effect until it is resumed"));
         } else if subject.replicas() == 0 && !scaler.is_keda {
             blast.notes.push(format!("{title} is inactive while there are 0 replicas"));
@@ -73,9 +82,28 @@ impl ScalerChange<'_> {
     }
 }
 
+/// Returns the note for a ScaledObject that does not follow the load at present.
+pub fn takes_over_later(scaler: &Scaler) -> String {
+    let (title, range) = (scaler.title(), range_in_words(scaler.range));
+    match scaler.held_at {
+        Some(count) => format!("{title} is paused at {count}, and takes over after the pause, with {range}"),
+        None if scaler.is_paused => {
+            format!("{title} is paused, and takes over after the pause, with {range}")
+        }
+        None => format!("{title} has no HPA, and takes over when it is ready, with {range}"),
+    }
+}
+
+/// Returns why an autoscaler cannot have a minimum of 0.
+pub fn why_not_zero(scaler: &Scaler) -> Option<String> {
+    let unless = if scaler.is_keda { ", or a trigger other than cpu and memory" } else { "" };
+    let why = format!("{} needs a minimum of 1{unless}; `scale` to 0 stops the workload", scaler.title());
+    (!scaler.can_start).then_some(why)
+}
+
 /// Returns the note for a manifest whose number of replicas has no effect.
 pub fn replicas_stay(workload: &ObjectRef, owner: &ReplicaOwner) -> String {
-    let (ObjectRef { kind, name, .. }, owner) = (workload, super::an_hpa(owner));
+    let (ObjectRef { kind, name, .. }, owner) = (workload, super::owner_in_words(owner));
     format!("{kind} {name} keeps its replicas, because {owner} owns them; change them with `scale`")
 }
 

@@ -336,16 +336,21 @@ fn autoscaler_warnings(owners: PartialList<ReplicaOwner>, wanted: u32) -> Vec<St
         (0, ReplicaOwner::Keda(hpa)) => {
             format!("KEDA (HPA {}) can scale this up again, unless its ScaledObject is paused", hpa.name())
         }
-        (0, _) => format!("{} is inactive while there are 0 replicas", an_hpa(owner)),
-        _ => format!("{} will overrule this", an_hpa(owner)),
+        (_, ReplicaOwner::KedaWithoutHpa(scaler)) => bounds::takes_over_later(scaler),
+        (0, _) => format!("{} is inactive while there are 0 replicas", owner_in_words(owner)),
+        _ => format!("{} will overrule this", owner_in_words(owner)),
     });
     owners.unknown.into_iter().chain(warnings).collect()
 }
 
 /// Returns a text such as `an HPA (checkout, 2-10)`.
-pub(super) fn an_hpa(owner: &ReplicaOwner) -> String {
-    let hpa = owner.hpa();
-    format!("an HPA ({}, {}-{})", hpa.name(), hpa.min(), hpa.max())
+pub(super) fn owner_in_words(owner: &ReplicaOwner) -> String {
+    match owner {
+        ReplicaOwner::Hpa(hpa) | ReplicaOwner::Keda(hpa) => {
+            format!("an HPA ({}, {}-{})", hpa.name(), hpa.min(), hpa.max())
+        }
+        ReplicaOwner::KedaWithoutHpa(scaler) => scaler.title(),
+    }
 }
 
 /// Returns `1 pod` or `6 pods`.

@@ -1,6 +1,6 @@
 //! Says what new requests and limits of a container do to its pods and to their autoscaler.
 
-use super::an_hpa;
+use super::owner_in_words;
 use crate::catalogue::prelude::*;
 use cluster::ClusterError;
 use cluster::views::autoscaling::MetricSpec;
@@ -19,9 +19,10 @@ pub(super) async fn warn(
     let owners = subject.autoscalers().await?;
     blast.notes.extend(owners.unknown);
     for owner in &owners.items {
-        let changes = owner.hpa().metrics().iter().filter_map(|one| pod_factor(one, &subject.workload, new));
+        let metrics = owner.hpa().into_iter().flat_map(|hpa| hpa.metrics());
+        let changes = metrics.filter_map(|one| pod_factor(one, &subject.workload, new));
         blast.notes.extend(changes.map(|(resource, factor)| {
-            let start = format!("{} measures {resource} against the request", an_hpa(owner));
+            let start = format!("{} measures {resource} against the request", owner_in_words(owner));
             match factor.is_normal() {
                 true => format!("{start}, so at the same load it wants {factor:.1} times as many pods"),
                 false if factor.is_finite() => format!("{start}, so it now starts to scale by it"),

@@ -1,7 +1,7 @@
 //! `scale` sets or changes the number of replicas. If an autoscaler owns them, it changes the bounds
-//! of that autoscaler.
+//! of that autoscaler, or the number at which a pause of KEDA holds the workload.
 
-use super::bounds::{ScalerChange, before_correction, range_in_words};
+use super::bounds::{ScalerChange, before_correction, range_in_words, takes_over_later};
 use crate::catalogue::effect;
 use crate::catalogue::pod_impact::waits_for_deletion;
 use crate::catalogue::prelude::*;
@@ -44,7 +44,8 @@ const DEFINITION: Definition = Definition {
     risk: Risk::Medium,
     rights: &[
         (&[Get, Patch], &[DEPLOYMENTS, STATEFUL_SETS, ARGO_ROLLOUTS, AUTOSCALERS, SCALED_OBJECTS]),
-        (&[List], &[PODS, NODES, REPLICA_SETS, DISRUPTION_BUDGETS, AUTOSCALERS, QUOTAS, LIMIT_RANGES]),
+        (&[List], &[PODS, NODES, REPLICA_SETS, DISRUPTION_BUDGETS, QUOTAS, LIMIT_RANGES]),
+        (&[List], &[AUTOSCALERS, SCALED_OBJECTS]),
     ],
 };
 
@@ -128,33 +129,38 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         .map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.kind_and_name())))?;
     let owners = subject.autoscalers().await?;
     // Several HPAs of one workload are all inactive.
-    let scaler = match owners.items.as_slice() {
-        [owner] if wanted > 0 => {
-            Some(Scaler::of(&subject.cluster, owner).await?).filter(|one| !one.is_paused)
+    let (scaler, has_hpa) = match owners.items.as_slice() {
+        [owner] if wanted > 0 || owner.hpa().is_none() => {
+            (Some(Scaler::of(&subject.cluster, owner).await?), owner.hpa().is_some())
         }
-        _ => None,
+        _ => (None, false),
     };
-    let bounds = scaler.as_ref().map(|scaler| {
+    let active = scaler.as_ref().filter(|scaler| has_hpa && !scaler.is_paused);
+    let bounds = active.map(|scaler| {
         let before = before_correction(context, scaler, |older| older.ask.action == action_name::SCALE);
         let (range, from) =
             before.map_or((scaler.range, now), |(range, first)| (range, first.plan.blast.total_pods));
         (scaler, range_for(range, from, wanted, at_least))
     });
     let wanted = if at_least { wanted.max(now) } else { wanted };
-    let mut plan = match bounds.filter(|(scaler, range)| scaler.range != *range) {
-        Some((scaler, range)) => Box::pin(plan_bounds(context, &subject, scaler, range, wanted)).await?,
-        None if wanted == now => {
+    let holder = scaler.as_ref().filter(|scaler| scaler.held_at.is_some_and(|count| count != wanted));
+    let mut plan = match (bounds.filter(|(scaler, range)| scaler.range != *range), holder) {
+        (_, Some(scaler)) => Box::pin(plan_hold(context, &subject, scaler, wanted)).await?,
+        (Some((scaler, range)), _) => Box::pin(plan_bounds(context, &subject, scaler, range, wanted)).await?,
+        _ if wanted == now => {
             return Err(PlanError::Nothing(format!(
                 "{} has {}",
                 subject.kind_and_name(),
                 replica_count(now)
             )));
         }
-        None => {
+        _ => {
             let mut plan = plan_replicas(context, &subject, wanted).await?;
-            plan.blast
-                .notes
-                .extend(super::autoscaler_warnings(owners, wanted).into_iter().filter(|_| scaler.is_none()));
+            match &scaler {
+                Some(scaler) if active.is_none() => plan.blast.notes.push(takes_over_later(scaler)),
+                Some(_) => {}
+                None => plan.blast.notes.extend(super::autoscaler_warnings(owners, wanted)),
+            }
             plan
         }
     };
@@ -162,6 +168,21 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         quota::warn_of_return(&subject.cluster, &subject.workload, &mut plan.blast).await;
     }
     apply_time_limit(context, plan).await
+}
+
+/// Changes the replicas at which a pause holds the workload. KEDA would restore any other number.
+async fn plan_hold(
+    context: PlanContext<'_>,
+    subject: &LiveTarget,
+    scaler: &WithJson<Scaler>,
+    wanted: u32,
+) -> Result<Plan> {
+    let (now, name, title) = (subject.replicas(), subject.kind_and_name(), scaler.title());
+    let summary =
+        format!("scale {name} from {now} to {}: set the paused replicas of {title}", replica_count(wanted));
+    let (blast, risk) = impact(subject, now, wanted, context.at).await?;
+    let (patch, risk) = (Scaler::hold_patch(wanted), risk.max(Risk::Medium));
+    ScalerChange { subject, scaler, patch, summary, blast, risk }.plan(context).await
 }
 
 /// Changes the bounds of the autoscaler, which then sets the replicas.

@@ -32,7 +32,7 @@ const DEFINITION: Definition = Definition {
         (&[Get, Patch], &[DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, ARGO_ROLLOUTS]),
         (&[List], ROLLOUT),
         (&[Delete], &[PODS]),
-        (&[List], &[AUTOSCALERS, cluster::POD_METRICS]),
+        (&[List], &[AUTOSCALERS, cluster::SCALED_OBJECTS, cluster::POD_METRICS]),
     ],
 };
 const AMOUNTS: Kind = Kind::KeyValue("resource", "quantity");

@@ -11,6 +11,7 @@ pub mod drain;
 pub mod drill;
 pub mod gitops;
 pub mod hpa;
+mod keda;
 pub mod nodes;
 pub mod rollback;
 pub mod rotate;
