@@ -7,15 +7,14 @@ use base64::prelude::BASE64_STANDARD;
 use cluster::views::core::{ConfigMap, Secret};
 use cluster::views::typed;
 use cluster::{
-    Cluster, ClusterConfig, ClusterError, Clusters, KubernetesUser, Result, WriteMode, cluster_of,
+    Cluster, ClusterConfig, ClusterError, Clusters, KubernetesUser, MergedKubeconfig, Result, WriteMode,
 };
 use kube::config::{AuthInfo, Context, Kubeconfig, NamedAuthInfo, NamedCluster, NamedContext};
 use model::{ObjectRef, PatchKind};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
-use text::error::error_chain;
 
 /// Name of the service account and of its namespace, as in `deploy/rbac.yaml`.
 const NAME: &str = "petrel";
@@ -26,34 +25,6 @@ const PORT_FORWARD: &str = "petrel-port-forward";
 /// How often to check whether Kubernetes has written the token into the Secret.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const LOOKS: usize = 50;
-
-/// Returns the context that kubectl would use with this list of files.
-pub fn current_context(files: &Path) -> Option<String> {
-    let current = |file: PathBuf| Kubeconfig::read_from(file).ok()?.current_context;
-    std::env::split_paths(files).filter_map(current).find(|context| !context.is_empty())
-}
-
-/// Returns the kubeconfig file that has this context.
-/// `files` can be a list of paths, like the variable KUBECONFIG.
-pub fn kubeconfig_with_context(context: &str, files: &Path) -> Result<PathBuf, String> {
-    let mut known = Vec::new();
-    // Like kubectl, ignore files that do not exist.
-    for file in std::env::split_paths(files).filter(|file| file.exists()) {
-        match Kubeconfig::read_from(&file) {
-            Ok(config) if config.contexts.iter().any(|known| known.name == context) => return Ok(file),
-            Ok(config) => known.extend(config.contexts.into_iter().map(|context| context.name)),
-            Err(error) => {
-                return Err(format!("cannot read kubeconfig {}: {}", file.display(), error_chain(&error)));
-            }
-        }
-    }
-    let known = if known.is_empty() {
-        "no contexts were found".into()
-    } else {
-        format!("available contexts: {}", known.join(", "))
-    };
-    Err(format!("there is no context {context} in {}; {known}", files.display()))
-}
 
 /// What [`create`] lets the account do.
 pub struct Roles {
@@ -281,10 +252,7 @@ async fn patch_data(cluster: &Cluster, object: &ObjectRef, data: &Value) -> Resu
 /// Returns a self-contained kubeconfig with the administrator's cluster and Petrel's token.
 fn kubeconfig(admin: &ClusterConfig, token: String) -> Result<String, String> {
     let file = admin.kubeconfig.as_deref().unwrap_or(Path::new(""));
-    let all =
-        Kubeconfig::read_from(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-    let cluster = cluster_of(&all, admin.context.as_ref()).cloned();
-    let mut cluster = cluster.ok_or("the kubeconfig has no cluster for this context")?;
+    let mut cluster = MergedKubeconfig::read(file)?.cluster(admin.context.as_deref())?;
     if let Some(file) = cluster.certificate_authority.take() {
         let certificates = std::fs::read(&file).map_err(|error| format!("cannot read {file}: {error}"))?;
         cluster.certificate_authority_data = Some(BASE64_STANDARD.encode(certificates));
@@ -310,23 +278,4 @@ fn kubeconfig(admin: &ClusterConfig, token: String) -> Result<String, String> {
         ..Kubeconfig::default()
     };
     serde_saphyr::to_string(&own).map_err(|error| error.to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_context_is_found_in_any_file_of_the_variable_kubeconfig() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = |name: &str| folder.path().join(name);
-        for context in ["staging", "prod"] {
-            let text = format!("contexts: [{{name: {context}, context: {{cluster: {context}}}}}]");
-            std::fs::write(file(context), text).unwrap();
-        }
-        let all = std::env::join_paths([file("missing"), file("staging"), file("prod")]).unwrap();
-        assert_eq!(kubeconfig_with_context("prod", Path::new(&all)), Ok(file("prod")));
-        let error = kubeconfig_with_context("prdo", Path::new(&all)).unwrap_err();
-        assert!(error.ends_with("; available contexts: staging, prod"), "{error}");
-    }
 }

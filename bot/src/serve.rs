@@ -1,6 +1,7 @@
 //! Implements `petrel serve`: starts all configured interfaces and workers, and stops them in order
 //! after a signal. A second signal stops the process immediately.
 
+use crate::config::{Discovery, reload_clusters};
 use crate::database::{self, OpenDatabase};
 use actions::policy::{Compliance, PolicyHandle};
 use anyhow::{Context, Result};
@@ -84,7 +85,7 @@ async fn reject_nul(request: Request, next: Next) -> Response {
 }
 
 /// Runs Petrel until it receives SIGINT or SIGTERM.
-pub async fn serve(config: Config) -> Result<()> {
+pub async fn serve(mut config: Config) -> Result<()> {
     let started = Instant::now();
     let stop = CancellationToken::new();
     watch_signals(stop.clone())?;
@@ -99,6 +100,7 @@ pub async fn serve(config: Config) -> Result<()> {
     let signing_key =
         config.audit.as_ref().map(|audit| checkpoint::signing_key(&audit.signing_key_file)).transpose()?;
     let Some(database) = open_database(&config, &listener, &stop).await? else { return Ok(()) };
+    let discovery = Discovery::complete(&mut config).await;
     let app = App::new(config, database.ledger.clone(), policy, stop.clone());
     app.metrics.count_panics();
     load_rules_and_conditions(&app).await?;
@@ -106,6 +108,7 @@ pub async fn serve(config: Config) -> Result<()> {
 
     let tasks = TaskTracker::new();
     start_workers(&app, &tasks);
+    tasks.spawn(supervise((app.clone(), discovery), |(app, discovery)| reload_clusters(app, discovery)));
     extra_listeners.serve(&app, &tasks)?;
     if let Some(key) = signing_key {
         tracing::info!(public_key = checkpoint::public_key(&key), "checkpoints of the audit log are signed");
@@ -326,7 +329,6 @@ fn start_cluster_workers(app: &App, tasks: &TaskTracker) {
     heal::start(&app.healer, tasks);
     spawn_worker(app, tasks, webhooks::alert_list::work);
     spawn_worker(app, tasks, drill::work);
-    spawn_worker(app, tasks, crate::config::reload_clusters);
     spawn_worker(app, tasks, clusters::report_unreachable);
     spawn_worker(app, tasks, inspect::work);
     spawn_worker(app, tasks, app::workers::load::work);

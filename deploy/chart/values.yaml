@@ -3,7 +3,7 @@
 
 # ---- People and permissions ------------------------------------------------------------------------------------------
 
-# People who can sign in to the console. The chart creates a token for each person.
+# The chart creates a token for each of these people, for the console and for `petrel ask`.
 people:
   - name: admin
     groups: [oncall]
@@ -72,9 +72,9 @@ clusters:
     labels: {production: "true"}
     # impersonate: true          # use each person's own permissions, and name them in the cluster's audit log
 
-# Namespaces where Helm looks for the Prometheus and the Alertmanager of the Prometheus operator,
-# unless your values name others. `helm template` and Argo CD cannot look.
-discoverIn: [monitoring, prometheus, kube-prometheus-stack, observability]
+# Namespaces of its own cluster where Petrel looks for Prometheus or VictoriaMetrics, and Alertmanager,
+# unless your values name others. Petrel believes the metrics and alerts of these namespaces.
+discoverIn: [monitoring, prometheus, kube-prometheus-stack, observability, victoria-metrics, vm]
 
 # The chat rooms: the [[room]] tables of petrel.toml.
 rooms:

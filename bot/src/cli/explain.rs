@@ -37,7 +37,8 @@ impl PolicyCommand {
     /// there is no plan.
     pub async fn run(self) -> Result<ExitCode> {
         let PolicyCommand::Explain(explain) = self;
-        let config = explain.configured.load_offline()?;
+        let mut config = explain.configured.load_offline()?;
+        crate::config::Discovery::complete(&mut config).await;
         let policy = PolicyHandle::load(&config.policy, &config.catalogue)?;
         let database = database::open_once(&config.database).await?;
         let app = App::new(config, database.ledger.clone(), policy, CancellationToken::new());

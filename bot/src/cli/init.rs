@@ -1,7 +1,7 @@
 //! `petrel init` writes a folder from which `petrel serve` runs for one cluster. It only reads there.
 
-use super::cluster::connection;
-use super::cluster::monitoring::{alertmanager_table, prometheus_table};
+use super::cluster::monitoring::{alertmanager_table, found_at, prometheus_table};
+use super::cluster::{DEFAULT_KUBECONFIG, connection};
 use anstream::println;
 use anyhow::{Context, Result, ensure};
 use app::settings::is_name;
@@ -10,6 +10,7 @@ use cluster::{ClusterConfig, Clusters};
 use ledger::private::PrivatePostgres;
 use model::Keys;
 use serde_json::json;
+use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
 use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -31,8 +32,8 @@ pub struct InitArgs {
     #[arg(long, default_value = "main")]
     name: String,
     /// Your kubeconfig file, or several files
-    #[arg(long, env = "KUBECONFIG", default_value = "~/.kube/config")]
-    kubeconfig: PathBuf,
+    #[arg(long, env = "KUBECONFIG", default_value = DEFAULT_KUBECONFIG)]
+    kubeconfig: OsString,
 }
 
 impl InitArgs {
@@ -52,7 +53,7 @@ impl InitArgs {
         println!("wrote {folder} for the context {context}, where Petrel has your own rights");
         for (what, service) in [("Prometheus", &found.prometheus), ("Alertmanager", &found.alertmanager)] {
             match service {
-                Some(service) => println!("found {what} at {}", service.url),
+                Some(service) => println!("found {what} at {}", found_at(service)),
                 None => println!("found no {what}; petrel.toml shows where to add one"),
             }
         }
@@ -83,7 +84,7 @@ impl InitArgs {
 
 /// Returns the text of `petrel.toml`.
 fn config(cluster: &ClusterConfig, found: &Monitoring) -> Result<String> {
-    let kubeconfig = std::path::absolute(cluster.kubeconfig.as_deref().context("no kubeconfig")?)?;
+    let kubeconfig = cluster.kubeconfig.as_deref().context("no kubeconfig")?;
     let kubeconfig = kubeconfig.to_str().context("the path of the kubeconfig is not UTF-8")?;
     // The strings of JSON are also valid in TOML.
     let (name, kubeconfig, context) = (json!(cluster.name), json!(kubeconfig), json!(cluster.context));
@@ -141,7 +142,8 @@ mod tests {
         let (name, context) = ("main".to_string(), "arn:aws:eks/\"odd\"");
         let cluster = json!({"name": name, "kubeconfig": "kubeconfig", "context": context});
         let text = config(&serde_json::from_value(cluster).unwrap(), &Monitoring::default()).unwrap();
-        let init = InitArgs { folder: folder.path().into(), context: None, name, kubeconfig: PathBuf::new() };
+        let init =
+            InitArgs { folder: folder.path().into(), context: None, name, kubeconfig: OsString::new() };
         init.write(&text).unwrap();
         let config = crate::config::load(&folder.path().join("petrel.toml")).unwrap();
         assert_eq!(config.clusters[0].context.as_deref(), Some(context));

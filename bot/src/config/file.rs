@@ -387,7 +387,8 @@ fn resolve_external_metrics(
     clusters: &[ClusterConfig],
     base: &Path,
 ) -> Result<Vec<ExternalMetrics>, String> {
-    let with_prometheus = clusters.iter().filter(|cluster| cluster.prometheus.is_some());
+    let with_prometheus =
+        clusters.iter().filter(|cluster| cluster.prometheus.is_some() || !cluster.discover_in.is_empty());
     let names: Vec<&str> = with_prometheus.map(|cluster| cluster.name.as_str()).collect();
     tables.into_iter().map(|raw| raw.resolve(&names, base)).collect()
 }
@@ -415,7 +416,8 @@ fn resolve_repositories(mut repositories: Vec<GitConfig>, base: &Path) -> Result
 /// Validates the clusters and resolves their paths relative to the folder of the configuration.
 fn resolve_clusters(mut clusters: Vec<ClusterConfig>, base: &Path) -> Result<Vec<ClusterConfig>, String> {
     for cluster in &mut clusters {
-        let paths = [&mut cluster.kubeconfig, &mut cluster.token_file, &mut cluster.ca_file];
+        cluster.kubeconfig = cluster.kubeconfig.take().map(|list| cluster::kubeconfig_list_from(&list, base));
+        let paths = [&mut cluster.token_file, &mut cluster.ca_file];
         resolve_paths(paths.into_iter().flatten(), base);
         cluster.check()?;
         let hosts = cluster.hosts.iter_mut().flat_map(|host| [&mut host.key_file, &mut host.known_hosts]);

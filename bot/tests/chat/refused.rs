@@ -21,7 +21,7 @@ async fn a_configuration_that_cannot_be_reloaded_counts_as_refused() {
     let text = "database.private = 'data'\npolicy.file = 'policy.toml'";
     let config = bot::config::parse(Path::new("/nowhere/petrel.toml"), text, &|_| None).unwrap();
     let app = App { config: Arc::new(config), config_error: Arc::default(), ..env.app.clone() };
-    let worker = tokio::spawn(bot::config::reload_clusters(app.clone()));
+    let worker = tokio::spawn(bot::config::reload_clusters(app.clone(), Default::default()));
     let is_reported =
         async || app.reload_errors().iter().any(|(file, why)| *file == "configuration" && why.is_some());
     ledger::testing::eventually("the error", is_reported).await;

@@ -87,7 +87,20 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- $_ := set $config "audit" (dict "checkpoint_secret" $secret "signing_key_file" "audit.key" "every" "1m") }}
 {{- end }}
 {{- $merged := mergeOverwrite $config (deepCopy .Values.config) }}
-{{- include "petrel.connect" (dict "config" $merged "namespaces" .Values.discoverIn) }}
+{{- $own := dict }}
+{{- range $merged.cluster }}
+{{- if not (or .kubeconfig .server $own) }}
+{{- $own = . }}
+{{- end }}
+{{- end }}
+{{- if and .Values.discoverIn (not (hasKey $own "discover_in")) }}
+{{- $_ := set $own "discover_in" .Values.discoverIn }}
+{{- end }}
+{{- range include "petrel.api-people" . | fromJsonArray }}
+{{- $api := $merged.api | default dict }}
+{{- $_ := set $api "token" (append ($api.token | default list) (dict "name" . "token_file" (printf "%s.token" .))) }}
+{{- $_ := set $merged "api" $api }}
+{{- end }}
 {{- if .Values.patrol.enabled }}
 {{- $intake := dict "name" "nodes" "kind" "patrol" "token_file" "patrol.token" "clusters" (list (include "petrel.own-cluster" .)) }}
 {{- $_ := set $merged "intake" (append ($merged.intake | default list) $intake) }}
@@ -99,34 +112,27 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- $merged | toToml }}
 {{- end }}
 
-{{/* Adds the Prometheus and the Alertmanager of the Prometheus operator to the configuration, in place, unless it has its own. */}}
-{{- define "petrel.connect" -}}
-{{- $config := .config }}
-{{- $own := dict }}
-{{- range $config.cluster }}
-{{- if not (or .kubeconfig .server $own) }}
-{{- $own = . }}
+{{/* The people whose token also works for the API, as JSON: all for whom it opens the console, unless the values have an API token with their name or their file. */}}
+{{- define "petrel.api-people" -}}
+{{- $config := .Values.config | default dict }}
+{{- $own := dig "api" "token" list $config }}
+{{- $console := dig "console" "person" nil $config }}
+{{- $names := list }}
+{{- range .Values.people }}
+{{- $name := .name }}
+{{- $file := printf "%s.token" $name }}
+{{- $works := kindIs "invalid" $console }}
+{{- range $console }}
+{{- $works = or $works (and (eq .person $name) (eq (.token_file | default "") $file)) }}
+{{- end }}
+{{- range $own }}
+{{- $works = and $works (ne .name $name) (ne (.token_file | default "") $file) }}
+{{- end }}
+{{- if $works }}
+{{- $names = append $names $name }}
 {{- end }}
 {{- end }}
-{{- $hasAlerts := false }}
-{{- range $config.intake }}
-{{- $hasAlerts = or $hasAlerts (eq .kind "alertmanager") }}
-{{- end }}
-{{- range $namespace := .namespaces }}
-{{- if and $own (not $own.prometheus) }}
-{{- if lookup "v1" "Service" $namespace "prometheus-operated" }}
-{{- $_ := set $own "prometheus" (dict "url" (printf "http://prometheus-operated.%s.svc:9090" $namespace)) }}
-{{- end }}
-{{- end }}
-{{- if and $own (not $hasAlerts) }}
-{{- if lookup "v1" "Service" $namespace "alertmanager-operated" }}
-{{- $api := dict "url" (printf "http://alertmanager-operated.%s.svc:9093" $namespace) }}
-{{- $intake := dict "name" "alertmanager" "kind" "alertmanager" "clusters" (list $own.name) "alertmanager" $api }}
-{{- $_ := set $config "intake" (append ($config.intake | default list) $intake) }}
-{{- $hasAlerts = true }}
-{{- end }}
-{{- end }}
-{{- end }}
+{{- toJson $names }}
 {{- end }}
 
 {{/* Converts whole numbers in all tables to integers, in place. Helm reads them as floats, such as 5.0 or 1.2e+07, which petrel.toml does not accept. */}}
@@ -152,10 +158,12 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 contact = {{ (first .Values.people).name | quote }}
 {{ end }}
 {{- $settings }}
+{{- $api := include "petrel.api-people" . | fromJsonArray }}
 {{- range .Values.people }}
+{{- $own := list (printf "console:%s" .name) (ternary (printf "api:%s" .name) "" (has .name $api)) }}
 [[person]]
 name = {{ .name | quote }}
-identities = {{ concat (list (printf "console:%s" .name)) (.identities | default list) | toJson }}
+identities = {{ concat $own (.identities | default list) | compact | uniq | toJson }}
 groups = {{ .groups | toJson }}
 {{- with .kubernetesUser }}
 kubernetes_user = {{ . | toJson }}

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Api, Client, Config};
-use serde_json::{Value, json};
+use serde_json::Value;
 use standins::wait;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -234,6 +234,10 @@ async fn the_notes_of_the_chart_lead_to_a_healed_release_and_an_approved_change(
     let token = commands.iter().find(|line| line.contains("get secret")).expect("how to get the token");
     let token = shell(&helm, &kubeconfig, token).await;
     let console = Console::sign_in(&petrel.base, &token).await.expect("signed in");
+    let mut ask = Command::new(program("petrel"));
+    ask.args(["ask", "incidents"]).env("PETREL_URL", &petrel.base).env("PETREL_TOKEN", &token);
+    let asked = ask.output().await.expect("petrel");
+    assert!(asked.status.success(), "{asked:?}");
     let steps: Vec<&&str> = commands.iter().filter(|line| line.contains("petrel-try")).collect();
     assert_eq!(steps.len(), 4, "{notes}");
     for step in steps {
@@ -366,28 +370,4 @@ async fn only_an_upgrade_to_a_new_stored_format_stops_the_old_pods_and_tries_the
             "raise {FORMAT} in the chart for {name}"
         );
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_chart_connects_the_monitoring_of_its_cluster() {
-    let Some(helm) = Helm::find() else { return };
-    cluster::install_tls();
-    let folder = tempfile::tempdir().expect("a folder");
-    let cluster = Cluster::practice("main", folder.path(), 1).await.expect("a cluster");
-    let kubeconfig = with_tls(&cluster.kubeconfig, folder.path()).await.expect("TLS");
-    for (name, port) in [("prometheus-operated", 9090), ("alertmanager-operated", 9093)] {
-        let spec = json!({"clusterIP": "None", "ports": [{"port": port}]});
-        let service =
-            json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec});
-        cluster.create(service).await.expect("a service");
-    }
-    let namespace = &cluster.namespace;
-    let objects = helm.render_for(&kubeconfig, &format!("discoverIn: [elsewhere, {namespace}]"));
-    let text =
-        objects.iter().find_map(|object| object["data"]["petrel.toml"].as_str()).expect("a configuration");
-    let config = json!(toml::from_str::<toml::Table>(text).expect("TOML"));
-    let (own, intake) = (&config["cluster"][0], &config["intake"][0]);
-    assert_eq!(own["prometheus"]["url"], format!("http://prometheus-operated.{namespace}.svc:9090"));
-    assert_eq!(intake["alertmanager"]["url"], format!("http://alertmanager-operated.{namespace}.svc:9093"));
-    assert_eq!(intake["clusters"], json!([own["name"]]));
 }

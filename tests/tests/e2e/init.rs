@@ -109,3 +109,53 @@ async fn a_running_petrel_reads_the_alerts_of_an_added_cluster() {
     .await;
     assert_eq!(incident.group.cluster(), Some("prod-us"));
 }
+
+#[tokio::test]
+async fn init_prefers_a_service_with_ready_pods_and_knows_the_charts_of_victoria_metrics() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let cluster = Cluster::practice("eu", folder.path(), 1).await.expect("a cluster");
+    let cluster_chart = json!({"app.kubernetes.io/name": "victoria-metrics-cluster", "app": "vmselect"});
+    for (name, selector, port) in [
+        ("a-leftover", json!({"app": "gone", "app.kubernetes.io/name": "alertmanager"}), 9093),
+        ("select", cluster_chart, 8481),
+    ] {
+        let spec = json!({"selector": selector, "ports": [{"port": port}]});
+        let service =
+            json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec});
+        cluster.create(service).await.expect("a service");
+    }
+    install(&cluster, "alertmanager", 9093, 9).await;
+    let mut init = Command::new(program("petrel"));
+    init.arg("init").current_dir(folder.path()).env("KUBECONFIG", &cluster.kubeconfig);
+    let said = String::from_utf8(init.output().await.expect("petrel").stdout).expect("text");
+    let namespace = &cluster.namespace;
+    assert!(said.contains(&format!("at http://select.{namespace}.svc:8481/select/0/prometheus")), "{said}");
+    assert!(said.contains(&format!("at http://alertmanager.{namespace}.svc:9093")), "{said}");
+}
+
+#[tokio::test]
+async fn a_running_petrel_finds_the_alertmanager_in_the_namespaces_of_discover_in() {
+    if !Alerting::is_installed() {
+        return println!("skipped: Prometheus or Alertmanager is missing");
+    }
+    let env = Environment::with_replicas(1).await.expect("an environment");
+    let other = Cluster::practice("other", env.folder(), 3).await.expect("a cluster");
+    let alerting = Alerting::scraping(&json!([]), "http://127.0.0.1:9", "groups: []").await.expect("servers");
+    install(&other, "alertmanager", 9093, alerting.alertmanager).await;
+    let (kubeconfig, namespace) = (other.kubeconfig.display(), &other.namespace);
+    let entry = format!(
+        "[[cluster]]\nname = 'prod-us'\nkubeconfig = '{kubeconfig}'\ndiscover_in = ['elsewhere', '{namespace}']"
+    );
+    fs::write(env.config().with_file_name("prod-us.cluster.toml"), entry).expect("a file");
+    let checked = env.check().await;
+    assert!(checked.contains(&format!("alertmanager.{namespace}.svc:9093 lists its alerts")), "{checked}");
+    let alerts = format!("http://127.0.0.1:{}/api/v2/alerts", alerting.alertmanager);
+    let alert = json!([{"labels": {"alertname": "Slow"}}]);
+    standins::http::client().post(alerts).json(&alert).send().await.expect("an alert");
+    let incident = wait::until("an incident", || async {
+        let open = env.ledger.incidents().list(true, 10).await.ok()?;
+        open.into_iter().map(|(incident, _)| incident).find(|incident| incident.names.contains("Slow"))
+    })
+    .await;
+    assert_eq!(incident.group.cluster(), Some("prod-us"));
+}

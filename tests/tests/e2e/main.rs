@@ -24,6 +24,7 @@ mod helm;
 mod images;
 mod init;
 mod install;
+mod kubeconfig;
 mod layers;
 mod load;
 mod manifests;

@@ -2,6 +2,7 @@
 
 use super::calls::tunnel::ServiceAddress;
 use super::charts::HelmSettings;
+use super::kinds::path::is_dns_label;
 use super::pool::PoolConfig;
 use connect::endpoint::EndpointConfig;
 use connect::host::{HostConfig, check_folders};
@@ -14,7 +15,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 pub struct ClusterConfig {
     /// The name of the cluster, which people type after `-c`.
     pub name: String,
-    /// Path of a kubeconfig file for this cluster.
+    /// Path of a kubeconfig file for this cluster, or several as in the variable `KUBECONFIG`.
     /// Without `kubeconfig` and `server`, Petrel uses the service account of its pod.
     pub kubeconfig: Option<PathBuf>,
     /// Context in the kubeconfig file. Default: the current context.
@@ -51,6 +52,10 @@ pub struct ClusterConfig {
     pub pools: Vec<PoolConfig>,
     /// The Prometheus server. Without it, there are no forecasts and no conditions on metrics.
     pub prometheus: Option<PrometheusConfig>,
+    /// Namespaces where Petrel looks for a Prometheus and an Alertmanager, unless the configuration
+    /// names them.
+    #[serde(default)]
+    pub discover_in: Vec<String>,
     /// Hosts where Petrel may run commands.
     #[serde(default, rename = "host")]
     pub hosts: Vec<HostConfig>,
@@ -76,6 +81,9 @@ impl ClusterConfig {
         if let Some(prometheus) = self.prometheus.as_ref().filter(|prometheus| prometheus.port_forward) {
             ServiceAddress::parse(&prometheus.url)
                 .map_err(|why| format!("[cluster.prometheus] of {}: {why}", self.name))?;
+        }
+        if let Some(name) = self.discover_in.iter().find(|name| !is_dns_label(name)) {
+            return Err(format!("[[cluster]] {}: discover_in: '{name}' is not a namespace", self.name));
         }
         for pool in &self.pools {
             pool.check().map_err(|why| format!("[[cluster.pool]] of {}: {why}", self.name))?;

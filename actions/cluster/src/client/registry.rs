@@ -9,9 +9,9 @@ use super::config::{ClusterConfig, is_production};
 use super::error::ClusterError;
 use super::identity::user::KubernetesUser;
 use super::kinds::kind::KindLocation;
+use super::kubeconfig::MergedKubeconfig;
 use super::pool::PoolConfig;
 use super::transport::breaker::Breaker;
-use super::transport::connect::cluster_of;
 use arc_swap::ArcSwap;
 use connect::endpoint::Endpoint;
 use connect::host::HostConfig;
@@ -89,12 +89,9 @@ impl Clusters {
 /// out the token, which clients renew themselves. Returns `None` if a file is unreadable.
 fn server_of(config: &ClusterConfig) -> Option<String> {
     let Some(path) = &config.kubeconfig else { return read_to_string(config.ca_file.as_ref()?).ok() };
-    let file = kube::config::Kubeconfig::read_from(path).ok()?;
-    let cluster = match file.clusters.as_slice() {
-        [only] => only.cluster.as_ref()?,
-        // Do not follow the current context, which people switch for their own work.
-        _ => cluster_of(&file, Some(config.context.as_ref()?))?,
-    };
+    let files = MergedKubeconfig::read(path).ok()?;
+    // Do not follow the current context, which people switch for their own work.
+    let cluster = files.only_cluster().or_else(|| files.cluster(Some(config.context.as_deref()?)).ok())?;
     let authority = cluster.certificate_authority.as_ref().map(read_to_string).transpose().ok()?;
     serde_json::to_string(&(cluster, authority)).ok()
 }
@@ -102,8 +99,7 @@ fn server_of(config: &ClusterConfig) -> Option<String> {
 /// Returns the URL of a cluster's API server, or `None` for the cluster in which Petrel runs.
 fn url_of(config: &ClusterConfig) -> Option<String> {
     let Some(path) = &config.kubeconfig else { return config.server.clone() };
-    let file = kube::config::Kubeconfig::read_from(path).ok()?;
-    cluster_of(&file, config.context.as_ref())?.server.clone()
+    MergedKubeconfig::read(path).ok()?.cluster(config.context.as_deref()).ok()?.server
 }
 
 fn prometheus_of(config: &ClusterConfig, cluster: Weak<Inner>) -> Option<Prometheus> {

@@ -91,8 +91,7 @@ async fn rights(config: &Config, cluster: &Cluster, policy: &Policy, what: &str,
     }
 }
 
-/// Checks Prometheus. Only forecasts and conditions on metrics need it, so a cluster without
-/// Prometheus is fine.
+/// Checks the Prometheus of a cluster that has one.
 async fn prometheus(cluster: &Cluster, report: &mut CheckReport) {
     let Ok(prometheus) = cluster.prometheus() else { return };
     let what = format!("Prometheus for cluster {}", cluster.name());

@@ -7,6 +7,7 @@ mod policy;
 mod report;
 mod secrets;
 mod signals;
+mod sources;
 
 use actions::policy::Compliance;
 use anyhow::Result;
@@ -23,7 +24,7 @@ use web::webhooks::alert_list;
 /// Prints the results and returns an error exit code if there is an error. Warnings do not count.
 pub async fn check(file: &Path) -> Result<ExitCode> {
     let mut report = CheckReport::default();
-    let config = match crate::config::load(file) {
+    let mut config = match crate::config::load(file) {
         Ok(config) => config,
         Err(error) => {
             report.error("config", &error.to_string(), "fix this first; the other checks need the file");
@@ -31,6 +32,10 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
         }
     };
     report.ok("config", &file.display().to_string());
+    for (cluster, why) in crate::config::Discovery::complete(&mut config).await.errors {
+        let text = format!("cannot look for its Prometheus and Alertmanager: {why}");
+        report.warn(&format!("cluster {cluster}"), &text, "let Petrel list the Services in discover_in");
+    }
     secrets::check(&config, &report);
     proxies(&config, &report);
     if config.runner.concurrency == 0 {
@@ -48,6 +53,7 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
         RulesHandle::with_pack(config.heal.rules.clone(), config.heal.pack.clone(), &config.catalogue);
     healing(&config, &rules, &mut report);
     alertmanagers(&config, &mut report).await;
+    report.add(sources::check(&config));
     report.add(metrics::check(&config.clusters, &rules.current()));
     if config.slack.is_some() {
         report.add(slack::check(&config).await);
@@ -187,13 +193,6 @@ fn healing(config: &Config, rules: &RulesHandle, report: &mut CheckReport) {
         let address = config.address(&format!("/hook/{kind}/{name}"));
         let clusters = intake.clusters.join(", ");
         report.ok("intake", &format!("POST {address} with {proof}, for {clusters}"));
-    }
-    if config.intakes.is_empty() && !config.clusters.iter().any(|cluster| cluster.watch) {
-        report.warn(
-            "intake",
-            "healing rules exist, but no source sends them alerts or events",
-            "add an [[intake]], or watch = true to a [[cluster]]",
-        );
     }
     for cluster in &config.clusters {
         if config.rooms_for_notice(Notice::Incidents, &cluster.name).next().is_none() {

@@ -25,7 +25,10 @@ fn files(config: &Config) -> BTreeSet<PathBuf> {
     let text = text::file::read(&config.file).unwrap_or_default();
     let mut found = BTreeSet::new();
     for cluster in &config.clusters {
-        found.extend(cluster.kubeconfig.iter().chain(&cluster.token_file).cloned());
+        found.extend(
+            cluster.kubeconfig.iter().flat_map(|list| cluster::kubeconfig_files(list, Path::new(""))),
+        );
+        found.extend(cluster.token_file.clone());
     }
     if let Ok(table) = text.parse() {
         collect_secret_paths(

@@ -8,18 +8,21 @@ use super::configured::ConfigArgs;
 use actions::account;
 use actions::rights::{MissingRights, NeededRights};
 use anstream::println;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use app::settings::is_name;
 use clap::{Args, Subcommand};
 use cluster::monitoring::Monitoring;
-use cluster::{ClusterConfig, Clusters};
-use monitoring::{alertmanager_table, prometheus_table};
+use cluster::{ClusterConfig, Clusters, MergedKubeconfig, kubeconfig_list_from};
+use monitoring::{alertmanager_table, found_at, prometheus_table};
 use registry::{ClusterFiles, ConfigFolder, HelmRelease, RegistrationStore};
 use serde_json::json;
+use std::ffi::{OsStr, OsString};
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use tempfile::NamedTempFile;
+
+pub(super) const DEFAULT_KUBECONFIG: &str = "~/.kube/config";
 
 #[derive(Subcommand)]
 pub enum ClusterCommand {
@@ -72,8 +75,8 @@ pub struct Remove {
 #[derive(Args)]
 struct ConfigLocation {
     /// Your kubeconfig file, or several files
-    #[arg(long, env = "KUBECONFIG", default_value = "~/.kube/config")]
-    kubeconfig: PathBuf,
+    #[arg(long, env = "KUBECONFIG", default_value = DEFAULT_KUBECONFIG)]
+    kubeconfig: OsString,
     /// The context of the cluster where Helm has installed Petrel
     #[arg(long, value_name = "CONTEXT")]
     helm: Option<String>,
@@ -223,7 +226,7 @@ async fn connect_monitoring(
     let mut tables = String::new();
     for (what, table, found) in programs {
         let Some(found) = found else { continue };
-        let (url, namespace) = (&found.url, &found.address.namespace);
+        let (url, namespace) = (found_at(&found), &found.address.namespace);
         if may_forward {
             account::allow_port_forward(&cluster, namespace).await?;
             println!("found {what} at {url}; the account may forward ports in the namespace {namespace}");
@@ -301,17 +304,17 @@ impl ConfigLocation {
 }
 
 /// Returns the settings for a context of these kubeconfig files, by default the current one.
-pub(super) fn connection(name: &str, files: &Path, context: Option<&str>) -> Result<ClusterConfig> {
+pub(super) fn connection(name: &str, files: &OsStr, context: Option<&str>) -> Result<ClusterConfig> {
+    // Like kubectl, treat an empty variable as a missing one.
+    let files = Path::new(if files.is_empty() { OsStr::new(DEFAULT_KUBECONFIG) } else { files });
     let files = match (files.strip_prefix("~"), std::env::home_dir()) {
         (Ok(rest), Some(home)) => home.join(rest),
         _ => files.to_path_buf(),
     };
-    let context = context.map(String::from).or_else(|| account::current_context(&files));
-    let context = context.with_context(|| {
-        format!("found no current context in {}; add --context or --kubeconfig", files.display())
-    })?;
-    let file = account::kubeconfig_with_context(&context, &files).map_err(anyhow::Error::msg)?;
-    cluster_config(name, &file, Some(&context))
+    let files = kubeconfig_list_from(&files, &std::env::current_dir()?);
+    let merged = MergedKubeconfig::read(&files).map_err(anyhow::Error::msg)?;
+    let context = merged.context_name(context).map_err(|why| anyhow!("{why}; choose one with --context"))?;
+    cluster_config(name, &files, Some(context))
 }
 
 fn cluster_config(name: &str, kubeconfig: &Path, context: Option<&str>) -> Result<ClusterConfig> {
@@ -344,7 +347,7 @@ mod tests {
     async fn removing_a_cluster_that_was_added_by_hand_says_how_to_delete_its_token() {
         let folder = tempfile::tempdir().unwrap();
         let location = ConfigLocation {
-            kubeconfig: PathBuf::new(),
+            kubeconfig: OsString::new(),
             helm: None,
             namespace: "petrel".into(),
             release: "petrel".into(),
@@ -361,7 +364,7 @@ mod tests {
         std::fs::write(&config, "[[intake]]\nclusters = ['us']").unwrap();
         std::fs::write(&entry, "[[cluster]]\nname = 'us'").unwrap();
         let location = ConfigLocation {
-            kubeconfig: PathBuf::new(),
+            kubeconfig: OsString::new(),
             helm: None,
             namespace: "petrel".into(),
             release: "petrel".into(),

@@ -1,7 +1,15 @@
 //! Writes the tables that connect the Prometheus and the Alertmanager of a cluster.
 
 use app::settings::is_name;
-use cluster::monitoring::FoundService;
+use cluster::monitoring::{FoundService, ServicePods};
+
+/// Returns the URL of a Service for people to read.
+pub fn found_at(found: &FoundService) -> String {
+    match found.pods {
+        ServicePods::Ready | ServicePods::Unknown => found.url.clone(),
+        ServicePods::Unready | ServicePods::Missing => format!("{}, which has no ready pod", found.url),
+    }
+}
 
 pub fn prometheus_table(found: Option<&FoundService>) -> String {
     with_address("[cluster.prometheus]", found)

@@ -57,7 +57,8 @@ struct ReplayedReaction {
 
 impl Replay {
     pub async fn run(self) -> Result<ExitCode> {
-        let config = self.configured.load_offline()?;
+        let mut config = self.configured.load_offline()?;
+        crate::config::Discovery::complete(&mut config).await;
         let folder = self.rules.clone().or_else(|| config.heal.rules.clone());
         let folder = folder.context("the config has no [heal] rules; name the rules with --rules")?;
         let Some(rules) = rules::load(&rules::files(&folder)?)? else { return Ok(ExitCode::FAILURE) };

@@ -171,3 +171,28 @@ fn the_documented_values_for_amazon_prometheus_send_queries_through_the_proxy() 
     assert_eq!(proxy["restartPolicy"], "Always");
     assert!(data_entry(&objects, "petrel.toml").contains("http://127.0.0.1:8005/workspaces/"));
 }
+
+#[test]
+fn petrel_looks_for_monitoring_in_its_own_cluster() {
+    let Some(helm) = Helm::find() else { return };
+    let objects = helm.render("{discoverIn: [metrics], clusters: [{name: us, kubeconfig: us}, {name: eu}]}");
+    let config: toml::Table = toml::from_str(data_entry(&objects, "petrel.toml")).expect("TOML");
+    let namespaces = [0, 1].map(|index| config["cluster"][index].get("discover_in"));
+    assert_eq!(namespaces, [None, Some(&vec!["metrics"].into())]);
+}
+
+#[test]
+fn the_token_of_a_person_is_also_an_api_token_unless_the_values_use_its_name_or_file() {
+    let Some(helm) = Helm::find() else { return };
+    let objects = helm.render(
+        "people: [{name: ann, groups: [a]}, {name: bob, groups: [a]}, {name: cat, groups: [a]}]\n\
+         config: {api: {token: [{name: bob, token_file: own.token}, {name: laptop, token_file: cat.token}]}}",
+    );
+    let read = |file| serde_json::json!(data_entry(&objects, file).parse::<toml::Table>().expect("TOML"));
+    let (config, policy) = (read("petrel.toml"), read("policy.toml"));
+    let tokens = config["api"]["token"].as_array().expect("tokens").iter();
+    let files: Vec<_> = tokens.filter_map(|token| token["token_file"].as_str()).collect();
+    assert_eq!(files, ["own.token", "cat.token", "ann.token"]);
+    let identities = [0, 1, 2].map(|index| policy["person"][index]["identities"].to_string());
+    assert_eq!(identities, [r#"["console:ann","api:ann"]"#, r#"["console:bob"]"#, r#"["console:cat"]"#]);
+}

@@ -3,6 +3,7 @@
 use super::bounded::{BoundedBody, send_bounded};
 use super::page_size::PageSizes;
 use crate::client::config::ClusterConfig;
+use crate::client::kubeconfig::MergedKubeconfig;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use connect::endpoint::hide_secret;
 use http::{Request, Response, StatusCode};
@@ -10,7 +11,7 @@ use http_body_util::BodyExt;
 use hyper_util::client::proxy::matcher::Matcher;
 use jiff::Timestamp;
 use kube::client::{AuthError, Body};
-use kube::config::{AuthInfo, KubeConfigOptions, Kubeconfig};
+use kube::config::{AuthInfo, KubeConfigOptions};
 use kube::{Client, Config};
 use rustix::process::{Pid, Signal, kill_process_group};
 use secrecy::{ExposeSecret, SecretString};
@@ -279,13 +280,10 @@ fn read(config: &ClusterConfig, runtime: &Handle) -> Result<Config, String> {
     let mut kube = match (&config.kubeconfig, &config.server) {
         (Some(_), Some(_)) => return Err("both kubeconfig and server are set; remove one of them".into()),
         (Some(file), None) => {
-            let text = Kubeconfig::read_from(file).map_err(|error| {
-                format!("cannot read kubeconfig {}: {}", file.display(), error_chain(&error))
-            })?;
-            let options =
-                KubeConfigOptions { context: config.context.clone(), ..KubeConfigOptions::default() };
-            let cluster = cluster_of(&text, config.context.as_ref());
-            let has_proxy = cluster.is_some_and(|cluster| cluster.proxy_url.is_some());
+            let text = MergedKubeconfig::read(file)?.select(config.context.as_deref())?;
+            let options = KubeConfigOptions::default();
+            let has_proxy =
+                text.clusters.iter().flat_map(|one| &one.cluster).any(|one| one.proxy_url.is_some());
             let mut kube =
                 runtime.block_on(Config::from_custom_kubeconfig(text, &options)).map_err(|error| {
                     format!("cannot use kubeconfig {}: {}", file.display(), error_chain(&error))
@@ -334,16 +332,6 @@ fn read(config: &ClusterConfig, runtime: &Handle) -> Result<Config, String> {
     kube.connect_timeout = Some(Duration::from_secs(config.timeout_s.max(1)));
     kube.write_timeout = None;
     Ok(kube)
-}
-
-/// Returns the cluster of a context, or of the current context.
-pub fn cluster_of<'a>(
-    kubeconfig: &'a Kubeconfig,
-    context: Option<&String>,
-) -> Option<&'a kube::config::Cluster> {
-    let context = context.or(kubeconfig.current_context.as_ref())?;
-    let context = kubeconfig.contexts.iter().find(|known| known.name == *context)?.context.as_ref()?;
-    kubeconfig.clusters.iter().find(|known| known.name == context.cluster)?.cluster.as_ref()
 }
 
 /// Describes a failed login to a cluster.
