@@ -55,3 +55,45 @@ fn a_replay_names_the_option_that_has_to_change() {
         assert!(error.contains(option), "{options}: {error}");
     }
 }
+
+/// Replays a day in which the load changes between 2 and 3.25 cores. Returns the report, or the error.
+fn report(column: &str, [low, high]: [&str; 2]) -> Result<String, String> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let row = |step: i64| format!("{},{}\n", START + 600 * step, if step % 12 < 6 { low } else { high });
+    std::fs::write(&file, format!("time,{column}\n{}", String::from_iter((0..144).map(row)))).unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_petrel"));
+    let done = command.args(["hpa", "replay", "--learn", "20h"]).arg(file.path()).output().unwrap();
+    let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
+    if done.status.success() { Ok(text(done.stdout)) } else { Err(text(done.stderr)) }
+}
+
+#[test]
+fn a_replay_converts_units_of_cpu_to_cores() {
+    let in_cores = report("cpu", ["2", "3.25"]).unwrap();
+    for (column, values) in [
+        ("CPU(cores)", ["2000m", "3250m"]),
+        ("cpu", ["2", "3250m"]),
+        ("cpu", ["2000000u", "3250000000n"]),
+        ("cpu", ["2 cores", "3250 mCPU"]),
+        ("cpu (millicores)", ["2000", "3250"]),
+        ("cpu [m]", ["2000", "3250"]),
+        ("usageNanoCores", ["2000000000", "3250000000"]),
+        ("sum:kubernetes.cpu.usage.total", ["2000000000", "3.25e9"]),
+    ] {
+        assert_eq!(report(column, values).as_ref(), Ok(&in_cores), "{column} {values:?}");
+    }
+}
+
+#[test]
+fn a_replay_refuses_values_that_may_be_no_cores() {
+    for (column, values, cause) in [
+        ("cpu", ["2000", "3250"], "cores or millicores"),
+        ("cpu", ["20%", "32%"], "line 2: '20%' has no unit of CPU"),
+        ("cpu", ["200Mi", "320Mi"], "line 2: '200Mi' has no unit of CPU"),
+        ("Percentage CPU", ["20", "32"], "percent"),
+    ] {
+        let error = report(column, values).unwrap_err();
+        assert!(error.contains(cause), "{column} {values:?}: {error}");
+    }
+    assert!(report("cpu (cores)", ["2000", "3250"]).is_ok());
+}

@@ -1,6 +1,6 @@
 //! `petrel hpa replay`: runs the scaling decisions over a load from a CSV file.
 
-use super::forecast::read;
+use super::forecast::{read, unit::Measure};
 use super::output::print;
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand, ValueEnum};
@@ -25,6 +25,7 @@ pub enum AutoscalerCommand {
 #[command(
     after_help = "Example: petrel hpa replay cpu.csv --start-up 120s --request 0.5 --out decisions.csv\n\n\
     FILE has a column of times, and a column with the cores that all pods of a workload used together.\n\
+    The values or their header can name another unit: 250m, or cpu (millicores).\n\
     The output has the columns timestamp,min_replicas,target_percent,down_window_s; a row holds until the next."
 )]
 pub struct LoadReplayArgs {
@@ -114,7 +115,7 @@ impl LoadReplayArgs {
     }
 
     fn load(&self) -> Result<MinuteLoad> {
-        let file = read::file(&self.file)?;
+        let file = read::file(&self.file, Measure::Cpu)?;
         file.notes.iter().for_each(|note| eprintln!("{note}"));
         Ok(MinuteLoad::of(choose(&file.all, self.series.as_deref())?)?)
     }

@@ -7,6 +7,7 @@ pub(super) mod read;
 mod source;
 mod table;
 mod time;
+pub(super) mod unit;
 
 use super::output::print;
 use anyhow::{Context, Result, bail};
@@ -86,7 +87,8 @@ impl ForecastArgs {
     /// Writes the forecasts. Returns an error exit code if a series has no forecast.
     pub fn run(&self) -> Result<ExitCode> {
         let cannot_read = || format!("cannot read {}", self.file.display());
-        let read::SeriesFile { all, notes, unreadable } = read::file(&self.file).with_context(cannot_read)?;
+        let read::SeriesFile { all, notes, unreadable } =
+            read::file(&self.file, unit::Measure::Any).with_context(cannot_read)?;
         notes.iter().for_each(|note| eprintln!("{note}"));
         if self.plot.is_some() && all.len() > 1 {
             bail!(

@@ -1,9 +1,11 @@
 //! Reads the values of one series, which can have a unit, a decimal comma or grouped digits.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 /// The texts that programs write for a missing value, in lower case.
 const GAPS: [&str; 9] = ["", "null", "nan", "na", "n/a", "#n/a", "none", "undefined", "-"];
+/// More different units in one series add nothing to the error.
+const MAX_UNITS: usize = 32;
 const SPACES: [char; 3] = [' ', '\u{a0}', '\u{202f}'];
 
 pub fn is_gap(text: &str) -> bool {
@@ -22,9 +24,9 @@ type Example = Option<(u64, Box<str>)>;
 /// What the cells of a series show about their notation. Each field has the first such cell.
 #[derive(Default)]
 pub struct NumberSurvey {
-    first: Example,
+    /// The first cell with each unit. A plain number has the empty unit.
+    units: Vec<(u64, Box<str>)>,
     no_number: Example,
-    other_unit: Example,
     no_decimal_point: Example,
     no_decimal_comma: Example,
     with_comma: Example,
@@ -49,30 +51,29 @@ impl NumberSurvey {
             }
         };
         let (digits, unit) = split_unit(text);
-        let first_unit = split_unit(&self.first.get_or_insert_with(|| (line, text.into())).1).1;
+        let is_new =
+            self.units.len() < MAX_UNITS && self.units.iter().all(|(_, seen)| split_unit(seen).1 != unit);
+        if is_new && text.parse().map_or(true, f64::is_finite) {
+            self.units.push((line, text.into()));
+        }
         note(&mut self.no_number, &|| !is_number(text));
-        note(&mut self.other_unit, &|| unit != first_unit && text.parse().map_or(true, f64::is_finite));
         note(&mut self.no_decimal_point, &|| DECIMAL_POINT.parse(digits).is_none());
         note(&mut self.no_decimal_comma, &|| DECIMAL_COMMA.parse(digits).is_none());
         note(&mut self.with_comma, &|| digits.contains(','));
         note(&mut self.with_point, &|| digits.contains('.'));
     }
 
-    /// Returns the notation of all cells. Adds to `notes` what the reader of the forecast must
-    /// know. `delimiter` is that of the file.
-    pub fn notation(self, delimiter: u8, notes: &mut Vec<String>) -> Result<Notation> {
-        let Some((first_line, first)) = self.first else { bail!("it has no values") };
-        if let Some((line, text)) = self.no_number {
+    /// Returns the first cell with each unit, and its line. Fails unless the cells are numbers.
+    pub fn units(&self) -> Result<&[(u64, Box<str>)]> {
+        if let Some((line, text)) = &self.no_number {
             bail!("line {line}: '{text}' is not a number");
         }
-        if let Some((line, text)) = self.other_unit {
-            bail!(
-                "'{first}' in line {first_line} and '{text}' in line {line} have different units; write plain \
-                 numbers, for example by turning off \"Formatted data\" in Grafana's export"
-            );
-        }
-        let unit = split_unit(&first).1;
-        notes.extend((!unit.is_empty()).then(|| format!("the values are in {unit}")));
+        ensure!(!self.units.is_empty(), "it has no values");
+        Ok(&self.units)
+    }
+
+    /// Returns the notation of all cells. `delimiter` is that of the file.
+    pub fn notation(self, delimiter: u8) -> Result<Notation> {
         match (self.no_decimal_point, self.no_decimal_comma) {
             (None, Some(_)) => Ok(DECIMAL_POINT),
             (Some(_), None) => Ok(DECIMAL_COMMA),
@@ -98,7 +99,7 @@ impl NumberSurvey {
 }
 
 /// Splits `12.5 MiB` into the number and the unit. A unit has no digits.
-fn split_unit(text: &str) -> (&str, &str) {
+pub fn split_unit(text: &str) -> (&str, &str) {
     let end = text.rfind(|c: char| c.is_ascii_digit()).map_or(text.len(), |last| last + 1);
     (&text[..end], text[end..].trim_start_matches('.').trim())
 }

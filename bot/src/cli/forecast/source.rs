@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
 
-/// Whole lines of about this many bytes are decoded at once.
+/// About this many bytes are decoded at once.
 const CHUNK_BYTES: u64 = 64 * 1024;
 
 pub struct TextSource {
@@ -22,7 +22,7 @@ impl TextSource {
     /// Shows progress for a caller that reads the file `passes` times.
     pub fn open(path: &Path, passes: u64) -> io::Result<TextSource> {
         let metadata = std::fs::metadata(path)?;
-        // A pipe can be read only once, and UTF-16 cannot be split at the byte of a line feed.
+        // A pipe can be read only once, and the bytes of UTF-16 do not show where a character ends.
         if !metadata.is_file() || is_utf16(path)? {
             return Ok(TextSource::of(text::file::read(path)?));
         }
@@ -65,11 +65,17 @@ impl Read for Decoder<'_> {
         if self.decoded.fill_buf()?.is_empty() {
             let mut chunk = Vec::new();
             self.bytes.by_ref().take(CHUNK_BYTES).read_to_end(&mut chunk)?;
-            self.bytes.read_until(b'\n', &mut chunk)?;
+            // Split neither a character, which has up to three more bytes, nor the end of a line.
+            for _ in 0..3 {
+                let is_rest = |next: &u8| next & 0xc0 == 0x80 || *next == b'\n' && chunk.ends_with(b"\r");
+                let Some(next) = self.bytes.fill_buf()?.first().copied().filter(is_rest) else { break };
+                chunk.push(next);
+                self.bytes.consume(1);
+            }
             // Empty lines in front of the chunk give the error the right line number.
             let numbered = |_| text::file::decode(&[vec![b'\n'; self.lines], chunk.clone()].concat());
             let mut text = text::file::decode(&chunk).or_else(numbered)?;
-            if !text.is_empty() && !text.ends_with('\n') {
+            if self.bytes.fill_buf()?.is_empty() && !text.is_empty() && !text.ends_with('\n') {
                 text.push('\n');
             }
             self.lines += text.matches('\n').count();

@@ -2,14 +2,17 @@
 
 use super::source::TextSource;
 use super::time;
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use csv::StringRecord;
 use std::borrow::Cow;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Take};
 
 const DELIMITERS: [u8; 4] = *b",;\t|";
 /// Maximum number of rows above the header, such as a title.
 const MAX_TITLE_ROWS: usize = 50;
+/// A row is in memory as a whole. The header of a wide export can have megabytes.
+const MAX_ROW_MIB: u64 = 8;
+const MAX_CELL_KIB: usize = 64;
 const INDEX: &str = "idx";
 /// The names of time columns. The second list applies only if the file has none of the first.
 const TIME_NAMES: [&[&str]; 2] =
@@ -55,7 +58,7 @@ impl<'a> CsvTable<'a> {
             match lines.find(|line| !line.trim().is_empty()) {
                 Some(first) => bail!(
                     "no header names a column of times and one of values, such as time,value or \
-                     series_id,idx,value; the file begins with {:?}",
+                     series_id,idx,value, and no column has times such as 2026-01-31 12:00; the file begins with {:?}",
                     first.chars().take(80).collect::<String>()
                 ),
                 None => bail!("the file is empty"),
@@ -86,6 +89,8 @@ impl<'a> CsvTable<'a> {
             if row.line <= line {
                 continue;
             }
+            let is_short = row.cells.iter().all(|cell| cell.len() <= MAX_CELL_KIB << 10);
+            ensure!(is_short, "line {} has a cell of more than {MAX_CELL_KIB} KiB", row.line);
             // Some programs end the header or the rows with a delimiter.
             if row.cells.len() < width || row.used_width() > self.header.len() {
                 bail!(
@@ -121,15 +126,23 @@ impl CsvRow {
     }
 
     /// Replaces this row by the next one that is not empty. Returns false at the end of the file.
-    fn read_next(&mut self, reader: &mut csv::Reader<impl Read>) -> Result<bool> {
-        while reader.read_record(&mut self.cells)? {
+    fn read_next(&mut self, reader: &mut csv::Reader<Take<impl Read>>) -> Result<bool> {
+        loop {
+            let line = reader.position().line();
+            reader.get_mut().set_limit(MAX_ROW_MIB << 20);
+            if !reader.read_record(&mut self.cells)? {
+                return Ok(false);
+            }
+            ensure!(
+                reader.get_ref().limit() > 0,
+                "line {line} is longer than {MAX_ROW_MIB} MiB, or has a quote that is not closed"
+            );
             if self.used_width() > 0 {
                 // The record's own position is in front of the empty lines above it.
                 self.line = reader.position().line() - 1;
                 return Ok(true);
             }
         }
-        Ok(false)
     }
 }
 
@@ -150,12 +163,12 @@ impl TimeColumns {
     }
 }
 
-fn reader(source: &TextSource, delimiter: u8) -> Result<csv::Reader<impl Read>> {
+fn reader(source: &TextSource, delimiter: u8) -> Result<csv::Reader<Take<impl Read>>> {
     Ok(csv::ReaderBuilder::new()
         .delimiter(delimiter)
         .has_headers(false)
         .flexible(true)
-        .from_reader(source.read()?))
+        .from_reader(source.read()?.take(0)))
 }
 
 /// Returns the position of the header: the first row without dates that names a time column, or

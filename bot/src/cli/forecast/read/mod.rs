@@ -9,6 +9,7 @@ use super::number::{self, Notation, NumberSurvey};
 use super::source::TextSource;
 use super::table::{CsvRow, CsvTable, TimeColumns};
 use super::time;
+use super::unit::{Conversion, Measure};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use forecast::Series;
 use std::collections::HashMap;
@@ -45,6 +46,7 @@ struct Layout {
 #[derive(Default)]
 struct SeriesSurvey {
     name: String,
+    column: usize,
     rows: usize,
     wrong_time: Option<anyhow::Error>,
     numbers: NumberSurvey,
@@ -53,7 +55,7 @@ struct SeriesSurvey {
 struct SeriesCells {
     name: String,
     notes: Vec<String>,
-    notation: Result<Notation>,
+    reading: Result<(Notation, Conversion)>,
     cells: Vec<Cell>,
 }
 
@@ -65,16 +67,16 @@ struct Cell {
 }
 
 /// Reads a file. A mistake in one series does not affect the others.
-pub fn file(path: &Path) -> Result<SeriesFile> {
-    read(&TextSource::open(path, PASSES)?)
+pub fn file(path: &Path, measure: Measure) -> Result<SeriesFile> {
+    read(&TextSource::open(path, PASSES)?, measure)
 }
 
-fn read(source: &TextSource) -> Result<SeriesFile> {
+fn read(source: &TextSource, measure: Measure) -> Result<SeriesFile> {
     let (table, time) = CsvTable::open(source)?;
     let mut file = SeriesFile { all: Vec::new(), notes: Vec::new(), unreadable: 0 };
     let layout = Layout::of(&table, time, &mut file.notes)?;
-    for SeriesCells { name, mut notes, notation, cells } in layout.cells(&table)? {
-        let series = notation.and_then(|_| layout.series(cells, &mut notes));
+    for SeriesCells { name, mut notes, reading, cells } in layout.cells(&table, measure)? {
+        let series = reading.and_then(|(_, conversion)| layout.series(cells, conversion, &mut notes));
         if let Err(why) = &series {
             notes = vec![format!("{why:#}")];
             file.unreadable += 1;
@@ -133,13 +135,14 @@ impl Layout {
     }
 
     /// Reads the cells of each series, in the order in which the series first appear.
-    fn cells(&self, table: &CsvTable<'_>) -> Result<Vec<SeriesCells>> {
+    fn cells(&self, table: &CsvTable<'_>, measure: Measure) -> Result<Vec<SeriesCells>> {
         // The position of each group's first series.
         let (mut groups, mut surveys) = (HashMap::<String, usize>::new(), Vec::<SeriesSurvey>::new());
         table.for_each_row(|row| {
             let first = *groups.entry(self.group(row)).or_insert_with_key(|group| {
                 let named = |column: &usize| SeriesSurvey {
                     name: self.name(table, group, *column),
+                    column: *column,
                     ..SeriesSurvey::default()
                 };
                 surveys.extend(self.values.iter().map(named));
@@ -155,18 +158,27 @@ impl Layout {
             }
             Ok(())
         })?;
-        let conclude = |SeriesSurvey { name, rows, wrong_time, numbers }| {
+        let conclude = |SeriesSurvey { name, column, rows, wrong_time, numbers }| {
             let mut notes = Vec::new();
-            let notation = wrong_time.map_or_else(|| numbers.notation(table.delimiter, &mut notes), Err);
-            SeriesCells { name, notes, notation, cells: Vec::with_capacity(rows) }
+            let read = || {
+                let conversion = measure.conversion(&table.header[column], numbers.units()?, &mut notes)?;
+                anyhow::Ok((numbers.notation(table.delimiter)?, conversion))
+            };
+            let reading = wrong_time.map_or_else(read, Err);
+            SeriesCells { name, notes, reading, cells: Vec::with_capacity(rows) }
         };
         let mut all: Vec<SeriesCells> = surveys.into_iter().map(conclude).collect();
         table.for_each_row(|row| {
             let first = *groups.get(&self.group(row)).context(CHANGED)?;
             let (line, time) = (u32::try_from(row.line)?, self.time_number(row)?);
             for (series, column) in all[first..].iter_mut().zip(&self.values) {
-                if let Ok(notation) = series.notation {
-                    series.cells.push(Cell { line, time, value: notation.value(row.cell(*column)) });
+                if let Ok((notation, conversion)) = series.reading {
+                    let text = row.cell(*column);
+                    series.cells.push(Cell {
+                        line,
+                        time,
+                        value: conversion.value(notation.value(text), text),
+                    });
                 }
             }
             Ok(())
@@ -174,9 +186,10 @@ impl Layout {
         Ok(all)
     }
 
-    fn series(&self, cells: Vec<Cell>, notes: &mut Vec<String>) -> Result<Series> {
+    fn series(&self, cells: Vec<Cell>, conversion: Conversion, notes: &mut Vec<String>) -> Result<Series> {
+        let divisor = conversion.divisor(cells.iter().map(|cell| cell.value), notes)?;
         let sample = |Cell { line, time, value }| {
-            Some(CsvSample { line: line.into(), at: self.places[time as usize]?, value })
+            Some(CsvSample { line: line.into(), at: self.places[time as usize]?, value: value / divisor })
         };
         let samples: Option<Vec<CsvSample>> = cells.into_iter().map(sample).collect();
         let mut samples = samples.filter(|samples| !samples.is_empty()).context(CHANGED)?;

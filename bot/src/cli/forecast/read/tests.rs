@@ -6,7 +6,7 @@ use super::*;
 const START: i64 = 1_768_262_400;
 
 fn series(text: &str) -> Result<SeriesFile> {
-    read(&TextSource::of(text.into()))
+    read(&TextSource::of(text.into()), Measure::Any)
 }
 
 /// Describes each series as `name=values`, with `_` for a gap.
@@ -70,6 +70,53 @@ fn all_forms_of_a_time_mean_the_same() {
     ] {
         let (_, series) = series(&file(times.map(|at| (at, 1)))).unwrap().all.remove(0);
         assert_eq!([series.time_at(0), series.time_at(1)], [Some(START), Some(START + 3_600)], "{times:?}");
+    }
+}
+
+#[test]
+fn times_are_read_as_consoles_and_browsers_write_them() {
+    for time in [
+        "1/13/2026, 1:00:00.000 PM",
+        "1/13/2026, 1:00:00\u{202f}PM",
+        "1/13/2026 2:00:00 PM +01:00",
+        "1/13/2026, 5:00:00 AM PST",
+        "13/01/2026, 1:00 p.m.",
+        "13.1.2026, 14:00:00 CET",
+        "Tue Jan 13 2026 14:00:00 GMT+0100 (Central European Standard Time)",
+        "Tue Jan 13 2026 18:30:00 GMT+0530 (India Standard Time)",
+        "Tue, 13 Jan 2026 13:00:00 GMT",
+        "Tue Jan 13 13:00:00 UTC 2026",
+        "Tuesday, January 13, 2026 at 8:00:00 AM GMT-5",
+        "January 13th 2026, 13:00:00.000",
+        "Jan 13, 2026 @ 13:00:00.000",
+        "Jan 13, 2026, 1:00 pm",
+        "January 13, 2026, 15:00:00 (UTC+02:00)",
+        "2026-01-13 14:00:00 +0100 CET",
+        "2026/01/13 07:00:00 America/Chicago",
+    ] {
+        let text = format!("TimeGenerated [UTC],load\n\"{time}\",1\n2026-01-13T14:00:00Z,2\n");
+        let read = series(&text).map(|file| file.all[0].1.time_at(0)).map_err(|why| why.to_string());
+        assert_eq!(read, Ok(Some(START + 13 * 3_600)), "{time}");
+    }
+}
+
+#[test]
+fn hours_that_pass_midnight_show_whether_the_day_or_the_month_is_first() {
+    for times in [["2/3/2026 23:00", "2/4/2026 0:00"], ["3/2/2026 23:00", "4/2/2026 0:00"]] {
+        let (_, series) = series(&file(times.map(|at| (at, 1)))).unwrap().all.remove(0);
+        assert_eq!(series.time_at(1), Some(START + 22 * 86_400), "{times:?}");
+    }
+}
+
+#[test]
+fn a_huge_cell_is_refused_with_its_line() {
+    for (cell, cause) in [
+        ("7".repeat(100_000), "line 3 has a cell of more than 64 KiB"),
+        ("7".repeat(9 << 20), "line 3 is longer than 8 MiB"),
+        (format!("\"{}", "7\n".repeat(5 << 20)), "line 3 is longer than 8 MiB"),
+    ] {
+        let said = series(&format!("time,load\n60,1\n120,{cell}\n")).err().map(|why| format!("{why:.200}"));
+        assert!(said.as_ref().is_some_and(|said| said.starts_with(cause)), "{said:.200?}");
     }
 }
 
@@ -140,6 +187,8 @@ fn errors_name_the_cause() {
         ("series_id,idx,value\n", "no rows"),
         ("", "empty"),
         ("time,n\n01/02/2026,1\n01/03/2026,2\n", "'01/02/2026' is ambiguous"),
+        ("time,n\n01/02/2026 10:00,1\n01/02/2026 11:00,2\n", "'01/02/2026 10:00' is ambiguous"),
+        ("time,n\n2026-01-13 10:00 IST,1\n", "line 2: '2026-01-13 10:00 IST' is not a time"),
         ("time,n\n46035.5,1\n46036.5,2\n", "serial numbers"),
         ("time,n\n60,\"1,234\"\n120,987\n", "line 2: '1,234' is ambiguous"),
         ("time;n\n60;600\n120;1.400\n", "line 3: '1.400' is ambiguous"),
