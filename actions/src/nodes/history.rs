@@ -3,7 +3,7 @@
 use super::layout::{Layout, POOL_LABELS, UNNAMED_POOL};
 use super::{Pool, SPARE_PREFIX};
 use cluster::Cluster;
-use connect::metric::{LoadCalendar, Prometheus, Range, Sample, TimeSeries};
+use connect::metric::{LoadCalendar, Prometheus, Range, Sample, TimeSeries, declared_amounts};
 use jiff::Timestamp;
 use ledger::Ledger;
 use std::collections::HashMap;
@@ -60,12 +60,12 @@ impl PoolHistory {
 }
 
 async fn requests(prometheus: &Prometheus, resource: &str, range: Range) -> Result<Vec<TimeSeries>, String> {
+    let labels = prometheus.labels();
+    let amounts = declared_amounts("requests", resource, &format!("{labels}pod!~\"{SPARE_PREFIX}.*\","));
     // kube-state-metrics also reports the requests of pods that have ended.
     let query = format!(
-        "sum by (node) (max by (node, namespace, pod, container) \
-         (kube_pod_container_resource_requests{{{labels}resource=\"{resource}\",node!=\"\",pod!~\"{SPARE_PREFIX}.*\"}}) \
-         unless on (namespace, pod) kube_pod_status_phase{{{labels}phase=~\"Succeeded|Failed\"}} == 1)",
-        labels = prometheus.labels()
+        "sum by (node) (max by (node, namespace, pod, container) ({amounts}) \
+         unless on (namespace, pod) kube_pod_status_phase{{{labels}phase=~\"Succeeded|Failed\"}} == 1)"
     );
     let answer = prometheus.range(&query, range).await.map_err(|error| error.to_string())?;
     if !answer.warnings.is_empty() {

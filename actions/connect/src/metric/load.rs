@@ -30,6 +30,16 @@ pub fn pod_group(workload: &ObjectRef) -> String {
     format!("{namespace}/{group}")
 }
 
+/// Returns a query for the `requests` or `limits` of containers and native sidecars. The series of
+/// other init containers stay after these have ended. `matchers` is empty, or ends with a comma.
+pub fn declared_amounts(bound: &str, resource: &str, matchers: &str) -> String {
+    let selector = format!(r#"{{{matchers}resource="{resource}"}}"#);
+    format!(
+        "kube_pod_container_resource_{bound}{selector} or kube_pod_init_container_resource_{bound}{selector} \
+         and on (namespace, pod, container) kube_pod_init_container_info{{{matchers}restart_policy=\"Always\"}}"
+    )
+}
+
 /// Returns the patterns of pod names, each with the first part of its key. The last match wins.
 fn pod_patterns() -> [(&'static str, String); 6] {
     [
@@ -57,11 +67,14 @@ fn template(measure: LoadMeasure, is_for_one: bool) -> String {
     let memory = of("container_memory_working_set_bytes");
     let and = "and on (namespace, pod, container)";
     let set = |metric: &str, resource: &str| format!(r#"{metric}{{$labels {pods}resource="{resource}"}}"#);
+    // The series of native sidecars are those of init containers.
+    let of_both = |query: &dyn Fn(&str) -> String| {
+        format!("({} or {})", query("kube_pod_container"), query("kube_pod_init_container"))
+    };
     // Init containers count only while they run, as sidecars do.
     let allowed = |bound: &str, resource: &str| {
-        let [usual, init] =
-            ["", "init_"].map(|init| set(&format!("kube_pod_{init}container_resource_{bound}"), resource));
-        format!("{} {and} {memory}", once(format!("{usual} or {init}")))
+        let amounts = of_both(&|kind| set(&format!("{kind}_resource_{bound}"), resource));
+        format!("{} {and} {memory}", once(amounts))
     };
     let (aggregate, each) = match measure {
         LoadMeasure::Cpu => ("sum", cpu("5m")),
@@ -76,19 +89,18 @@ fn template(measure: LoadMeasure, is_for_one: bool) -> String {
             ("max", format!("{} {and} ({stopped} / {all} > {THROTTLED})", allowed("limits", "cpu")))
         }
         LoadMeasure::KilledAt => {
-            let limit =
-                once(format!("max_over_time({}[1h])", set("kube_pod_container_resource_limits", "memory")));
-            let restarts = of("kube_pod_container_status_restarts_total");
-            let reason = format!(
-                r#"kube_pod_container_status_last_terminated_reason{{$labels {pods}reason="OOMKilled"}}"#
-            );
-            // The windows overlap, or none would contain a restart between the scrapes of two hours.
-            (
-                "max",
+            let killed_at = |kind: &str| {
+                let limit =
+                    once(format!("max_over_time({}[1h])", set(&format!("{kind}_resource_limits"), "memory")));
+                let restarts = of(&format!("{kind}_status_restarts_total"));
+                let reason =
+                    format!(r#"{kind}_status_last_terminated_reason{{$labels {pods}reason="OOMKilled"}}"#);
+                // The windows overlap, or none would contain a restart between the scrapes of two hours.
                 format!(
                     "{limit} {and} (increase({restarts}[65m]) > 0) {and} (max_over_time({reason}[1h]) == 1)"
-                ),
-            )
+                )
+            };
+            ("max", of_both(&killed_at))
         }
         LoadMeasure::CpuRequest => ("max", allowed("requests", "cpu")),
         LoadMeasure::CpuLimit => ("max", allowed("limits", "cpu")),
