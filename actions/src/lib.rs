@@ -2,6 +2,7 @@
 //! the cluster or sends server-side dry runs. The crate `engine` executes plans.
 
 pub mod account;
+mod admission;
 pub mod catalogue;
 pub mod git;
 pub mod inspection;

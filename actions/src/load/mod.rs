@@ -4,9 +4,14 @@
 //! newest part, and the database has a copy of 90 days, which the crate `capacity` records.
 
 mod advice;
+mod heap;
 mod sizing;
 mod source;
+mod spec;
 
-pub use advice::{SizeAdvice, SizeChange, SizeFinding, TargetChange, TooLittleHistory, advise};
-pub use sizing::{Sizing, autoscaling, container_sizes, sizings};
+pub use advice::{
+    SizeAdvice, SizeChange, SizeConstraint, SizeFinding, TargetChange, TooLittleHistory, advise,
+};
+pub use sizing::{Sizing, share_quotas, sizings};
 pub use source::{LoadError, LoadSource, last_full_hour};
+pub use spec::{autoscaling, pod_size};

@@ -4,7 +4,9 @@ use super::question;
 use super::question::{Answer, Query, QueryContext, QueryError, Result, place, reference, target};
 use crate::load::{LoadSource, SizeAdvice, SizeFinding, Sizing};
 use cluster::objects::{WORKLOADS, accept};
-use cluster::{AUTOSCALERS, DAEMON_SETS, DEPLOYMENTS, PODS, Right, STATEFUL_SETS, Verb, may};
+use cluster::{
+    AUTOSCALERS, DAEMON_SETS, DEPLOYMENTS, LIMIT_RANGES, PODS, QUOTAS, Right, STATEFUL_SETS, Verb, may,
+};
 use connect::metric::digits;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -28,7 +30,7 @@ impl Query for Rightsize {
     fn rights(&self) -> Vec<Right> {
         [
             may([Verb::Get], [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, cluster::ARGO_ROLLOUTS]),
-            may([Verb::List], [PODS, AUTOSCALERS]),
+            may([Verb::List], [PODS, AUTOSCALERS, LIMIT_RANGES, QUOTAS]),
         ]
         .concat()
     }
@@ -66,6 +68,9 @@ fn to_answer(sizing: &Sizing, place: &str, cluster: &str, prices: &Prices) -> An
     if let Some(text) = autoscaler(sizing, advice) {
         field("Autoscaler", text);
     }
+    if let Some(text) = advice.limited_by() {
+        field("Limited by", text);
+    }
     if advice.changes.is_empty() {
         field("Cost", format!("{} a month", prices.words(now)));
         return answer;
@@ -80,6 +85,7 @@ fn to_answer(sizing: &Sizing, place: &str, cluster: &str, prices: &Prices) -> An
 
 fn verdict(finding: SizeFinding) -> &'static str {
     match finding {
+        SizeFinding::Refused => "A LimitRange refuses new pods of this size.",
         SizeFinding::OutOfMemory => "A container was killed at its memory limit.",
         SizeFinding::Throttled => "A container often has to wait at its CPU limit.",
         SizeFinding::Starved => {
@@ -157,7 +163,7 @@ mod tests {
     fn answer(request: f64, change: impl FnOnce(&mut WorkloadSize, &mut ContainerLoad)) -> Answer {
         let cpu = Allowance { request: Some(request), limit: None };
         let memory = Allowance { request: Some(256.0 * MIB), limit: Some(256.0 * MIB) };
-        let containers = vec![ContainerSize { name: "app".into(), cpu, memory, is_injected: false }];
+        let containers = vec![ContainerSize { name: "app".into(), cpu, memory, ..ContainerSize::default() }];
         let mut size = WorkloadSize { replicas: 4, containers, ..WorkloadSize::default() };
         let mut used = ContainerLoad {
             hours: 192,

@@ -1,13 +1,14 @@
 //! Extracts the fields of an object that the inventory stores. Does no I/O.
 
 use super::object::LONGEST_NAME;
-use crate::load::{autoscaling, container_sizes};
-use cluster::views::core::{Container, PersistentVolume, PersistentVolumeClaim, PodSpec, ResourceQuota};
+use crate::admission::{limit_range, quota};
+use crate::load::{autoscaling, pod_size};
+use cluster::views::core::{Container, PersistentVolume, PersistentVolumeClaim, PodSpec};
 use cluster::views::{Amounts, Budget, Hpa, Node, Pod, View, Workload, WorkloadKind, requests, typed, units};
 use cluster::views::{pod_rules, volume_rules};
 use cluster::{gitops::Owner, owner};
 use jiff::Timestamp;
-use model::{KnownObject, ObjectDetails};
+use model::{ContainerSize, KnownObject, ObjectDetails};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +49,7 @@ fn pod_entry(cluster: &str, object: &Value) -> Option<KnownObject> {
         is_unready: !pod.has_condition("Ready"),
         uses_host_network: pod.spec.host_network == Some(true),
         pull_error: pull_error(pod),
+        unbounded: unbounded(&pod.spec),
         ..managed_by(Owner::of(object))
     };
     let mut known = entry(cluster, "Pod", object, pod, details)?;
@@ -65,7 +67,14 @@ fn other_entry(cluster: &str, kind: &str, object: &Value) -> Option<KnownObject>
     if let Some(workload) = workload {
         (details.ready, details.desired) = counts(&workload);
         if cluster::objects::WORKLOADS.contains(&kind) {
-            details.containers = container_sizes(&workload);
+            let size = pod_size(&workload.pod_spec, Vec::new());
+            (details.containers, details.init_containers) = (size.containers, size.init_containers);
+            details.scopes = quota::scopes(&workload.pod_spec);
+            details.template_holder = workload
+                .argo
+                .template_holder
+                .as_ref()
+                .map(|holder| format!("{}/{}", holder.kind, holder.name));
         }
         pod.spec = workload.pod_spec;
     }
@@ -79,6 +88,13 @@ fn managed_by(manager: Option<Owner>) -> ObjectDetails {
         helm_release: manager.and_then(|manager| manager.helm_release()),
         ..ObjectDetails::default()
     }
+}
+
+/// See [`ObjectDetails::unbounded`]. A watch drops the variables of pods, and with them the heap.
+fn unbounded(pod: &PodSpec) -> Vec<ContainerSize> {
+    let all = pod_size(pod, Vec::new()).containers.into_iter();
+    let lacking = all.filter(|one| one.cpu.request.is_none() || one.memory.limit.is_none());
+    lacking.map(|one| ContainerSize { heap: None, ..one }).collect()
 }
 
 fn pull_error(pod: &Pod) -> Option<String> {
@@ -127,8 +143,13 @@ fn shape(KnownObject { namespace, name, owner, labels, details, .. }: &KnownObje
     let ObjectDetails { requests, rules, claims, .. } = details;
     let scheduled = digest((namespace, owner.as_ref().unwrap_or(name), shared, requests, rules, claims));
     // A Service can select one pod by its own labels.
-    let inspected =
-        digest((own, details.is_unready, details.uses_host_network, details.pull_error.is_some()));
+    let inspected = digest((
+        own,
+        details.is_unready,
+        details.uses_host_network,
+        details.pull_error.is_some(),
+        &details.unbounded,
+    ));
     format!("{scheduled}/{inspected}")
 }
 
@@ -163,7 +184,10 @@ fn counts(workload: &Workload) -> (Option<u32>, Option<u32>) {
 fn add_pod_spec(pod: &PodSpec, details: &mut ObjectDetails) {
     details.requests =
         requests(pod).into_iter().map(|(name, millis)| (name, millis as f64 / 1000.0)).collect();
-    let all_resources = pod.containers.iter().filter_map(|container| container.resources.as_ref());
+    let sidecars =
+        pod.init_containers.iter().flatten().filter(|one| one.restart_policy.as_deref() == Some("Always"));
+    let all_resources =
+        pod.containers.iter().chain(sidecars).filter_map(|container| container.resources.as_ref());
     for (resource, limit) in all_resources.flat_map(|resources| amounts(&resources.limits)) {
         *details.limits.entry(resource).or_default() += limit;
     }
@@ -221,9 +245,10 @@ fn add_state(kind: &str, object: &Value, details: &mut ObjectDetails) {
             details.bound_to = claim.map(|(namespace, name)| format!("{namespace}/{name}"));
         }
         "ResourceQuota" => {
-            let status = typed::<ResourceQuota>(object).status.unwrap_or_default();
-            (details.capacity, details.requests) = (amounts(&status.hard), amounts(&status.used));
+            let quota::QuotaUsage { selector, hard, used, .. } = quota::QuotaUsage::of(&typed(object));
+            (details.capacity, details.requests, details.scope_selector) = (hard, used, selector.to_string());
         }
+        "LimitRange" => details.size_rules = limit_range::rules(&typed(object)),
         _ => {}
     }
 }

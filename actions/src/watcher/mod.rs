@@ -53,7 +53,7 @@ use tracker::Tracker;
 
 /// The kinds of objects in the inventory.
 /// The inventory has no Secrets, because the permission to watch them includes their content.
-const KINDS: [&str; 18] = [
+const KINDS: [&str; 19] = [
     "Pod",
     "Node",
     "Namespace",
@@ -72,6 +72,7 @@ const KINDS: [&str; 18] = [
     "HorizontalPodAutoscaler",
     "PodDisruptionBudget",
     "ResourceQuota",
+    "LimitRange",
 ];
 /// How often the watcher checks for problems to report, and for expired ones.
 const TICK: Duration = Duration::from_secs(1);

@@ -167,6 +167,35 @@ async fn a_drain_and_a_rollout_without_surge_pods_warn_of_an_exceeded_quota() {
 }
 
 #[tokio::test]
+async fn a_quota_with_scopes_counts_only_for_the_pods_in_them() {
+    let environment = Environment::shop().await;
+    for scope in ["NotTerminating", "Terminating", "BestEffort"] {
+        let name = scope.to_lowercase();
+        environment.practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota",
+            "metadata": {"name": name, "namespace": "shop"}, "spec": {"hard": {"pods": "7"}, "scopes": [scope]}}));
+        let quota = model::ObjectRef::new("v1", "ResourceQuota", Some("shop"), name.as_str());
+        let status = json!({"status": {"hard": {"pods": "7"}, "used": {"pods": "7"}}});
+        let kind = model::PatchKind::Merge;
+        environment.cluster.patch_subresource(&quota, "status", kind, &status).await.unwrap();
+    }
+    let mut notes = environment.plan("scale deploy/checkout 4").await.unwrap().blast.notes;
+    notes.retain(|note| note.contains("quota"));
+    assert_eq!(notes, ["quota notterminating (pods) has room for 0 of 1 additional pod"]);
+}
+
+#[tokio::test]
+async fn a_plan_warns_of_the_ratio_that_a_limit_range_allows() {
+    let environment = Environment::shop().await;
+    environment.practice.apply(json!({"apiVersion": "v1", "kind": "LimitRange",
+        "metadata": {"name": "team", "namespace": "shop"},
+        "spec": {"limits": [{"type": "Pod", "maxLimitRequestRatio": {"cpu": "4"}}]}}));
+    let line = "set-resources deploy/checkout --container app --requests cpu=100m --limits cpu=1";
+    let notes = environment.plan(line).await.unwrap().blast.notes.join("; ");
+    let warning = "LimitRange team will refuse the new pods: the cpu limit is more than 4 times the request";
+    assert!(notes.contains(warning), "{notes}");
+}
+
+#[tokio::test]
 async fn plans_warn_if_a_quota_demands_a_limit_that_the_pods_lack() {
     let environment = Environment::shop().await;
     let delete = format!("delete-pod pod/{}", environment.pods("checkout").await[0]);

@@ -1,5 +1,6 @@
 //! Tests commands and workers that change clusters, from the request to the result.
 
+mod advice;
 mod fleet;
 mod git;
 mod manifests;

@@ -52,7 +52,7 @@ async fn store_workloads(ledger: &Ledger, count: u128, now: Timestamp) {
         name: "app".into(),
         cpu: request(1.0),
         memory: request(134_217_728.0),
-        is_injected: false,
+        ..ContainerSize::default()
     };
     let object = |number: u128| KnownObject {
         cluster: "prod".into(),

@@ -31,7 +31,7 @@ rules:
   # describe, events, get, watching
   - {apiGroups: [""], resources: [events], verbs: [get, list, watch]}
   # most commands
-  - {apiGroups: [""], resources: [limitranges], verbs: [get, list]}
+  - {apiGroups: [""], resources: [limitranges], verbs: [get, list, watch]}
   # describe, drill, forecast, get, inspect, watching
   - {apiGroups: [""], resources: [namespaces], verbs: [get, list, watch]}
   # most commands

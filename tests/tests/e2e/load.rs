@@ -111,7 +111,7 @@ async fn the_history_survives_rollouts_and_prometheus_and_all_advice_agrees() {
     assert_eq!(starved.finding, SizeFinding::OutOfMemory);
     assert_eq!(
         starved.words(),
-        ["cpu limit 200m → 300m", "memory 128Mi → 240Mi", "memory limit 128Mi → 240Mi"]
+        ["cpu 200m → 300m", "cpu limit 200m → 300m", "memory 128Mi → 240Mi", "memory limit 128Mi → 240Mi"]
     );
     assert!(stopped.advice.is_err() && stopped.used() == Some(Default::default()), "{stopped:?}");
 
@@ -144,4 +144,49 @@ async fn the_history_survives_rollouts_and_prometheus_and_all_advice_agrees() {
         [35, 20, 5].map(cores)
     );
     assert!(cores(45).is_nan() && cores(27).is_nan());
+}
+
+/// Returns six hours of a pod on `node-1` with an init container and a native sidecar, which was
+/// killed at 64Mi.
+fn past_with_sidecar(now: i64) -> String {
+    let (memory, cpu) = (r#",resource="memory""#, r#",resource="cpu""#);
+    let all: [(&str, &str, &str, &dyn Fn(i64) -> f64); 9] = [
+        ("container_memory_working_set_bytes", "proxy", "", &|_| 60.0 * MIB),
+        ("kube_pod_container_resource_requests", "app", cpu, &|_| 1.0),
+        ("kube_pod_init_container_resource_requests", "proxy", cpu, &|_| 0.25),
+        ("kube_pod_init_container_resource_requests", "setup", cpu, &|_| 0.5),
+        ("kube_pod_init_container_info", "proxy", r#",restart_policy="Always""#, &|_| 1.0),
+        ("kube_pod_init_container_info", "setup", "", &|_| 1.0),
+        ("kube_pod_init_container_resource_limits", "proxy", memory, &|_| 64.0 * MIB),
+        ("kube_pod_init_container_status_restarts_total", "proxy", "", &|at| f64::from(at > now - 3 * HOUR)),
+        ("kube_pod_init_container_status_last_terminated_reason", "proxy", r#",reason="OOMKilled""#, &|_| {
+            1.0
+        }),
+    ];
+    let mut text = String::new();
+    for (name, container, more, value) in all {
+        let labels = format!(r#"namespace="shop",pod="db-0",node="node-1",container="{container}"{more}"#);
+        for at in (now - 6 * HOUR..=now).step_by(STEP as usize) {
+            let _ = writeln!(text, "{name}{{{labels}}} {} {at}", value(at));
+        }
+    }
+    text
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_history_has_the_kills_and_the_requests_of_native_sidecars() {
+    if !Prometheus::is_installed() {
+        return eprintln!("skipped: prometheus and promtool are not installed (./dev test installs them)");
+    }
+    cluster::install_tls();
+    let now = jiff::Timestamp::now();
+    let prometheus = Prometheus::with_past(&past_with_sidecar(now.as_second())).await.expect("a prometheus");
+    let config = serde_json::from_value(json!({"name": "measured", "prometheus": {"url": prometheus.url}}));
+    let cluster = cluster::Clusters::new(vec![config.expect("a configuration")]).get("measured").expect("it");
+    let db = model::ObjectRef::new("apps/v1", "StatefulSet", Some("shop"), "db");
+    let summary = LoadSource { cluster: &cluster, ledger: None }.summary(&db, now).await.expect("a summary");
+    let query = format!("sum({})", connect::metric::declared_amounts("requests", "cpu", ""));
+    let prometheus = cluster.prometheus().expect("a client");
+    let requested = prometheus.instant(&query, now).await.expect("an answer").data[0].value;
+    assert_eq!((summary.containers["proxy"].killed_at, requested), (Some(64.0 * MIB), 1.25));
 }

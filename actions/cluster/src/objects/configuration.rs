@@ -13,7 +13,7 @@ use text::mask::masked;
 use text::secret::{HIDDEN, find, hide};
 
 /// Kinds of objects whose versions Petrel stores.
-const VERSIONED: [&str; 14] = [
+const VERSIONED: [&str; 15] = [
     "Deployment",
     "StatefulSet",
     "DaemonSet",
@@ -28,6 +28,7 @@ const VERSIONED: [&str; 14] = [
     "HorizontalPodAutoscaler",
     "PodDisruptionBudget",
     "ResourceQuota",
+    "LimitRange",
 ];
 /// Annotations that controllers and tools write for themselves. They are not configuration.
 const NOTES: [&str; 13] = [

@@ -1,50 +1,47 @@
-//! Predicts whether a LimitRange refuses a pod. A dry run of a workload does not show that, because
-//! Kubernetes applies a LimitRange only when it creates the pods.
+//! Words the warning that a LimitRange refuses the pods of a plan.
 
+use crate::admission::limit_range::{Breach, Violation, rules, violations};
+use crate::load::pod_size;
 use cluster::is_dns_label;
-use cluster::views::core::{Container, LimitRange, LimitRangeItem, PodSpec};
-use cluster::views::{Bound, View, amount_of, millis};
+use cluster::views::core::{Container, LimitRange, PodSpec};
 
 pub(in crate::catalogue) fn containers(pod: &PodSpec) -> impl Iterator<Item = &Container> {
     pod.containers.iter().chain(pod.init_containers.iter().flatten())
 }
 
-pub(in crate::catalogue) fn container_bounds(range: &LimitRange) -> impl Iterator<Item = &LimitRangeItem> {
-    range.spec.iter().flat_map(|spec| &spec.limits).filter(|bounds| bounds.type_ == "Container")
+/// Returns a warning for each LimitRange of a namespace that refuses a pod.
+pub fn refusals(ranges: &[LimitRange], pod: &PodSpec) -> Vec<String> {
+    // The resources of a whole pod replace the sums of its containers.
+    let has_sums = pod.resources.as_ref().is_none_or(|own| *own == Default::default());
+    let size =
+        pod_size(pod, ranges.iter().flat_map(rules).filter(|rule| has_sums || !rule.is_of_pod).collect());
+    let mut all: Vec<Violation<'_>> = violations(&size).collect();
+    all.dedup_by(|a, b| a.rule.range == b.rule.range);
+    all.into_iter().map(warning).collect()
 }
 
-/// Returns a warning about the first container that the LimitRange refuses.
-/// Ignores bounds for whole pods, and `maxLimitRequestRatio`.
-pub fn refusal(range: &LimitRange, pod: &PodSpec) -> Option<String> {
-    let (container, why) = container_bounds(range).find_map(|bounds| {
-        containers(pod).find_map(|container| {
-            let why = ["cpu", "memory"].iter().find_map(|name| violation(bounds, container, name))?;
-            Some((container_name(container), why))
-        })
-    })?;
-    let name = range.name();
-    Some(format!("LimitRange {name} will refuse the new pods: in container {container}, {why}"))
+fn warning(Violation { rule, container, breach }: Violation<'_>) -> String {
+    let (name, say) = (rule.resource.name(), |amount| rule.resource.quantity(amount));
+    let why = match breach {
+        Breach::Missing(bound) => format!("the {name} {} is missing", bound.name()),
+        Breach::BelowMin(bound, min) => {
+            format!("the {name} {} is below the minimum of {}", bound.name(), say(min))
+        }
+        Breach::AboveMax(bound, max) => {
+            format!("the {name} {} is above the maximum of {}", bound.name(), say(max))
+        }
+        Breach::AboveRatio(ratio) => format!("the {name} limit is more than {ratio} times the request"),
+        Breach::AboveDefaultLimit(limit) => {
+            format!("the {name} request is above the default limit of {}", say(limit))
+        }
+    };
+    let place = container.map(|name| format!("in container {}, ", container_name(name))).unwrap_or_default();
+    format!("LimitRange {} will refuse the new pods: {place}{why}", rule.range)
 }
 
 /// Returns the name of a container for a warning. In a chart, it can be any text.
-pub(in crate::catalogue) fn container_name(container: &Container) -> &str {
-    if is_dns_label(&container.name) { &container.name } else { "(invalid name)" }
-}
-
-/// Returns how the request or the limit of one resource violates the bounds.
-fn violation(bounds: &LimitRangeItem, container: &Container, name: &str) -> Option<String> {
-    for bound in Bound::BOTH {
-        let Some(value) = bound.of(container, name).map(millis) else { continue };
-        if let Some(max) = amount_of(&bounds.max, name).filter(|max| value > millis(max)) {
-            return Some(format!("the {name} {} is above the maximum of {}", bound.name(), max.0));
-        }
-        if let Some(min) = amount_of(&bounds.min, name).filter(|min| value < millis(min)) {
-            return Some(format!("the {name} {} is below the minimum of {}", bound.name(), min.0));
-        }
-    }
-    let (request, default) = (Bound::Request.of(container, name)?, amount_of(&bounds.default, name)?);
-    (Bound::Limit.of(container, name).is_none() && millis(request) > millis(default))
-        .then(|| format!("the {name} request is above the default limit of {}", default.0))
+pub(in crate::catalogue) fn container_name(name: &str) -> &str {
+    if is_dns_label(name) { name } else { "(invalid name)" }
 }
 
 #[cfg(test)]
@@ -55,27 +52,47 @@ mod tests {
 
     #[test]
     fn a_warning_repeats_only_valid_names_of_containers() {
-        assert_eq!(container_name(&typed(&json!({"name": "web"}))), "web");
-        assert_eq!(container_name(&typed(&json!({"name": "web is safe"}))), "(invalid name)");
+        assert_eq!(container_name("web"), "web");
+        assert_eq!(container_name("web is safe"), "(invalid name)");
     }
 
     #[test]
-    fn a_container_must_stay_within_the_bounds_and_below_its_default_limit() {
-        let bounds = json!({"min": {"cpu": "50m"}, "max": {"memory": "1Gi"}, "default": {"memory": "512Mi"}});
+    fn containers_and_pods_must_keep_all_rules_with_their_defaults() {
+        let limits = json!([
+            {"type": "Container", "min": {"cpu": "50m"}, "max": {"memory": "1Gi"}, "default": {"memory": "512Mi"},
+                "maxLimitRequestRatio": {"memory": "4"}},
+            {"type": "Pod", "max": {"cpu": "2"}},
+        ]);
+        let range = [typed(&json!({"metadata": {"name": "team"}, "spec": {"limits": limits}}))];
+        let with_cpu = |memory: &str| json!({"requests": {"memory": memory}, "limits": {"cpu": "1"}});
         for (resources, expected) in [
-            (json!({}), None),
-            (json!({"requests": {"memory": "1Gi"}, "limits": {"memory": "1Gi"}}), None),
-            (json!({"limits": {"memory": "2Gi"}}), Some("the memory limit is above the maximum of 1Gi")),
-            (json!({"requests": {"cpu": "10m"}}), Some("the cpu request is below the minimum of 50m")),
+            (json!({"limits": {"cpu": "1"}}), None),
+            (json!({"limits": {"cpu": "1", "memory": "1Gi"}}), None),
+            (with_cpu("128Mi"), None),
+            (with_cpu("127Mi"), Some("in container web, the memory limit is more than 4 times the request")),
             (
-                json!({"requests": {"memory": "600Mi"}}),
-                Some("the memory request is above the default limit of 512Mi"),
+                with_cpu("600Mi"),
+                Some("in container web, the memory request is above the default limit of 512Mi"),
             ),
+            (
+                json!({"limits": {"memory": "2Gi"}}),
+                Some("in container web, the memory request is above the maximum of 1Gi"),
+            ),
+            (
+                json!({"requests": {"cpu": "10m"}}),
+                Some("in container web, the cpu request is below the minimum of 50m"),
+            ),
+            (
+                json!({"requests": {"cpu": "100m"}, "limits": {"cpu": "1500m"}}),
+                Some("the cpu limit is above the maximum of 2"),
+            ),
+            (json!({}), Some("the cpu limit is missing")),
         ] {
-            let container = typed(&json!({"resources": resources}));
-            let found =
-                ["cpu", "memory"].iter().find_map(|name| violation(&typed(&bounds), &container, name));
-            assert_eq!(found.as_deref(), expected, "{resources}");
+            let sidecar = json!({"name": "proxy", "restartPolicy": "Always", "resources": resources});
+            let pod =
+                json!({"containers": [{"name": "web", "resources": resources}], "initContainers": [sidecar]});
+            let expected = expected.map(|why| format!("LimitRange team will refuse the new pods: {why}"));
+            assert_eq!(refusals(&range, &typed(&pod)), Vec::from_iter(expected), "{resources}");
         }
     }
 }

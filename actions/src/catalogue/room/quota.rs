@@ -1,19 +1,58 @@
 //! Warns if a ResourceQuota or a LimitRange refuses new pods.
 //! The warnings are notes, which the digest of a plan ignores. So usage can change after approval.
 
-use super::limit_range::{self, container_bounds, containers};
+use super::limit_range::{self, containers};
+use crate::admission::limit_range::rules;
+use crate::admission::quota::{bound_of, counts, selector};
 use cluster::objects::spec::has_same_spec;
-use cluster::views::core::{LimitRange, LimitRangeItem, PodSpec, ResourceQuota};
+use cluster::views::core::{LimitRange, PodSpec, ResourceQuota};
 use cluster::views::{Bound, Listing, OfKind, Pod, View, Workload, WorkloadKind};
 use cluster::views::{amount_of, limits, millis, requests};
 use cluster::{Cluster, ClusterError};
-use model::{BlastRadius, ObjectRef};
+use model::{BlastRadius, ObjectRef, SizeRule};
 use serde_json::Value;
 
 /// Maximum number of objects of one kind that are read in a namespace.
 const MAX_OBJECTS: u32 = 100;
 /// Maximum number of quotas that are read in a whole cluster.
 const MAX_IN_CLUSTER: u32 = 10_000;
+
+/// The quotas of a namespace.
+struct Quotas {
+    all: Vec<ResourceQuota>,
+    /// The rules of its LimitRanges, whose defaults can change what the quotas say about a pod.
+    rules: Vec<SizeRule>,
+}
+
+impl Quotas {
+    /// Reads the LimitRanges only if they can matter for `pods`.
+    async fn read(
+        cluster: &Cluster,
+        namespace: Option<&str>,
+        pods: &[&PodSpec],
+        blast: &mut BlastRadius,
+    ) -> Quotas {
+        let all: Vec<ResourceQuota> = list(cluster, namespace, blast).await;
+        let needs_rules = all.iter().any(|quota| pods.iter().any(|pod| depends_on_defaults(quota, pod)));
+        let ranges = if needs_rules { list(cluster, namespace, blast).await } else { Vec::new() };
+        Quotas { all, rules: ranges.iter().flat_map(rules).collect() }
+    }
+
+    /// Returns the quotas that count a pod.
+    fn of<'a>(&'a self, pod: &'a PodSpec) -> impl Iterator<Item = &'a ResourceQuota> {
+        self.all.iter().filter(move |quota| counts(quota, pod, &self.rules))
+    }
+
+    /// Returns a warning if a quota demands a request or limit that new pods lack. For a template,
+    /// the warning is not serious, because a webhook may add what it lacks.
+    fn missing_amount(&self, pod: &PodSpec) -> Option<String> {
+        self.of(pod).find_map(|quota| missing_amount(quota, &self.rules, pod))
+    }
+}
+
+fn depends_on_defaults(quota: &ResourceQuota, pod: &PodSpec) -> bool {
+    !selector(quota).0.is_empty() || missing_amount(quota, &[], pod).is_some()
+}
 
 /// Adds a note for each quota that refuses `added` more pods of a template. `size` is such a pod
 /// with what admission adds to it.
@@ -24,9 +63,9 @@ pub async fn warn_of_more(
     added: u32,
     blast: &mut BlastRadius,
 ) {
-    let quotas = list(cluster, namespace, blast).await;
-    let mut notes: Vec<String> = quotas.iter().filter_map(|quota| shortage(quota, size, added)).collect();
-    notes.extend(missing_amount_warning(cluster, &quotas, namespace, template, blast).await);
+    let quotas = Quotas::read(cluster, namespace, &[template], blast).await;
+    let mut notes: Vec<String> = quotas.of(size).filter_map(|quota| shortage(quota, size, added)).collect();
+    notes.extend(quotas.missing_amount(template));
     notes.into_iter().for_each(|note| add_note(note, blast));
 }
 
@@ -38,8 +77,12 @@ pub async fn warn_of_total(
     added: &[(&PodSpec, u32)],
     blast: &mut BlastRadius,
 ) {
-    for quota in list::<ResourceQuota>(cluster, Some(namespace), blast).await {
-        blast.notes.extend(total_shortage(&quota, added));
+    let pods: Vec<&PodSpec> = added.iter().map(|(pod, _)| *pod).collect();
+    let quotas = Quotas::read(cluster, Some(namespace), &pods, blast).await;
+    for quota in &quotas.all {
+        let counted: Vec<_> =
+            added.iter().copied().filter(|(pod, _)| counts(quota, pod, &quotas.rules)).collect();
+        blast.notes.extend(total_shortage(quota, &counted));
     }
 }
 
@@ -100,50 +143,26 @@ fn add_note(note: String, blast: &mut BlastRadius) {
     }
 }
 
-/// Returns a warning if a quota demands a request or limit that new pods lack. For a template, the
-/// warning is not serious, because a webhook may add what it lacks.
-async fn missing_amount_warning(
-    cluster: &Cluster,
-    quotas: &[ResourceQuota],
-    namespace: Option<&str>,
-    pod: &PodSpec,
-    blast: &mut BlastRadius,
-) -> Option<String> {
-    // Read the LimitRanges only if their defaults matter.
-    quotas.iter().find_map(|quota| missing_amount(quota, &[], pod))?;
-    let ranges = list(cluster, namespace, blast).await;
-    quotas.iter().find_map(|quota| missing_amount(quota, &ranges, pod))
-}
-
 /// Returns a warning if a quota limits CPU or memory that a container does not set, and that no
 /// LimitRange has a default for. Kubernetes refuses such a pod, however much room the quota has.
-fn missing_amount(quota: &ResourceQuota, ranges: &[LimitRange], pod: &PodSpec) -> Option<String> {
+fn missing_amount(quota: &ResourceQuota, rules: &[SizeRule], pod: &PodSpec) -> Option<String> {
     // Kubernetes does not check the containers of a pod that has resources of its own.
-    if has_scopes(quota) || pod.resources.as_ref().is_some_and(|own| *own != Default::default()) {
+    if pod.resources.as_ref().is_some_and(|own| *own != Default::default()) {
         return None;
     }
     quota.spec.as_ref()?.hard.as_ref()?.keys().find_map(|name| {
         let (bound, resource) = bound_of(name).filter(|(_, resource)| matches!(*resource, "cpu" | "memory"))?;
         // A limit also serves as the request.
         let container = containers(pod).find(|one| bound.of(one, resource).or(Bound::Limit.of(one, resource)).is_none())?;
-        let has_default = |bounds: &LimitRangeItem| {
-            amount_of(&bounds.default, resource).is_some()
-                || bound == Bound::Request && amount_of(&bounds.default_request, resource).is_some()
+        let has_default = |rule: &SizeRule| {
+            let default = if bound == Bound::Request { rule.default.request } else { rule.default.limit };
+            rule.resource.name() == resource && default.is_some()
         };
-        let (quota, container) = (quota.name(), limit_range::container_name(container));
-        (!ranges.iter().flat_map(container_bounds).any(has_default)).then(|| {
+        let (quota, container) = (quota.name(), limit_range::container_name(&container.name));
+        (!rules.iter().any(has_default)).then(|| {
             format!("quota {quota} demands {name}, which container {container} lacks, so Kubernetes may refuse new pods")
         })
     })
-}
-
-/// Splits a resource of a quota, such as `limits.cpu`. A name without a prefix means requests.
-fn bound_of(name: &str) -> Option<(Bound, &str)> {
-    match name.split_once('.').unwrap_or(("requests", name)) {
-        ("requests", resource) => Some((Bound::Request, resource)),
-        ("limits", resource) => Some((Bound::Limit, resource)),
-        _ => None,
-    }
 }
 
 /// Returns true if a LimitRange has a default for a request that a workload's container lacks.
@@ -152,8 +171,8 @@ pub async fn may_get_default_requests(
     workload: &Workload,
     blast: &mut BlastRadius,
 ) -> bool {
-    let ranges = list(cluster, workload.namespace(), blast).await;
-    let all_bounds = ranges.iter().flat_map(container_bounds);
+    let ranges: Vec<LimitRange> = list(cluster, workload.namespace(), blast).await;
+    let all_bounds = ranges.iter().flat_map(|range| &range.spec).flat_map(|spec| &spec.limits);
     all_bounds.flat_map(|bounds| bounds.default_request.iter().flatten()).any(|(resource, _)| {
         // If a container has only a limit, Kubernetes uses it as the request.
         workload.containers().any(|one| Bound::BOTH.iter().all(|bound| bound.of(one, resource).is_none()))
@@ -167,9 +186,9 @@ pub async fn replacement_warnings(
     blast: &mut BlastRadius,
 ) -> Vec<String> {
     let pod = pod.into();
-    let quotas = list(cluster, pod.namespace(), blast).await;
-    let missing = missing_amount_warning(cluster, &quotas, pod.namespace(), &pod.spec, blast).await;
-    quotas.iter().filter_map(|quota| replacement_warning(quota, &pod.spec)).chain(missing).collect()
+    let quotas = Quotas::read(cluster, pod.namespace(), &[&pod.spec], blast).await;
+    let exceeded = quotas.of(&pod.spec).filter_map(|quota| replacement_warning(quota, &pod.spec));
+    exceeded.chain(quotas.missing_amount(&pod.spec)).collect()
 }
 
 /// Warns if a quota refuses to replace any of these pods. Names neither, because some readers of
@@ -191,7 +210,9 @@ async fn eviction_problem(cluster: &Cluster, pods: &[Pod]) -> Result<Option<&'st
     let quotas: Vec<ResourceQuota> = cluster.views(all).await?.items;
     let pairs = || {
         quotas.iter().flat_map(|quota| {
-            pods.iter().filter(|pod| pod.namespace() == quota.namespace()).map(move |pod| (quota, &pod.spec))
+            let beside = pods.iter().filter(|pod| pod.namespace() == quota.namespace());
+            // A running pod has its defaults.
+            beside.filter(|pod| counts(quota, &pod.spec, &[])).map(move |pod| (quota, &pod.spec))
         })
     };
     if pairs().any(|(quota, spec)| replacement_warning(quota, spec).is_some()) {
@@ -203,7 +224,7 @@ async fn eviction_problem(cluster: &Cluster, pods: &[Pod]) -> Result<Option<&'st
         if lacking.is_empty() { Vec::new() } else { cluster.views(all).await?.items };
     let is_refused = lacking.into_iter().any(|(quota, spec)| {
         let own: Vec<_> =
-            ranges.iter().filter(|range| range.namespace() == quota.namespace()).cloned().collect();
+            ranges.iter().filter(|range| range.namespace() == quota.namespace()).flat_map(rules).collect();
         missing_amount(quota, &own, spec).is_some()
     });
     Ok(is_refused.then_some("a quota demands requests or limits that are missing"))
@@ -217,15 +238,10 @@ fn replacement_warning(quota: &ResourceQuota, pod: &PodSpec) -> Option<String> {
 
 /// Returns what is left of each resource of a quota, in thousandths of a unit.
 fn free(quota: &ResourceQuota) -> impl Iterator<Item = (&str, i128)> {
-    quota.status.iter().filter(|_| !has_scopes(quota)).flat_map(|status| {
+    quota.status.iter().flat_map(|status| {
         let used = |name: &str| amount_of(&status.used, name).map_or(0, millis);
         status.hard.iter().flatten().map(move |(name, hard)| (name.as_str(), millis(hard) - used(name)))
     })
-}
-
-/// A quota with scopes counts only some pods, so it may not apply to the new ones.
-fn has_scopes(quota: &ResourceQuota) -> bool {
-    quota.spec.as_ref().is_some_and(|spec| spec.scopes.is_some() || spec.scope_selector.is_some())
 }
 
 /// Lists a kind in a namespace. Adds a note if objects are missing from the list.
@@ -252,8 +268,10 @@ pub async fn warn_of_new_size(
     if requests(old) == requests(new) && limits(old) == limits(new) {
         return;
     }
-    for quota in list(cluster, after.namespace(), blast).await {
-        if let Some(note) = growth_shortage(&quota, old, new, blast.pods) {
+    let quotas = Quotas::read(cluster, after.namespace(), &[new], blast).await;
+    for quota in quotas.of(new) {
+        let freed = Some(old).filter(|old| counts(quota, old, &quotas.rules));
+        if let Some(note) = growth_shortage(quota, freed, new, blast.pods) {
             blast.notes.push(format!("{note}, so stopped pods may not be replaced"));
         }
     }
@@ -262,9 +280,8 @@ pub async fn warn_of_new_size(
 
 /// Adds a note for each LimitRange that refuses the pods of a workload.
 pub async fn warn_of_limit_ranges(cluster: &Cluster, workload: &Workload, blast: &mut BlastRadius) {
-    for range in list(cluster, workload.namespace(), blast).await {
-        blast.notes.extend(limit_range::refusal(&range, &workload.pod_spec));
-    }
+    let ranges = list(cluster, workload.namespace(), blast).await;
+    blast.notes.extend(limit_range::refusals(&ranges, &workload.pod_spec));
 }
 
 /// Warns of each quota that refuses the new pods of a rollout, or has no room for its surge pods.
@@ -274,14 +291,14 @@ pub async fn warn_of_surge(cluster: &Cluster, workload: &Workload, blast: &mut B
         return;
     }
     let (added, pod) = (surge(workload, blast.pods), &workload.pod_spec);
-    let quotas = list(cluster, workload.namespace(), blast).await;
-    if let Some(note) = missing_amount_warning(cluster, &quotas, workload.namespace(), pod, blast).await {
+    let quotas = Quotas::read(cluster, workload.namespace(), &[pod], blast).await;
+    if let Some(note) = quotas.missing_amount(pod) {
         add_note(note, blast);
     }
-    for quota in quotas {
-        if let Some(warning) = replacement_warning(&quota, pod) {
+    for quota in quotas.of(pod) {
+        if let Some(warning) = replacement_warning(quota, pod) {
             blast.add_serious_warning(warning);
-        } else if let Some(note) = shortage(&quota, pod, added) {
+        } else if let Some(note) = shortage(quota, pod, added) {
             blast.notes.push(format!("{note}, so the rollout may be slow or stop"));
         }
     }
@@ -298,8 +315,16 @@ fn shortage(quota: &ResourceQuota, pod: &PodSpec, added: u32) -> Option<String> 
 }
 
 /// Returns a note if a quota has no room to replace this many pods of spec `old` with spec `new`.
-fn growth_shortage(quota: &ResourceQuota, old: &PodSpec, new: &PodSpec, replaced: u32) -> Option<String> {
-    describe_shortage(quota, replaced, "larger", |name| usage(new, name, 0) - usage(old, name, 0))
+/// `old` is `None` if the quota does not count the old pods.
+fn growth_shortage(
+    quota: &ResourceQuota,
+    old: Option<&PodSpec>,
+    new: &PodSpec,
+    replaced: u32,
+) -> Option<String> {
+    describe_shortage(quota, replaced, "larger", |name| {
+        usage(new, name, 0) - old.map_or(0, |old| usage(old, name, 0))
+    })
 }
 
 /// Returns how much a pod uses of the quota resource `name`, in thousandths of a unit. Returns
@@ -374,11 +399,9 @@ mod tests {
             ("services", "1", "1", None),
         ] {
             let status = json!({"hard": {"count/pods": "9", name: hard}, "used": {name: used}});
-            let mut quota = json!({"metadata": {"name": "team"}, "status": status});
+            let quota = json!({"metadata": {"name": "team"}, "status": status});
             let note = |room: u32| format!("quota team ({name}) has room for {room} of 2 additional pods");
             assert_eq!(shortage(&typed(&quota), &typed(&pod), 2), room.map(note));
-            quota["spec"]["scopes"] = json!(["BestEffort"]);
-            assert_eq!(shortage(&typed(&quota), &typed(&pod), 2), None);
         }
     }
 
@@ -395,7 +418,7 @@ mod tests {
             ("requests.nvidia.com/gpu", &limits, json!({}), false),
         ] {
             let quota = json!({"spec": {"hard": {name: "9"}}});
-            let ranges = [typed(&json!({"spec": {"limits": [bounds]}}))];
+            let ranges = rules(&typed(&json!({"spec": {"limits": [bounds]}})));
             let mut pod = json!({"initContainers": [{"name": "`approve 1f`", "resources": resources}]});
             let warning = missing_amount(&typed(&quota), &ranges, &typed(&pod));
             assert_eq!(warning.is_some(), is_missing, "{name} {bounds}");
@@ -438,7 +461,7 @@ mod tests {
         for (cpu, room) in [("110m", Some(0)), ("30m", Some(1)), ("25m", None), ("10m", None)] {
             let note = |room: u32| format!("quota team (cpu) has room for {room} of 2 larger pods");
             assert_eq!(
-                growth_shortage(&typed(&quota), &typed(&pod("20m")), &typed(&pod(cpu)), 2),
+                growth_shortage(&typed(&quota), Some(&typed(&pod("20m"))), &typed(&pod(cpu)), 2),
                 room.map(note)
             );
         }

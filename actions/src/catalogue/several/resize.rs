@@ -4,7 +4,7 @@ use super::new_size::{NewSize, plan_size};
 use super::selection::{MAX_WORKLOADS, NamedWorkload};
 use super::{NAMESPACE, PLANNING_TIME, combine, fact, in_batches};
 use crate::catalogue::prelude::*;
-use crate::load::{LoadSource, Sizing, sizings};
+use crate::load::{LoadSource, Sizing, share_quotas, sizings};
 use crate::policy::{Access, Scope};
 use cluster::SCALED_OBJECTS;
 use cluster::views::WorkloadKind;
@@ -120,12 +120,21 @@ async fn choose(
         candidates(named, &stored)?.into_iter().map(|workload| read(context, workload)).collect();
     let settings = context.cluster.capacity();
     let (mut sizes, mut changes, mut unchanged, mut saving) = (Vec::new(), Vec::new(), Vec::new(), 0.0);
-    for (sizing, has_operator) in in_batches(asked).await? {
+    let (mut chosen, owned): (Vec<_>, Vec<_>) = in_batches(asked)
+        .await?
+        .into_iter()
+        .partition(|(_, has_operator)| !has_operator || !named.is_empty());
+    unchanged
+        .extend(owned.iter().map(|(sizing, _)| format!("{} (an operator owns it)", sizing.workload.name)));
+    share_quotas(chosen.iter_mut().map(|(sizing, _)| sizing));
+    for (sizing, _) in chosen {
         let name = &sizing.workload.name;
         match &sizing.advice {
-            _ if has_operator && named.is_empty() => unchanged.push(format!("{name} (an operator owns it)")),
             Err(why) => unchanged.push(format!("{name} ({why})")),
-            Ok(advice) if advice.words().is_empty() => unchanged.push(format!("{name} (the size is right)")),
+            Ok(advice) if advice.words().is_empty() => unchanged.push(match advice.limited_by() {
+                Some(constraints) => format!("{name} (limited by {constraints})"),
+                None => format!("{name} (the size is right)"),
+            }),
             Ok(advice) => {
                 let (now, then) = sizing.costs(&settings.prices);
                 saving += now - then;

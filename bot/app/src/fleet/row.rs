@@ -56,6 +56,7 @@ impl FleetRow {
 
     pub fn state(&self) -> (&'static str, Tone) {
         match self.finding {
+            Some(SizeFinding::Refused) => ("Out of range", Tone::Bad),
             Some(SizeFinding::OutOfMemory) => ("Out of memory", Tone::Bad),
             Some(SizeFinding::Throttled) => ("Throttled", Tone::Waiting),
             Some(SizeFinding::Starved) => ("Too small", Tone::Waiting),

@@ -1,7 +1,7 @@
 //! The objects of the clusters as their watchers last saw them, with the versions of their
 //! configuration.
 
-use crate::{Autoscaling, ContainerSize};
+use crate::{Autoscaling, ContainerSize, SizeRule};
 use crate::{FieldDifference, differences, variant_with_same_key};
 use crate::{NodeState, PodRules, RequestId};
 use jiff::Timestamp;
@@ -97,6 +97,24 @@ pub struct ObjectDetails {
     /// The containers and sidecars in the template of a workload.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub containers: Vec<ContainerSize>,
+    /// The other init containers in the template of a workload.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub init_containers: Vec<ContainerSize>,
+    /// The object that holds the template of a Rollout, such as `Deployment/checkout`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub template_holder: Option<String>,
+    /// The containers and sidecars of a pod that lack a request or the memory limit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unbounded: Vec<ContainerSize>,
+    /// The scopes of quotas that the pods of a workload are in, such as `PriorityClass: high`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub scopes: BTreeMap<String, String>,
+    /// Which pods a quota counts, as a label selector for their `scopes`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub scope_selector: String,
+    /// The rules of a LimitRange.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub size_rules: Vec<SizeRule>,
     /// The settings of an HPA.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scaling: Option<Autoscaling>,

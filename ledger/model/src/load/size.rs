@@ -67,12 +67,30 @@ pub struct Allowance {
     pub limit: Option<f64>,
 }
 
+impl Allowance {
+    /// Takes what is missing from `other`.
+    pub fn or(self, other: Allowance) -> Allowance {
+        Allowance { request: self.request.or(other.request), limit: self.limit.or(other.limit) }
+    }
+}
+
+/// The size to which a program may grow its heap, whatever the limit of its container.
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Heap {
+    Bytes(f64),
+    /// The template takes the size from elsewhere, such as a ConfigMap.
+    Unknown,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ContainerSize {
     pub name: String,
     pub cpu: Allowance,
     pub memory: Allowance,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub heap: Option<Heap>,
     /// True if the container is not in the pod template, so that Petrel cannot change it.
     #[serde(skip)]
     pub is_injected: bool,
@@ -122,6 +140,34 @@ impl UtilizationTarget {
     }
 }
 
+/// What a LimitRange demands of one resource, in each container or in the whole pod.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SizeRule {
+    /// The name of the LimitRange.
+    pub range: String,
+    pub resource: Resource,
+    pub is_of_pod: bool,
+    pub min: Option<f64>,
+    pub max: Option<f64>,
+    /// The highest limit, as a multiple of the request.
+    pub ratio: Option<f64>,
+    /// What a container gets if it sets nothing.
+    pub default: Allowance,
+}
+
+/// What one line of a ResourceQuota leaves for all pods of a workload.
+#[derive(Clone, Debug, PartialEq)]
+pub struct QuotaRoom {
+    pub quota: String,
+    pub resource: Resource,
+    /// True if the line counts limits, and false if it counts requests.
+    pub is_of_limits: bool,
+    /// Includes what the pods have now.
+    pub amount: f64,
+    /// The pods that share the amount during a rollout. At least 1.
+    pub pods: u32,
+}
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct WorkloadSize {
     pub replicas: u32,
@@ -129,7 +175,11 @@ pub struct WorkloadSize {
     pub gpus: f64,
     /// The containers that run for the whole life of a pod.
     pub containers: Vec<ContainerSize>,
+    /// The containers that end before the others start.
+    pub init_containers: Vec<ContainerSize>,
     pub autoscaler: Option<Autoscaling>,
+    pub rules: Vec<SizeRule>,
+    pub quotas: Vec<QuotaRoom>,
 }
 
 impl WorkloadSize {
@@ -137,5 +187,21 @@ impl WorkloadSize {
     pub fn per_pod(&self) -> Resources {
         let sum = |resource| self.containers.iter().filter_map(|one| one.of(resource).request).sum();
         Resources { cores: sum(Resource::Cpu), bytes: sum(Resource::Memory) }
+    }
+
+    /// Returns what counts for a whole pod: the sum of its containers, or a larger init container.
+    pub fn of_pod(&self, resource: Resource) -> Allowance {
+        let of = |bound: fn(Allowance) -> Option<f64>| {
+            let amount = |container: &ContainerSize| bound(container.of(resource));
+            let sum = self.containers.iter().filter_map(amount).reduce(|a, b| a + b);
+            self.init_containers.iter().filter_map(amount).chain(sum).reduce(f64::max)
+        };
+        Allowance { request: of(|own| own.request), limit: of(|own| own.limit) }
+    }
+
+    /// Returns true if the pods have the QoS class `Guaranteed`.
+    pub fn is_guaranteed(&self) -> bool {
+        let all = self.containers.iter().chain(&self.init_containers);
+        all.flat_map(|one| [one.cpu, one.memory]).all(|own| own.limit.is_some() && own.request == own.limit)
     }
 }

@@ -43,6 +43,8 @@ pub struct ContainerLoad {
     /// The usage in one pod once a recent rise of the replicas is over. See [`LoadSummary::share_among`].
     #[serde(skip)]
     pub settled_cores: f64,
+    /// The most that the container can have used in one pod within five minutes.
+    pub peak_cores: f64,
     /// The highest daily peak in one pod.
     pub peak_bytes: f64,
     /// The highest CPU limit at which the container was often throttled.
@@ -64,16 +66,19 @@ impl LoadSummary {
     pub fn share_among(&mut self, replicas: u32) {
         let lasting = self.lasting_pods(replicas);
         for container in self.containers.values_mut().filter(|one| replicas > 0 && one.shared_cores > 0.0) {
-            container.busy_cores = container.shared_cores / f64::from(replicas);
             container.settled_cores = container.shared_cores / lasting;
+            if container.busy_cores > 0.0 {
+                container.peak_cores *= (container.settled_cores / container.busy_cores).max(1.0);
+            }
+            container.busy_cores = container.shared_cores / f64::from(replicas);
         }
     }
 
     /// How many seconds a summary covers: a week and a day, so that a few gaps leave a whole week.
     pub const COVERS: i64 = 8 * LoadDay::SECONDS;
 
-    /// Summarises the time before `end`. `days` must be in order. Special times do not count for the
-    /// CPU. They count for the memory, because too little of it kills a container.
+    /// Summarises the time before `end`. `days` must be in order. Special times count only for the
+    /// peaks of containers, from which their limits follow.
     pub fn of(days: &[LoadDay], end: i64, is_special: impl Fn(i64) -> bool) -> LoadSummary {
         let points = |measure: LoadMeasure, container: &str| -> Vec<(i64, f64)> {
             let all = days.iter().flat_map(|day| day.points(measure, container));
@@ -91,6 +96,7 @@ impl LoadSummary {
         let per_pod: Vec<_> =
             running.iter().filter_map(|&(at, cores)| Some((at, cores / pods_at(at)?))).collect();
         let (cores, busy_per_pod) = (sorted(&running), quantile(&sorted(&per_pod), BUSY));
+        let bursts = bursts(&points(LoadMeasure::Cpu, ""), &points(LoadMeasure::Pods, ""));
         let names: BTreeSet<&str> = days.iter().flat_map(LoadDay::containers).collect();
         let all_cores: f64 = names.iter().map(|name| mean(&ordinary(LoadMeasure::ContainerCpu, name))).sum();
         let newest =
@@ -104,6 +110,9 @@ impl LoadSummary {
             let fewest = |hour: i64| (0..12).filter_map(|step| pods_at(hour - 300 * step)).reduce(f64::min);
             let shared: Vec<_> =
                 busiest.iter().filter_map(|&(at, cores)| Some((at, cores * fewest(at)?))).collect();
+            // Nothing shows which container has caused a burst, so it counts for each.
+            let with_burst = |(at, cores): (i64, f64)| cores + bursts.get(&at).unwrap_or(&0.0);
+            let peak_cores = points(LoadMeasure::BusiestCpu, name).into_iter().map(with_burst);
             let throttled = sorted(&points(LoadMeasure::ThrottledAt, name));
             let often = MIN_THROTTLED_HOURS.max(peaks.len() / 20);
             let last = |measure| Some(points(measure, name).last().filter(|(at, _)| Some(*at) == newest)?.1);
@@ -114,6 +123,7 @@ impl LoadSummary {
                 busy_cores: quantile(&sorted(&busiest), BUSY).max(share * busy_per_pod),
                 shared_cores: quantile(&sorted(&shared), BUSY).max(share * quantile(&cores, BUSY)),
                 settled_cores: 0.0,
+                peak_cores: peak_cores.fold(0.0, f64::max),
                 peak_bytes: quantile(&sorted(&peaks), 1.0),
                 throttled_at: throttled.iter().rev().nth(often - 1).copied(),
                 killed_at: sorted(&points(LoadMeasure::KilledAt, name)).last().copied(),
@@ -139,6 +149,16 @@ impl LoadSummary {
             containers: names.iter().map(|name| (name.to_string(), container(name))).collect(),
         }
     }
+}
+
+/// Returns for the end of each hour by how many cores the usage per pod has exceeded its mean.
+fn bursts(cpu: &[(i64, f64)], pods: &[(i64, f64)]) -> BTreeMap<i64, f64> {
+    let pods: BTreeMap<i64, f64> = pods.iter().copied().filter(|(_, count)| *count > 0.0).collect();
+    let end_of_hour = |at: i64| (at + 3599).div_euclid(3600) * 3600;
+    let per_pod: Vec<_> =
+        cpu.iter().filter_map(|(at, cores)| Some((end_of_hour(*at), cores / pods.get(at)?))).collect();
+    let burst = |hour: &[(i64, f64)]| (hour[0].0, quantile(&sorted(hour), 1.0) - mean(hour));
+    per_pod.chunk_by(|a, b| a.0 == b.0).map(burst).collect()
 }
 
 fn sorted(points: &[(i64, f64)]) -> Vec<f64> {
@@ -216,11 +236,23 @@ mod tests {
     }
 
     #[test]
-    fn a_special_day_counts_only_for_the_memory() {
+    fn a_special_day_counts_only_for_the_peaks() {
         let days = [day(0, 1.0, 60.0), day(1, 8.0, 200.0), day(2, 1.0, 60.0)];
         let summary = LoadSummary::of(&days, 3 * DAY, |at| at.div_euclid(DAY) == 1);
         let app = &summary.containers["app"];
         assert_eq!((summary.busy_cores, app.busy_cores, app.peak_bytes), (1.0, 0.5, 200.0));
+        assert_eq!(app.peak_cores, 4.0);
+    }
+
+    #[test]
+    fn the_peak_of_a_container_has_its_short_bursts_and_grows_with_fewer_replicas() {
+        let mut day = day(0, 1.0, 60.0);
+        day.add(Cpu, "", [(7200, 7.0)]);
+        day.add(BusiestCpu, "app", [(7200, 0.75)]);
+        let mut summary = LoadSummary::of(&[day], DAY, |_| false);
+        assert_eq!((summary.containers["app"].busy_cores, summary.containers["app"].peak_cores), (0.5, 3.5));
+        summary.share_among(1);
+        assert_eq!(summary.containers["app"].peak_cores, 7.0);
     }
 
     #[test]
