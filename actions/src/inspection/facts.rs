@@ -3,7 +3,7 @@
 use super::period;
 use crate::nodes::alike_pods;
 use cluster::objects::node_access;
-use cluster::views::core::{Namespace, ResourceQuota, Service};
+use cluster::views::core::{LimitRange, Namespace, ResourceQuota, Service};
 use cluster::views::networking::ServiceCIDR;
 use cluster::views::rbac::{ClusterRole, ClusterRoleBinding};
 use cluster::views::{Budget, Hpa, Node, View, Workload, WorkloadKind, typed};
@@ -19,12 +19,13 @@ use std::time::Duration;
 use text::json::retain_fields;
 
 /// Kind, API version and resource name of the objects that checks read.
-pub(super) const KINDS: [(&str, &str, &str); 17] = [
+pub(super) const KINDS: [(&str, &str, &str); 18] = [
     ("Node", "v1", "nodes"),
     ("Namespace", "v1", "namespaces"),
     ("Pod", "v1", "pods"),
     ("Service", "v1", "services"),
     ("ResourceQuota", "v1", "resourcequotas"),
+    ("LimitRange", "v1", "limitranges"),
     ("Secret", "v1", "secrets"),
     ("Deployment", "apps/v1", "deployments"),
     ("StatefulSet", "apps/v1", "statefulsets"),
@@ -71,6 +72,7 @@ pub(super) struct ClusterFacts {
     pub services: ByNamespace<Service>,
     pub budgets: ByNamespace<Budget>,
     pub quotas: Vec<ResourceQuota>,
+    pub limit_ranges: ByNamespace<LimitRange>,
     pub workloads: Vec<InspectedWorkload>,
     pub hpas: Vec<Hpa>,
     pub roles: Vec<ClusterRole>,
@@ -121,6 +123,7 @@ impl ClusterFacts {
                 ("Service", _) => self.services.add(typed(&object)),
                 ("PodDisruptionBudget", _) => self.budgets.add((&object).into()),
                 ("ResourceQuota", _) => self.quotas.push(typed(&object)),
+                ("LimitRange", _) => self.limit_ranges.add(typed(&object)),
                 ("HorizontalPodAutoscaler", _) => self.hpas.push((&object).into()),
                 ("ClusterRole", _) => self.roles.push(typed(&object)),
                 ("ClusterRoleBinding", _) => self.bindings.push(typed(&object)),

@@ -8,8 +8,10 @@ mod control_plane;
 mod drift;
 mod facts;
 mod finding;
+mod limits;
 mod node;
 mod period;
+mod service;
 mod workload;
 
 #[cfg(test)]
@@ -49,10 +51,10 @@ pub static CHECKS: &[Check] = &[
     Check { name: "apis", about: "programs that use APIs which the next Kubernetes version removes", needs: &[OLD_APIS], find: control_plane::apis },
     Check { name: "drift", about: "objects that differ from what people approved", needs: &[DRIFT], find: drift::drift },
     Check { name: "images", about: "images that cannot be pulled, or have no fixed version", needs: &["Pod", "Deployment", "Rollout", "StatefulSet", "DaemonSet", "CronJob"], find: workload::images },
-    Check { name: "services", about: "services without a ready pod", needs: &["Service", "Pod"], find: workload::services },
+    Check { name: "services", about: "services without a ready pod", needs: &["Service", "Pod", "Deployment", "Rollout", "StatefulSet", "DaemonSet", "CronJob"], find: service::services },
     Check { name: "autoscalers", about: "autoscalers that do not work", needs: &["HorizontalPodAutoscaler"], find: workload::autoscalers },
     Check { name: "replicas", about: "services with a single pod, and missing or wrong disruption budgets", needs: &["Service", "PodDisruptionBudget", "Deployment", "Rollout", "StatefulSet"], find: workload::replicas },
-    Check { name: "limits", about: "containers without requests, or without a memory limit", needs: &["Deployment", "Rollout", "StatefulSet", "DaemonSet", "CronJob"], find: workload::limits },
+    Check { name: "limits", about: "containers without requests, or without a memory limit", needs: &["LimitRange", "Pod", "Deployment", "Rollout", "StatefulSet", "DaemonSet", "CronJob"], find: limits::limits },
     Check { name: "probes", about: "containers behind a service without a readiness probe", needs: &["Service", "Deployment", "Rollout", "StatefulSet", "DaemonSet"], find: workload::probes },
     Check { name: "access", about: "accounts that may do everything", needs: &["ClusterRole", "ClusterRoleBinding"], find: access::access },
     Check { name: "privileges", about: "pods with access to their node", needs: &["Namespace", "Deployment", "Rollout", "StatefulSet", "DaemonSet", "CronJob"], find: access::privileges },

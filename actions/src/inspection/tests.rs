@@ -65,6 +65,80 @@ fn requests_and_the_memory_limit_are_wanted_but_no_cpu_limit() {
 }
 
 #[test]
+fn requests_and_limits_count_if_admission_adds_them() {
+    let range = |item: Value| ("LimitRange", named("team", json!({"spec": {"limits": [item]}})));
+    let running = |resources: Value| {
+        let containers = json!([{"name": "app", "resources": resources}, {"name": "injected"}]);
+        let mut pod = named("web-6f7-2xk4p", json!({"spec": {"containers": containers}}));
+        pod["metadata"]["ownerReferences"] =
+            json!([{"kind": "ReplicaSet", "name": "web-6f7", "controller": true}]);
+        pod["metadata"]["labels"] = json!({"pod-template-hash": "6f7"});
+        ("Pod", pod)
+    };
+    let both = json!({"cpu": "1", "memory": "1Gi"});
+    let (no_limit, nothing) = ("no memory limit", "no cpu request, memory request, memory limit");
+    let mut elsewhere = range(json!({"type": "Container", "default": both}));
+    elsewhere.1["metadata"]["namespace"] = "lab".into();
+    for (other, missing) in [
+        (range(json!({"type": "Container", "default": both})), None),
+        (range(json!({"type": "Container", "max": both})), None),
+        (range(json!({"type": "Container", "defaultRequest": both})), Some(no_limit)),
+        (range(json!({"type": "Container", "min": both})), Some(no_limit)),
+        (range(json!({"type": "Pod", "max": both})), Some(nothing)),
+        (elsewhere, Some(nothing)),
+        // A webhook or a VerticalPodAutoscaler shows only in the pods.
+        (running(json!({"requests": both, "limits": both})), None),
+        (running(json!({"requests": both})), Some(no_limit)),
+        (running(json!({})), Some(nothing)),
+    ] {
+        let expected = Vec::from_iter(missing.map(|missing| format!("NoLimits web: app: {missing}")));
+        let objects = [deployment("web", 1, json!({"name": "app"})), other];
+        assert_eq!(found("limits", &objects), expected, "{}", objects[1].1);
+    }
+}
+
+#[test]
+fn a_native_sidecar_needs_requests_and_a_limit_too() {
+    let limits = json!({"limits": {"cpu": "1", "memory": "1Gi"}});
+    let mut web = deployment("web", 1, json!({"name": "app", "resources": limits}));
+    web.1["spec"]["template"]["spec"]["initContainers"] =
+        json!([{"name": "setup"}, {"name": "proxy", "restartPolicy": "Always"}]);
+    assert_eq!(
+        found("limits", &[web]),
+        ["NoLimits web: proxy: no cpu request, memory request, memory limit"]
+    );
+}
+
+#[test]
+fn a_service_needs_no_pod_while_its_workloads_want_none() {
+    let web =
+        |kind: &'static str, replicas: u32| (kind, deployment("web", replicas, json!({"name": "app"})).1);
+    let rollout = |replicas: u32| {
+        let holder = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
+        ("Rollout", named("shop", json!({"spec": {"replicas": replicas, "workloadRef": holder}})))
+    };
+    let selecting = |label: &str| {
+        ("Service", named("web", json!({"spec": {"selector": {"app": "web", label: "web-0"}}})))
+    };
+    let mut stopping = pod("web", false);
+    stopping.1["metadata"]["ownerReferences"] =
+        json!([{"kind": "StatefulSet", "name": "web", "controller": true}]);
+    for (objects, is_found) in [
+        (vec![service("web"), web("Deployment", 0)], false),
+        (vec![service("web"), web("DaemonSet", 0)], false),
+        (vec![service("web"), web("StatefulSet", 0), stopping], false),
+        (vec![selecting("statefulset.kubernetes.io/pod-name"), web("StatefulSet", 0)], false),
+        (vec![selecting("rollouts-pod-template-hash"), web("Deployment", 0), rollout(0)], false),
+        (vec![service("web"), web("Deployment", 0), rollout(2)], true),
+        (vec![service("web"), web("Deployment", 0), web("StatefulSet", 1)], true),
+        (vec![service("web"), web("Deployment", 0), pod("web", false)], true),
+        (vec![selecting("tier"), web("Deployment", 0)], true),
+    ] {
+        assert_eq!(found("services", &objects).len(), usize::from(is_found), "{objects:?}");
+    }
+}
+
+#[test]
 fn only_workloads_behind_a_service_need_probes_several_pods_and_a_budget() {
     let container = json!({"name": "app", "ports": [{"containerPort": 80}]});
     let budget = |name: &str, status: Value| {

@@ -3,23 +3,14 @@
 use super::facts::ClusterFacts;
 use super::finding::{Advice, Inspected, InspectionFinding, advice};
 use cluster::objects::Selector;
-use cluster::views::core::{Container, PodSpec, Service};
-use cluster::views::{Bound, Budget, View, Workload, WorkloadKind};
+use cluster::views::core::Container;
+use cluster::views::{Budget, View, Workload, WorkloadKind};
 use model::{KnownObject, action_name};
 use std::collections::BTreeMap;
 
 /// Namespaces that the Kubernetes distribution manages. People can change little there.
 const SYSTEM: [&str; 3] = ["kube-system", "kube-public", "kube-node-lease"];
 
-static NO_LIMITS: Advice = advice(
-    3,
-    "NoLimits",
-    "Containers without requests or memory limit",
-    "Without requests, the scheduler puts too many pods on a node. Without a memory limit, one leak can take down all pods \
-     of a node.",
-    "Set the missing values. `rightsize` recommends values from the past usage.",
-    action_name::SET_RESOURCES,
-);
 static NO_PROBE: Advice = advice(
     2,
     "NoReadinessProbe",
@@ -68,15 +59,6 @@ static CANNOT_PULL: Advice = advice(
     "Check the name and the tag of the image, and the access to the registry. `rollback` returns to the last release.",
     action_name::ROLLBACK,
 );
-static NO_POD: Advice = advice(
-    3,
-    "ServiceWithoutPods",
-    "Services without a ready pod",
-    "Every request to the service fails.",
-    "Compare the selector of the service with the labels of the pods, and look at pods that are not ready. Delete the \
-     service if nobody needs it.",
-    "",
-);
 static CANNOT_SCALE: Advice = advice(
     3,
     "AutoscalerFails",
@@ -91,7 +73,7 @@ pub(super) fn is_of_users(workload: &Workload) -> bool {
     !SYSTEM.contains(&workload.namespace().unwrap_or_default())
 }
 
-fn workloads(facts: &ClusterFacts) -> impl Iterator<Item = &Workload> {
+pub(super) fn workloads(facts: &ClusterFacts) -> impl Iterator<Item = &Workload> {
     facts.workloads.iter().map(|one| &one.workload).filter(|workload| is_of_users(workload))
 }
 
@@ -107,38 +89,22 @@ fn served(facts: &ClusterFacts) -> impl Iterator<Item = &Workload> {
     })
 }
 
-/// Returns one finding per workload with a faulty container. The callback `fault` gets a pod spec
-/// and a container, and returns the container's problem.
+/// Returns one finding per workload with a faulty container. `fault` returns a container's problem.
 fn containers<'a>(
     workloads: impl Iterator<Item = &'a Workload>,
     advice: &'static Advice,
-    fault: impl Fn(&PodSpec, &Container) -> Option<String>,
+    fault: impl Fn(&Container) -> Option<String>,
 ) -> Vec<InspectionFinding> {
     let finding = |workload: &Workload| {
-        let pod = &workload.pod_spec;
-        let fault = |one: &Container| Some(format!("{}: {}", one.name, fault(pod, one)?));
-        let faults: Vec<String> = pod.containers.iter().filter_map(fault).collect();
+        let fault = |one: &Container| Some(format!("{}: {}", one.name, fault(one)?));
+        let faults: Vec<String> = workload.pod_spec.containers.iter().filter_map(fault).collect();
         (!faults.is_empty()).then(|| advice.at(Inspected::workload(workload), faults.join("; ")))
     };
     workloads.filter_map(finding).collect()
 }
 
-pub(super) fn limits(facts: &ClusterFacts) -> Vec<InspectionFinding> {
-    containers(workloads(facts), &NO_LIMITS, |pod, container| {
-        let wanted = [(Bound::Request, "cpu"), (Bound::Request, "memory"), (Bound::Limit, "memory")];
-        let missing = wanted.into_iter().filter(|(bound, of)| {
-            // A limit also counts as a request, because Kubernetes uses the limit if the request is
-            // missing.
-            let has = |bound: Bound| bound.of(container, of).or(bound.within(&pod.resources, of)).is_some();
-            !has(*bound) && !has(Bound::Limit)
-        });
-        let missing: Vec<String> = missing.map(|(bound, of)| format!("{of} {}", bound.name())).collect();
-        (!missing.is_empty()).then(|| format!("no {}", missing.join(", ")))
-    })
-}
-
 pub(super) fn probes(facts: &ClusterFacts) -> Vec<InspectionFinding> {
-    containers(served(facts), &NO_PROBE, |_, container| {
+    containers(served(facts), &NO_PROBE, |container| {
         // A container without ports, such as a log shipper, receives no requests.
         let has_port = container.ports.as_ref().is_some_and(|ports| !ports.is_empty());
         (has_port && container.readiness_probe.is_none()).then(|| "no readiness probe".into())
@@ -169,7 +135,7 @@ pub(super) fn replicas(facts: &ClusterFacts) -> Vec<InspectionFinding> {
 }
 
 pub(super) fn images(facts: &ClusterFacts) -> Vec<InspectionFinding> {
-    let mut found = containers(workloads(facts), &NO_VERSION, |_, container| {
+    let mut found = containers(workloads(facts), &NO_VERSION, |container| {
         Some(container.image.clone().unwrap_or_default()).filter(|image| !has_version(image))
     });
     for pod in facts.pods.all().map(|pods| &pods.example) {
@@ -188,18 +154,6 @@ fn workload_of(pod: &KnownObject) -> Inspected {
     let (kind, name) =
         pod.owner.as_deref().and_then(|owner| owner.split_once('/')).unwrap_or(("Pod", &pod.name));
     Inspected::new(kind, pod.namespace.as_deref(), name)
-}
-
-pub(super) fn services(facts: &ClusterFacts) -> Vec<InspectionFinding> {
-    let finding = |service: &Service| {
-        let selector = Selector::of_service(service)?;
-        let pods = facts.pods.beside(service).iter().map(|pods| &pods.example);
-        let mut pods = pods.filter(|pod| selector.matches_map(&pod.labels)).peekable();
-        let why =
-            if pods.peek().is_none() { "no pod matches its selector" } else { "none of its pods is ready" };
-        pods.all(|pod| pod.details.is_unready).then(|| NO_POD.at(Inspected::of(service), why))
-    };
-    facts.services.all().filter_map(finding).collect()
 }
 
 pub(super) fn autoscalers(facts: &ClusterFacts) -> Vec<InspectionFinding> {
