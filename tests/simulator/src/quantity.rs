@@ -48,6 +48,21 @@ pub(crate) fn write(resource: &str, amount: f64) -> String {
     unit.map_or_else(|| amount.to_string(), |(unit, size)| format!("{}{unit}", amount / size))
 }
 
+/// Gives a quantity the notation in which Go programs write it: a text with a whole number, and the
+/// largest suffix of the same family.
+pub(crate) fn rewrite(value: &mut Value) {
+    let Some(amount) = parse(value).filter(|amount| *amount > 0.0) else { return };
+    let (suffixes, base, mut number) = match value.as_str().is_some_and(|text| text.ends_with('i')) {
+        true => (["", "Ki", "Mi", "Gi", "Ti"], 1024.0, amount),
+        false => (["m", "", "k", "M", "G"], 1000.0, (amount * 1000.0).round()),
+    };
+    let mut index = 0;
+    while number % base == 0.0 && index + 1 < suffixes.len() {
+        (number, index) = (number / base, index + 1);
+    }
+    *value = format!("{number}{}", suffixes[index]).into();
+}
+
 /// Returns the cores and the bytes of memory that all containers of a pod request.
 pub(crate) fn requests(pod: &Value) -> (f64, f64) {
     let of = |resource: &str| -> f64 {

@@ -1,5 +1,7 @@
 //! Simulates Argo Rollouts: canary and blue-green releases, `workloadRef` and `restartAt`.
-//! It runs no analyses, routes no traffic, and has no progress deadline.
+//! It routes no traffic, has no progress deadline, and scales old pods down without a delay.
+
+mod template;
 
 use super::{ensure, has_lasted, key, report, update};
 use crate::controllers::{Control, Task, pod};
@@ -14,6 +16,9 @@ const SETS: &str = "replicasets.apps";
 const HASH: &str = "rollouts-pod-template-hash";
 const REVISION: &str = "rollout.argoproj.io/revision";
 const HISTORY: &str = "rollout.argoproj.io/revision-history";
+/// The steps before a blue-green promotion: the start of the preview, and the pause.
+const PREVIEW_STEPS: i64 = 2;
+const ANALYSIS: &str = "practice.petrel.dev/analysis";
 
 pub(super) fn sync(control: &mut Control<'_>, place: &Key, stored: &Arc<Value>) {
     if object::is_deleting(stored) {
@@ -28,6 +33,7 @@ pub(super) fn sync(control: &mut Control<'_>, place: &Key, stored: &Arc<Value>) 
         }
         status["workloadObservedGeneration"] = json!(object::generation(&holder).unwrap_or(0).to_string());
     }
+    rollout["spec"]["template"] = template::typed(&rollout["spec"]["template"]);
     let hash = current_set(control, place, &rollout);
     if text(&status, &["currentPodHash"]) != hash {
         // A changed template starts a new release, even if the previous release was aborted. The
@@ -44,7 +50,7 @@ pub(super) fn sync(control: &mut Control<'_>, place: &Key, stored: &Arc<Value>) 
     let wanted = number(&rollout, &["spec", "replicas"]).unwrap_or(1);
     let available = count("availableReplicas", Some(&hash));
     let share = release(control, place, &rollout, &mut status, available);
-    let new = pods_for(share, wanted);
+    let new = new_pods(&rollout, &status, share);
     let is_blue_green = rollout["spec"]["strategy"]["blueGreen"].is_object();
     for one in &sets {
         let replicas = match hash_of(one) {
@@ -55,6 +61,7 @@ pub(super) fn sync(control: &mut Control<'_>, place: &Key, stored: &Arc<Value>) 
         };
         let mut scaled = (**one).clone();
         scaled["spec"]["replicas"] = json!(replicas);
+        template::set_role(&mut scaled, &rollout, &status);
         update(control, &key(SETS, &place.namespace, object::name(one)), scaled);
     }
     let all = count("replicas", None);
@@ -63,18 +70,27 @@ pub(super) fn sync(control: &mut Control<'_>, place: &Key, stored: &Arc<Value>) 
     let (phase, message) = match () {
         _ if status["abort"] == true => ("Degraded", "RolloutAborted: Rollout aborted update"),
         _ if rollout["spec"]["paused"] == true => ("Paused", "manually paused"),
-        _ if status["pauseConditions"].is_array() => ("Paused", pause_reason(&rollout)),
+        _ if status["pauseConditions"].is_array() => ("Paused", pause_reason(&rollout, &status)),
         _ if is_restarting => ("Progressing", "rollout is restarting"),
         _ if is_released && available >= wanted && all == wanted => ("Healthy", ""),
         _ => ("Progressing", "more replicas need to be updated"),
     };
     (status["phase"], status["message"]) = (json!(phase), json!(message));
     let weight = if is_released { 0 } else { share };
-    status["canary"] = json!({"weights": {"canary": {"weight": weight}, "stable": {"weight": 100 - weight}}});
-    for field in ["replicas", "readyReplicas", "availableReplicas"] {
-        status[field] = json!(count(field, None));
+    // A blue-green Rollout counts only the pods behind its active Service as ready.
+    let active = is_blue_green.then(|| text(&status, &["stableRS"]).to_owned());
+    match &active {
+        Some(active) => status["blueGreen"] = json!({"activeSelector": active}),
+        None => {
+            status["canary"]["weights"] =
+                json!({"canary": {"weight": weight}, "stable": {"weight": 100 - weight}});
+        }
     }
-    (status["updatedReplicas"], status["HPAReplicas"]) = (json!(count("replicas", Some(&hash))), json!(all));
+    for field in ["readyReplicas", "availableReplicas"] {
+        status[field] = json!(count(field, active.as_deref()));
+    }
+    status["HPAReplicas"] = json!(count("replicas", active.as_deref()));
+    (status["replicas"], status["updatedReplicas"]) = (json!(all), json!(count("replicas", Some(&hash))));
     // In a Rollout, `observedGeneration` is a string.
     status["observedGeneration"] = json!(object::generation(&rollout).unwrap_or(0).to_string());
     if let Some(fields) = status.as_object_mut() {
@@ -87,12 +103,21 @@ fn hash_of(set: &Value) -> &str {
     text(set, &["metadata", "labels", HASH])
 }
 
-fn pods_for(share: i64, all: i64) -> i64 {
-    (all * share + 99) / 100
+/// Returns the number of pods with the new template, if their `share` is a percentage.
+fn new_pods(rollout: &Value, status: &Value, share: i64) -> i64 {
+    let is_preview = number(status, &["currentStepIndex"]).unwrap_or(0) < PREVIEW_STEPS && share > 0;
+    let preview = number(rollout, &["spec", "strategy", "blueGreen", "previewReplicaCount"]);
+    let is_held = rollout["spec"]["strategy"]["blueGreen"]["autoPromotionEnabled"] == false;
+    let all = number(rollout, &["spec", "replicas"]).unwrap_or(1);
+    preview.filter(|_| is_preview && is_held).unwrap_or((all * share + 99) / 100)
 }
 
-fn pause_reason(rollout: &Value) -> &'static str {
-    if rollout["spec"]["strategy"]["blueGreen"].is_object() { "BlueGreenPause" } else { "CanaryPauseStep" }
+fn pause_reason(rollout: &Value, status: &Value) -> &'static str {
+    match () {
+        _ if rollout["spec"]["strategy"]["blueGreen"].is_object() => "BlueGreenPause",
+        _ if status["canary"]["currentStepAnalysisRunStatus"].is_object() => "InconclusiveAnalysisRun",
+        _ => "CanaryPauseStep",
+    }
 }
 
 /// Gives the ReplicaSet of the present template the highest revision, and returns its hash.
@@ -109,6 +134,7 @@ fn current_set(control: &mut Control<'_>, place: &Key, rollout: &Value) -> Strin
         let (mut template, mut selector) =
             (rollout["spec"]["template"].clone(), rollout["spec"]["selector"].clone());
         set(&mut template, &["metadata", "labels", HASH], json!(hash));
+        template::add_anti_affinity(&mut template, rollout);
         set(&mut selector, &["matchLabels", HASH], json!(hash));
         let metadata = json!({"labels": at(&template, &["metadata", "labels"]), "annotations": {REVISION: next.to_string()},
             "ownerReferences": [object::owner_reference(rollout)]});
@@ -133,9 +159,13 @@ fn current_set(control: &mut Control<'_>, place: &Key, rollout: &Value) -> Strin
     hash
 }
 
+/// The controller writes the whole Rollout back to store its revision.
 fn note_revision(control: &mut Control<'_>, place: &Key, revision: i64) {
     let Some(stored) = control.store.get_key(place) else { return };
     let mut noted = (*stored).clone();
+    if let Some(own) = noted["spec"].get_mut("template") {
+        *own = template::typed(own);
+    }
     set(&mut noted, &["metadata", "annotations", REVISION], json!(revision.to_string()));
     update(control, place, noted);
 }
@@ -164,6 +194,7 @@ fn release(
     let weight =
         |steps: &[Value]| steps.iter().rev().find_map(|step| number(step, &["setWeight"])).unwrap_or(0);
     let is_stable = status["stableRS"] == status["currentPodHash"];
+    status["canary"] = Value::Null;
     if !is_stable && status["abort"] == true {
         if status["abortedAt"].is_null() {
             status["abortedAt"] = json!(object::now());
@@ -184,17 +215,27 @@ fn release(
     }
     let share = weight(&steps[..=index]);
     let paused = list(status, &["pauseConditions"]).first().map(|one| text(one, &["startTime"]).to_owned());
-    // A pause without a duration lasts until somebody removes its condition.
+    let is_inconclusive =
+        steps[index].get("analysis").is_some() && annotation(rollout, ANALYSIS) == Some("inconclusive");
+    if is_inconclusive {
+        let run = format!("{}-{}-{index}", place.name, text(status, &["currentPodHash"]));
+        status["canary"]["currentStepAnalysisRunStatus"] = json!({"name": run, "status": "Inconclusive"});
+    }
+    // A pause without a duration lasts until somebody removes its condition. That only repeats an
+    // inconclusive analysis.
     let is_over = match (steps[index].get("pause"), paused) {
-        (None, _) => available >= pods_for(share, wanted),
+        (None, _) => !is_inconclusive && available >= new_pods(rollout, status, share),
         (Some(pause), Some(since)) => !pause["duration"].is_null() && has_lasted(control, place, &since),
         (Some(_), None) => status["controllerPause"] == true,
     };
     if is_over {
         status["currentStepIndex"] = json!(index + 1);
         (status["pauseConditions"], status["controllerPause"]) = (Value::Null, Value::Null);
-    } else if steps[index].get("pause").is_some() && !status["pauseConditions"].is_array() {
-        status["pauseConditions"] = json!([{"reason": pause_reason(rollout), "startTime": object::now()}]);
+    } else if (is_inconclusive || steps[index].get("pause").is_some())
+        && !status["pauseConditions"].is_array()
+    {
+        status["pauseConditions"] =
+            json!([{"reason": pause_reason(rollout, status), "startTime": object::now()}]);
         status["controllerPause"] = json!(true);
     }
     share
