@@ -1,5 +1,5 @@
-//! Runs a real Prometheus with generated metrics of the past. The program comes from Debian's
-//! package, which `./dev test` installs.
+//! Runs a real Prometheus or VictoriaMetrics with generated metrics of the past. The programs come
+//! from Debian's packages, which `./dev test` installs.
 
 use anyhow::{Context, Result, ensure};
 use standins::{http, wait};
@@ -51,7 +51,50 @@ impl Prometheus {
             format!("--web.listen-address=127.0.0.1:{port}"),
             "--storage.tsdb.retention.time=90d".into(),
         ];
-        let server = spawn("prometheus", &arguments, &at("log"))?;
+        Prometheus::start("prometheus", &arguments, port, folder).await
+    }
+
+    /// Starts an empty Prometheus that accepts remote writes, also of native histograms.
+    pub async fn receiving() -> Result<Prometheus> {
+        let (folder, port) = (tempfile::tempdir()?, simulator::free_port()?);
+        let arguments = [
+            "--config.file=/dev/null".into(),
+            format!("--storage.tsdb.path={}", folder.path().join("tsdb").display()),
+            format!("--web.listen-address=127.0.0.1:{port}"),
+            "--web.enable-remote-write-receiver".into(),
+            "--enable-feature=native-histograms".into(),
+        ];
+        Prometheus::start("prometheus", &arguments, port, folder).await
+    }
+
+    /// Starts VictoriaMetrics with the metrics of [`Prometheus::with_past`].
+    pub async fn victoria_metrics(past: &str) -> Result<Prometheus> {
+        let (folder, port) = (tempfile::tempdir()?, simulator::free_port()?);
+        let arguments = [
+            format!("-storageDataPath={}", folder.path().join("data").display()),
+            format!("-httpListenAddr=127.0.0.1:{port}"),
+        ];
+        let server = Prometheus::start("victoria-metrics", &arguments, port, folder).await?;
+        let (http, url, count) = (http::client(), &server.url, past.lines().count().to_string());
+        http.post(format!("{url}/api/v1/import/prometheus"))
+            .body(past.to_owned())
+            .send()
+            .await?
+            .error_for_status()?;
+        // Queries see new samples only after a flush.
+        wait::until("all samples in VictoriaMetrics", || async {
+            http.get(format!("{url}/internal/force_flush")).send().await.ok()?;
+            let all = r#"sum(count_over_time({__name__!=""}[1d]) keep_metric_names)"#;
+            let request = http.post(format!("{url}/api/v1/query?nocache=1&query={all}"));
+            let answer: serde_json::Value = request.send().await.ok()?.json().await.ok()?;
+            (answer["data"]["result"][0]["value"][1] == count).then_some(())
+        })
+        .await;
+        Ok(server)
+    }
+
+    async fn start(program: &str, arguments: &[String], port: u16, folder: TempDir) -> Result<Prometheus> {
+        let server = spawn(program, arguments, &folder.path().join("log"))?;
         let url = format!("http://127.0.0.1:{port}");
         let (http, ready) = (http::client(), format!("{url}/-/ready"));
         wait::until("prometheus ready", || async {
@@ -62,7 +105,7 @@ impl Prometheus {
     }
 }
 
-pub fn are_installed(programs: [&str; 2]) -> bool {
+pub fn are_installed<const N: usize>(programs: [&str; N]) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     programs.iter().all(|program| std::env::split_paths(&path).any(|folder| folder.join(program).is_file()))
 }

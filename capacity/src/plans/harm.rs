@@ -73,8 +73,12 @@ async fn worse_signals(
     if found.convention.is_none() && !found.has_queries {
         return Ok(None);
     }
-    let watched =
-        WatchedWorkload { object: workload.clone(), convention: found.convention, template: String::new() };
+    let watched = WatchedWorkload {
+        object: workload.clone(),
+        convention: found.convention,
+        template: String::new(),
+        canary: None,
+    };
     let Judgement::Worse { mut found, stays: None } =
         prometheus.judge(&[watched], times, now).await?.judgement
     else {

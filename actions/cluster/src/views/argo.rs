@@ -4,11 +4,16 @@
 use super::{Listing, View, WithJson, Workload, WorkloadKind};
 use crate::{Cluster, ClusterError, PartialList, Result};
 use model::ObjectRef;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use text::json::items;
 
 /// The label with the revision of a Rollout's pods and ReplicaSets.
 pub const ROLLOUT_HASH_LABEL: &str = "rollouts-pod-template-hash";
+/// The field that gets the value of `spec.restartAt` when a Rollout has replaced all older pods.
+pub const ROLLOUT_RESTARTED: &str = "/status/restartedAt";
+/// The annotation with the labels and annotations that a ReplicaSet has for its role, such as
+/// `stableMetadata`.
+const ROLE_METADATA: &str = "rollout.argoproj.io/ephemeral-metadata";
 /// The annotation with the generation of the object that holds a Rollout's template.
 const TEMPLATE_GENERATION: &str = "rollout.argoproj.io/workload-generation";
 /// The fields of a status that show a running analysis.
@@ -76,6 +81,55 @@ impl ArgoRollout {
             is_releasing: status["stableRS"] != status["currentPodHash"],
             failure: (status["abort"] == true || is_invalid).then(|| text(&status["message"])),
         }
+    }
+
+    /// Returns the hash of the newest revision while it runs beside the stable one.
+    pub fn canary(&self) -> Option<&str> {
+        self.current_hash.as_deref().filter(|_| self.is_releasing)
+    }
+
+    /// Returns the template of a ReplicaSet without what the controller has injected. With that, it
+    /// would be a new revision.
+    pub(crate) fn template_of(&self, set: &Value) -> Value {
+        let mut template = set["spec"]["template"].clone();
+        let role = set["metadata"]["annotations"][ROLE_METADATA].as_str();
+        let role: Value = role.and_then(|text| text.parse().ok()).unwrap_or_default();
+        for map in ["labels", "annotations"] {
+            for name in role[map].as_object().into_iter().flat_map(Map::keys) {
+                // The role can replace a value of the template.
+                match self.template["metadata"][map].get(name) {
+                    Some(own) => template["metadata"][map][name] = own.clone(),
+                    None => remove(&mut template, &["metadata", map, name]),
+                }
+            }
+        }
+        let is_own = |term: &&Value| {
+            let selector = &term.get("podAffinityTerm").unwrap_or(term)["labelSelector"];
+            items(&selector["matchExpressions"]).all(|one| one["key"] != ROLLOUT_HASH_LABEL)
+        };
+        for kind in
+            ["required", "preferred"].map(|kind| format!("{kind}DuringSchedulingIgnoredDuringExecution"))
+        {
+            let terms = &template["spec"]["affinity"]["podAntiAffinity"][&kind];
+            match Vec::from_iter(items(terms).filter(is_own).cloned()) {
+                own if own.len() == items(terms).count() => {}
+                own if own.is_empty() => {
+                    remove(&mut template, &["spec", "affinity", "podAntiAffinity", &kind])
+                }
+                own => template["spec"]["affinity"]["podAntiAffinity"][&kind] = own.into(),
+            }
+        }
+        template
+    }
+}
+
+/// Removes a field, and the parents that become empty.
+fn remove(object: &mut Value, path: &[&str]) {
+    let (Value::Object(fields), [name, rest @ ..]) = (object, path) else { return };
+    let Some(child) = fields.get_mut(*name) else { return };
+    remove(child, rest);
+    if rest.is_empty() || child.as_object().is_some_and(Map::is_empty) {
+        fields.remove(*name);
     }
 }
 

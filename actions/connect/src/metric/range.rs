@@ -39,6 +39,16 @@ impl Range {
         self.step
     }
 
+    /// Returns a range that has more points at its end, which the caller must ignore.
+    ///
+    /// With steps below a minute, VictoriaMetrics replaces the points of the last 30 s by the one
+    /// before, so that one restart looks like two. It leaves them alone if the range ends more than
+    /// a step in the future. Only its newer versions know the parameter `latency_offset`.
+    pub(super) fn without_repeated_points(self) -> Range {
+        let steps = if self.step < 60 { SETTLED.as_secs() / self.step + 2 } else { 0 };
+        Range { end: self.end.saturating_add(steps * self.step), ..self }
+    }
+
     /// Splits the range into requests, which cover every point exactly once.
     /// Returns the first and the last point of each request.
     pub(super) fn pieces(self) -> impl Iterator<Item = (i64, i64)> {

@@ -139,6 +139,14 @@ fn pods(scope: MetricScope<'_>) -> String {
     }
 }
 
+/// Returns a template whose `$pods` are only those of the workload's ReplicaSet with this hash.
+pub(super) fn for_revision(template: &str, name: &str, hash: &str) -> String {
+    let prefix: String = format!("{name}-{hash}-").chars().take(MAX_POD_PREFIX).collect();
+    // The result is still a template, so it must get no placeholder.
+    let pods = in_quotes(&format!("{}{RANDOM}{{5}}", in_pattern(&prefix.replace('$', ""))));
+    template.replace("$pods", &pods)
+}
+
 /// Escapes text for a double-quoted string in PromQL, by the rules of Go.
 pub(super) fn in_quotes(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
@@ -264,8 +272,10 @@ mod tests {
         for length in 40..70 {
             let name = &"a".repeat(length);
             let pod = format!("{:.58}x2k4q", format!("{name}-7d9f8c5b44-"));
-            let pattern = pods(MetricScope { kind: "Deployment", namespace: "shop", name });
-            assert!(regex::Regex::new(&format!("^(?:{pattern})$")).unwrap().is_match(&pod), "{length}");
+            let all = pods(MetricScope { kind: "Deployment", namespace: "shop", name });
+            for pattern in [all, for_revision("$pods", name, "7d9f8c5b44")] {
+                assert!(regex::Regex::new(&format!("^(?:{pattern})$")).unwrap().is_match(&pod), "{length}");
+            }
         }
     }
 

@@ -10,6 +10,8 @@ use serde_json::{Value, json};
 
 /// The value of the label by which Petrel's search recognises `http_requests_total`.
 const CLIENT_LIBRARY: &str = "6";
+/// The matcher `pod!=""` in a URL, with which Petrel asks about a whole namespace.
+const OF_NEIGHBOURS: &str = "pod%21%3D";
 
 /// Starts a Prometheus in which each workload fails 35 % of its requests from its change on.
 async fn failing_service() -> StandIn {
@@ -22,7 +24,7 @@ async fn failing_service() -> StandIn {
                 let labels = json!({"petrel": CLIENT_LIBRARY, "code": "200"});
                 ("vector", json!([{"metric": labels, "value": [1, "9000"]}]))
             }
-            Some((start, end)) if line.contains("http_requests_total") && !line.contains("label_replace") => {
+            Some((start, end)) if line.contains("http_requests_total") && !line.contains(OF_NEIGHBOURS) => {
                 let series = |code: &str, from: i64, count: &str| {
                     let values: Vec<Value> = (from..=end).map(|at| json!([at, count])).collect();
                     json!({"metric": {"code": code}, "values": values})

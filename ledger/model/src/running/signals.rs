@@ -33,6 +33,10 @@ pub struct WatchedWorkload {
     pub convention: Option<String>,
     /// A short digest of the pod template when the pods were ready.
     pub template: String,
+    /// The template hash of an Argo Rollout's new pods, if they run beside the stable ones. Only their
+    /// signals judge the change.
+    #[serde(default)]
+    pub canary: Option<String>,
 }
 
 /// One signal around the change. Times are Unix seconds, and values are as in [`SignalFigure`].

@@ -1,6 +1,7 @@
 //! Changes are judged by the signals of their service, which come from a real Prometheus.
 
 mod conventions;
+mod native;
 
 use axum::{Router, routing::get};
 use k8s_openapi::api::apps::v1::Deployment;

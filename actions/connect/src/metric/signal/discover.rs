@@ -1,16 +1,20 @@
 //! Finds out which signals Prometheus has, without any configuration.
 
-use super::convention::{CONVENTIONS, Convention, Reach, SCRAPED, STATUS_LABELS, TAG, is_failure};
+use super::convention::{CONVENTIONS, Convention, Reach, SCRAPED};
+use super::labels::{TAG, is_failure, sum_requests};
 use super::read::{RESTARTS, WatchTimes, complete};
 use super::scope;
 use crate::metric::template::fill;
-use crate::metric::{CLUSTER, MetricError, MetricScope, Prometheus};
+use crate::metric::{CLUSTER, MetricError, MetricScope, Prometheus, Sample};
 use forecast::verdict::{LEAST_REQUESTS_BEFORE, STEPS_BEFORE};
 use futures::future::try_join_all;
 use jiff::Timestamp;
 use model::ObjectRef;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::time::Duration;
+
+const NATIVE: &str = "native";
 
 /// What Prometheus knew about a workload before its change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,32 +27,61 @@ pub struct FoundSignals {
 }
 
 impl Prometheus {
-    /// Finds the signals of a workload with one query.
+    /// Finds the signals of a workload with one query, and with a second one if its namespace has
+    /// native histograms.
     pub async fn find_signals(
         &self,
         workload: &ObjectRef,
         times: WatchTimes,
     ) -> Result<FoundSignals, MetricError> {
-        let tagged = |series: String, tag: &str| format!(r#"label_replace({series},"{TAG}","{tag}","","")"#);
-        let requests = CONVENTIONS.iter().enumerate().map(|(index, convention)| {
-            let counter = convention.select(convention.counter, Reach::Workload);
-            tagged(format!("increase({counter}[$window])"), &index.to_string())
-        });
-        let restarts = tagged(format!("count({})", SCRAPED.select(RESTARTS, "", Reach::Workload)), RESTARTS);
-        let all: Vec<String> = requests.chain([restarts]).collect();
-        let template = format!("sum by ({TAG},{STATUS_LABELS}) ({})", all.join(" or "));
-        let query = fill(&template, scope(workload), times.step * STEPS_BEFORE as u32, &self.labels());
-        let samples = complete(self.instant(&query, times.began).await?)?;
-        let tagged = |tag: String| samples.iter().filter(move |sample| sample.labels.get(TAG) == Some(&tag));
-        let counts = (0..CONVENTIONS.len()).map(|index| {
-            let known = tagged(index.to_string()).filter(|sample| is_failure(&sample.labels).is_some());
-            known.map(|sample| sample.value).sum()
+        let restarts = format!("count({})", SCRAPED.select(RESTARTS, "", Reach::Workload));
+        let natives =
+            || CONVENTIONS.iter().enumerate().filter_map(|(index, one)| Some((index, one.native()?)));
+        let histograms = BTreeSet::from_iter(natives().map(|(_, native)| native.histogram(Reach::Namespace)));
+        let histograms = format!("count({})", Vec::from_iter(histograms).join(" or "));
+        let requests = CONVENTIONS.iter().enumerate().map(|(index, one)| tagged(&increase(one), index));
+        let terms = requests.chain([tagged(&restarts, RESTARTS), tagged(&histograms, NATIVE)]).collect();
+        let classic = self.count_before(workload, terms, times).await?;
+        let has =
+            |tag: &str| classic.iter().any(|sample| sample.labels.get(TAG).is_some_and(|own| own == tag));
+        let mut native = Vec::new();
+        if has(NATIVE) {
+            let terms = natives().map(|(index, one)| {
+                tagged(&format!("{} and on () {}", increase(&one), one.histogram(Reach::Workload)), index)
+            });
+            native = match self.count_before(workload, terms.collect(), times).await {
+                // A server without this function has no native histograms, only a gauge of their name.
+                Err(MetricError::Query { why, .. } | MetricError::Unavailable { why, .. })
+                    if why.contains("histogram_count") =>
+                {
+                    Vec::new()
+                }
+                counted => counted?,
+            };
+        }
+        let counts = CONVENTIONS.iter().enumerate().flat_map(|(index, one)| {
+            [
+                one.native().map(|one| (one, requests_of(&native, index))),
+                Some((*one, requests_of(&classic, index))),
+            ]
         });
         Ok(FoundSignals {
-            convention: choose(&counts.collect::<Vec<f64>>()).map(Convention::id),
+            convention: choose(&Vec::from_iter(counts.flatten())).map(Convention::id),
             has_queries: !self.own_queries(workload).is_empty(),
-            has_restarts: tagged(RESTARTS.into()).next().is_some(),
+            has_restarts: has(RESTARTS),
         })
+    }
+
+    /// Evaluates tagged templates for the steps before a change.
+    async fn count_before(
+        &self,
+        workload: &ObjectRef,
+        terms: Vec<String>,
+        times: WatchTimes,
+    ) -> Result<Vec<Sample>, MetricError> {
+        let template = sum_requests(&format!("{TAG},"), &terms.join(" or "));
+        let query = fill(&template, scope(workload), times.step * STEPS_BEFORE as u32, &self.labels());
+        complete(self.instant(&query, times.began).await?)
     }
 
     /// Returns the workloads whose requests Prometheus counts, as `namespace/name`, for each product.
@@ -56,11 +89,11 @@ impl Prometheus {
         &self,
         now: Timestamp,
     ) -> Result<BTreeMap<&'static str, BTreeSet<String>>, MetricError> {
-        let found = CONVENTIONS.iter().map(async |convention| {
-            let series =
-                convention.place.with_workload(&convention.select(convention.counter, Reach::Cluster));
+        let found = Convention::all().map(async |convention| {
+            let series = convention.place.with_workload(convention.requests(Reach::Cluster).selector());
             let namespace = convention.place.labels().0;
-            let template = format!("count by ({namespace},{TAG},{STATUS_LABELS}) ({series})");
+            let template =
+                sum_requests(&format!("{namespace},{TAG},"), &format!("count without (instance) ({series})"));
             let cluster = MetricScope { kind: CLUSTER, namespace: "", name: "" };
             let samples = self.instant(&self.query(&template, cluster, Duration::ZERO), now).await?.data;
             let names = samples.into_iter().filter_map(|mut sample| {
@@ -78,9 +111,23 @@ impl Prometheus {
     }
 }
 
+fn tagged(series: &str, tag: impl Display) -> String {
+    format!(r#"label_replace({series},"{TAG}","{tag}","","")"#)
+}
+
+fn increase(convention: &Convention) -> String {
+    convention.requests(Reach::Workload).increase("$window")
+}
+
+/// Returns how many requests with a known result have this tag.
+fn requests_of(samples: &[Sample], tag: usize) -> f64 {
+    let tagged = samples.iter().filter(|sample| sample.labels.get(TAG) == Some(&tag.to_string()));
+    tagged.filter(|sample| is_failure(&sample.labels).is_some()).map(|sample| sample.value).sum()
+}
+
 /// Returns the first convention that sees most of the traffic. A gRPC server, for example, also
 /// counts a few HTTP requests.
-fn choose(counts: &[f64]) -> Option<&'static Convention> {
-    let enough = counts.iter().fold(LEAST_REQUESTS_BEFORE, |enough, count| enough.max(count / 2.0));
-    CONVENTIONS.iter().zip(counts).find(|(_, count)| **count >= enough).map(|(convention, _)| convention)
+fn choose(counts: &[(Convention, f64)]) -> Option<&Convention> {
+    let enough = counts.iter().fold(LEAST_REQUESTS_BEFORE, |enough, (_, count)| enough.max(count / 2.0));
+    counts.iter().find(|(_, count)| *count >= enough).map(|(convention, _)| convention)
 }

@@ -2,6 +2,7 @@
 
 use super::convention::{Convention, Reach};
 use super::read::WatchTimes;
+use super::source::{Evidence, Source};
 use crate::metric::{MetricError, Prometheus, Range};
 use forecast::verdict::{Doubt, Periods, STEPS_BEFORE, Shift, Signal, Step};
 use futures::future::try_join_all;
@@ -26,7 +27,7 @@ struct Measured<'a> {
     workload: &'a WatchedWorkload,
     /// What a failed request means in this source.
     errors: ServiceSignal,
-    steps: Vec<Step>,
+    evidence: Evidence,
     shifts: Vec<Shift>,
 }
 
@@ -47,18 +48,29 @@ impl Prometheus {
         if let Some((one, worse)) = first_worse(&all) {
             let neighbours = self.neighbours(one.workload, workloads, range).await;
             let neighbours: Vec<Periods<'_>> = neighbours.iter().map(|steps| times.periods(steps)).collect();
-            let stays = times.periods(&one.steps).doubt(worse, &neighbours).map(|doubt| match doubt {
-                Doubt::IllBefore => WhyKept::IllBefore,
-                Doubt::MoreLoad => WhyKept::MoreLoad,
-                Doubt::Neighbours => WhyKept::Neighbours,
-            });
+            let stays =
+                times.periods(&one.evidence.steps).doubt(worse, &neighbours).map(|doubt| match doubt {
+                    Doubt::IllBefore => WhyKept::IllBefore,
+                    Doubt::MoreLoad => WhyKept::MoreLoad,
+                    Doubt::Neighbours => WhyKept::Neighbours,
+                });
             let found = one.figures(is_named, |shift| shift.is_worse);
             return Ok(SignalLook {
                 judgement: Judgement::Worse { found, stays },
                 plot: one.plot(worse, range),
             });
         }
-        let with_errors = all.iter().filter_map(|one| Some((one, one.shift(Signal::Errors)?)));
+        if let Some(stale) = all.iter().find(|one| one.evidence.is_stale) {
+            tracing::warn!(
+                workload = stale.workload.object.name,
+                "Prometheus has no recent samples of requests"
+            );
+            return Ok(SignalLook { judgement: Judgement::Unreadable, plot: None });
+        }
+        let with_errors = all
+            .iter()
+            .filter(|one| !one.evidence.is_diluted)
+            .filter_map(|one| Some((one, one.shift(Signal::Errors)?)));
         let Some((one, errors)) = with_errors.rev().max_by_key(|(one, _)| one.requests()) else {
             return Ok(SignalLook { judgement: Judgement::TooLittleTraffic, plot: None });
         };
@@ -74,18 +86,17 @@ impl Prometheus {
     ) -> Result<Vec<Measured<'a>>, MetricError> {
         let object = &workload.object;
         let convention = workload.convention.as_deref().and_then(Convention::named);
-        let usual = self.steps(object, convention, Reach::Workload, range).await?.into_values().flatten();
-        let mut sources = vec![(ServiceSignal::Errors, self.allowed_errors(object), usual.collect())];
-        for (errors, allowed, queries) in self.own_queries(object) {
-            sources.push((errors, allowed, self.steps_by_rates(object, &queries, range).await?));
+        let mut sources =
+            vec![(ServiceSignal::Errors, self.allowed_errors(object), Source::Usual(convention))];
+        let own = self.own_queries(object).into_iter();
+        sources.extend(own.map(|(errors, allowed, queries)| (errors, allowed, Source::Own(queries))));
+        let mut measured = Vec::new();
+        for (errors, allowed, source) in sources {
+            let evidence = self.evidence(workload, &source, range).await?;
+            let shifts = times.periods(&evidence.steps).compare(allowed);
+            measured.push(Measured { workload, errors, evidence, shifts });
         }
-        let measured = sources.into_iter().map(|(errors, allowed, steps): (_, _, Vec<Step>)| Measured {
-            workload,
-            errors,
-            shifts: times.periods(&steps).compare(allowed),
-            steps,
-        });
-        Ok(measured.collect())
+        Ok(measured)
     }
 
     /// Returns the steps of the other workloads in the namespace. If these are unreadable, the
@@ -97,8 +108,10 @@ impl Prometheus {
         range: Range,
     ) -> Vec<Vec<Step>> {
         let convention = of.convention.as_deref().and_then(Convention::named);
-        let mut all =
-            self.steps(&of.object, convention, Reach::Namespace, range).await.unwrap_or_else(|error| {
+        let mut all = self
+            .steps(&of.object, convention.as_ref(), Reach::Namespace, range)
+            .await
+            .unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot read the signals of a workload's neighbours");
                 Default::default()
             });
@@ -136,7 +149,7 @@ impl Measured<'_> {
     }
 
     fn requests(&self) -> u64 {
-        self.steps.iter().map(|step| step.requests).sum::<f64>() as u64
+        self.evidence.steps.iter().map(|step| step.requests).sum::<f64>() as u64
     }
 
     fn name(&self, signal: Signal) -> ServiceSignal {
@@ -160,15 +173,16 @@ impl Measured<'_> {
 
     fn plot(&self, of: Shift, range: Range) -> Option<SignalPlot> {
         let ends = (range.start()..=range.end()).step_by(range.step() as usize);
-        let points = ends.zip(&self.steps).skip(STEPS_BEFORE - DRAWN_BEFORE).filter_map(|(end, step)| {
-            let value = match of.signal {
-                Signal::Errors => step.failed / step.requests,
-                Signal::Latency => step.seconds / step.timed,
-                Signal::Restarts => step.restarts,
-                Signal::OomKills => step.oom_kills,
-            };
-            value.is_finite().then(|| (end, millionths(value)))
-        });
+        let points =
+            ends.zip(&self.evidence.steps).skip(STEPS_BEFORE - DRAWN_BEFORE).filter_map(|(end, step)| {
+                let value = match of.signal {
+                    Signal::Errors => step.failed / step.requests,
+                    Signal::Latency => step.seconds / step.timed,
+                    Signal::Restarts => step.restarts,
+                    Signal::OomKills => step.oom_kills,
+                };
+                value.is_finite().then(|| (end, millionths(value)))
+            });
         let (signal, workload) = (self.name(of.signal), self.workload.object.name.clone());
         Some(SignalPlot { signal, workload, points: points.collect() }).filter(|plot| plot.points.len() > 1)
     }

@@ -1,10 +1,13 @@
 //! The signals by which Petrel judges a change: errors, latency, restarts and OOM kills.
-//! `convention` knows the usual metrics, `read` counts with them, and `forecast::verdict` decides.
+//! `convention` knows the usual metrics, `read` counts with them, `source` says what these counts
+//! can prove, and `forecast::verdict` decides.
 
 mod convention;
 mod discover;
 mod judge;
+mod labels;
 mod read;
+mod source;
 mod traffic;
 
 pub use discover::FoundSignals;

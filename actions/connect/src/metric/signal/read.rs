@@ -1,8 +1,9 @@
 //! Reads what workloads did in each step of time around a change.
 
-use super::convention::{Convention, Place, Reach, SCRAPED, STATUS_LABELS, TAG, is_failure};
+use super::convention::{Convention, Counters, Reach, SCRAPED};
+use super::labels::{TAG, is_failure, is_probe, sum_requests};
 use super::scope;
-use crate::metric::template::fill;
+use crate::metric::template::{fill, for_revision};
 use crate::metric::{Measurement, MetricError, Prometheus, Range, TimeSeries};
 use forecast::verdict::{Periods, STEPS, STEPS_BEFORE, Step};
 use futures::future::try_join_all;
@@ -12,7 +13,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub const RESTARTS: &str = "kube_pod_container_status_restarts_total";
-const LAST_END: &str = "kube_pod_container_status_last_terminated_reason";
+/// The beginnings of kube-state-metrics' names. Native sidecars are init containers.
+const CONTAINERS: [&str; 2] = ["kube_pod_container_status", "kube_pod_init_container_status"];
 
 /// The times of a watch. Steps end at multiples of their length, as caches of queries require.
 #[derive(Clone, Copy, Debug)]
@@ -67,7 +69,7 @@ impl WatchTimes {
 }
 
 /// Adds the value of a series with these labels to a step.
-type Add<'a> = &'a (dyn Fn(&mut Step, &TimeSeries, f64) + Sync);
+pub(super) type Add<'a> = &'a (dyn Fn(&mut Step, &TimeSeries, f64) + Sync);
 
 impl Prometheus {
     /// Returns the steps of a workload, or of each workload in its namespace, by name.
@@ -75,30 +77,39 @@ impl Prometheus {
         &self,
         workload: &ObjectRef,
         convention: Option<&Convention>,
-        reach: Reach,
+        reach: Reach<'_>,
         range: Range,
     ) -> Result<BTreeMap<String, Vec<Step>>, MetricError> {
-        let sum = |place: Place, series: String| match reach {
-            Reach::Workload => format!("sum by ({STATUS_LABELS}) ({series})"),
-            _ => format!("sum by ({TAG},{STATUS_LABELS}) ({})", place.with_workload(&series)),
+        let of_pods = |series: String| match reach {
+            Reach::Workload | Reach::Revision(_) => format!("sum({series})"),
+            _ => format!("sum by ({TAG}) ({})", SCRAPED.with_workload(&series)),
         };
-        let containers = SCRAPED.select(RESTARTS, "", reach);
-        let restarts = growth(&containers, "max by (pod,container)");
-        let killed = SCRAPED.select(LAST_END, r#"reason="OOMKilled","#, reach);
+        let containers = |name: &str, filter: &str| {
+            CONTAINERS.map(|kind| SCRAPED.select(&format!("{kind}_{name}"), filter, reach))
+        };
+        let restarts = containers("restarts_total", "");
+        let restarts = restarts.map(|all| Counters::Plain(all).growth("max by (pod,container)")).join(" or ");
+        let killed = containers("last_terminated_reason", r#"reason="OOMKilled","#).join(" or ");
         let unit = convention.map_or(1.0, Convention::unit);
         let add_seconds = |step: &mut Step, _: &TimeSeries, value: f64| step.seconds += value * unit;
         let mut queries: Vec<(String, Add<'_>)> = vec![
-            (sum(SCRAPED, format!("max by (pod) ({restarts})")), &add_restarts),
-            (sum(SCRAPED, format!("({restarts}) and on (pod,container) {killed} == 1")), &add_oom_kills),
-            (sum(SCRAPED, format!("max by (pod) ({containers} * 0 + 1)")), &add_pods),
+            (of_pods(format!("max by (pod) ({restarts})")), &add_restarts),
+            (of_pods(format!("({restarts}) and on (pod,container) ({killed}) == 1")), &add_oom_kills),
+            (of_pods(format!("max by (pod) ({} * 0 + 1)", SCRAPED.select(RESTARTS, "", reach))), &add_pods),
         ];
         if let Some(convention) = convention {
-            let count = |metric: &str| sum(convention.place, growth(&convention.select(metric, reach), ""));
-            queries.push((count(convention.counter), &add_requests));
-            queries.push((count(&format!("{}_count", convention.durations)), &add_timed));
-            queries.push((count(&format!("{}_sum", convention.durations)), &add_seconds));
+            let count = |counters: &[Counters]| {
+                let series = Vec::from_iter(counters.iter().map(|one| one.growth(""))).join(" or ");
+                match reach {
+                    Reach::Workload | Reach::Revision(_) => sum_requests("", &series),
+                    _ => sum_requests(&format!("{TAG},"), &convention.place.with_workload(&series)),
+                }
+            };
+            queries.push((count(&[convention.requests(reach)]), &add_requests));
+            queries.push((count(&convention.durations("count", reach)), &add_timed));
+            queries.push((count(&convention.durations("sum", reach)), &add_seconds));
         }
-        self.gather(workload, queries, range.step(), range).await
+        self.gather(workload, reach, queries, range.step(), range).await
     }
 
     /// Returns the steps according to two templates for good requests and all requests per second.
@@ -106,6 +117,7 @@ impl Prometheus {
         &self,
         workload: &ObjectRef,
         [good, total]: &[String; 2],
+        reach: Reach<'_>,
         range: Range,
     ) -> Result<Vec<Step>, MetricError> {
         let seconds = range.step() as f64;
@@ -113,13 +125,15 @@ impl Prometheus {
         let add_all = |step: &mut Step, _: &TimeSeries, rate: f64| step.requests += rate * seconds;
         let queries: Vec<(String, Add<'_>)> = vec![(good.clone(), &add_good), (total.clone(), &add_all)];
         // A rate needs two samples.
-        let steps = self.gather(workload, queries, 2 * range.step(), range).await?.into_values().flatten();
+        let steps =
+            self.gather(workload, reach, queries, 2 * range.step(), range).await?.into_values().flatten();
         Ok(steps.map(|step| Step { failed: (step.requests + step.failed).max(0.0), ..step }).collect())
     }
 
-    async fn gather(
+    pub(super) async fn gather(
         &self,
         workload: &ObjectRef,
+        reach: Reach<'_>,
         queries: Vec<(String, Add<'_>)>,
         window_s: i64,
         range: Range,
@@ -127,17 +141,21 @@ impl Prometheus {
         let window = Duration::from_secs(window_s.unsigned_abs());
         let mut texts = Vec::new();
         for (template, _) in &queries {
+            let template = match reach {
+                Reach::Revision(hash) => &for_revision(template, &workload.name, hash),
+                _ => template,
+            };
             texts.push(fill(template, scope(workload), window, &self.labels()));
         }
         let mut calls = Vec::new();
         for text in &texts {
-            calls.push(self.range(text, range));
+            calls.push(self.range(text, range.without_repeated_points()));
         }
         let answers = try_join_all(calls).await?;
         let count = ((range.end() - range.start()) / range.step()) as usize + 1;
         let mut workloads = BTreeMap::new();
         for (answer, (_, add)) in answers.into_iter().zip(&queries) {
-            for series in complete(answer)? {
+            for series in complete(answer)?.into_iter().filter(|series| !is_probe(&series.labels)) {
                 let name = series.labels.get(TAG).unwrap_or(&workload.name).clone();
                 let steps = workloads.entry(name).or_insert_with(|| vec![Step::default(); count]);
                 for (at, value) in series.points.iter().filter(|(_, value)| value.is_finite()) {
@@ -150,15 +168,6 @@ impl Prometheus {
         }
         Ok(workloads)
     }
-}
-
-/// Returns a template for the growth of counters in one step, after an optional aggregation.
-///
-/// `increase` would miss the first sample of a series, and every new pod has new series. It also
-/// needs two samples in its window. This works with any scrape interval, and survives failed scrapes.
-fn growth(counters: &str, aggregation: &str) -> String {
-    let now = format!("{aggregation}(last_over_time({counters}[5m]))");
-    format!("{now} - {aggregation}(last_over_time({counters}[10m] offset $window)) >= 0 or {now}")
 }
 
 fn add_requests(step: &mut Step, series: &TimeSeries, count: f64) {
@@ -180,7 +189,7 @@ fn add_oom_kills(step: &mut Step, _: &TimeSeries, count: f64) {
     step.oom_kills += count;
 }
 
-fn add_pods(step: &mut Step, _: &TimeSeries, count: f64) {
+pub(super) fn add_pods(step: &mut Step, _: &TimeSeries, count: f64) {
     step.pods += count;
 }
 

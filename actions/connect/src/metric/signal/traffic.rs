@@ -1,9 +1,10 @@
 //! What Prometheus knows about the cause of a problem: calls, their failures, load and throttling.
 
 use super::convention::{Convention, Reach};
+use super::labels::{is_probe, sum_requests};
 use super::read::{WatchTimes, complete};
 use super::scope;
-use crate::metric::{MetricError, Prometheus, Range};
+use crate::metric::{MetricError, Prometheus, Range, Sample};
 use forecast::verdict::{STEPS, Step};
 use jiff::{SignedDuration, Timestamp};
 use model::ObjectRef;
@@ -89,7 +90,7 @@ impl Prometheus {
         let Some(convention) = self.convention(workload, now).await? else { return Ok(None) };
         let length = age.unsigned_abs() + STEP * (NORMAL_STEPS + STEPS_BEFORE_ALERT) as u32;
         let range = Range::before(now, length, STEP);
-        let mut steps = self.steps(workload, Some(convention), Reach::Workload, range).await?;
+        let mut steps = self.steps(workload, Some(&convention), Reach::Workload, range).await?;
         Ok(steps.remove(&workload.name).map(|mut normal| {
             let recent = normal.split_off(normal.len().saturating_sub(RECENT_STEPS));
             normal.truncate(NORMAL_STEPS);
@@ -106,7 +107,7 @@ impl Prometheus {
         now: Timestamp,
     ) -> Result<Vec<Step>, MetricError> {
         let convention = self.convention(workload, now).await?;
-        let mut steps = self.steps(workload, convention, Reach::Workload, range).await?;
+        let mut steps = self.steps(workload, convention.as_ref(), Reach::Workload, range).await?;
         Ok(steps.remove(&workload.name).unwrap_or_default())
     }
 
@@ -114,7 +115,7 @@ impl Prometheus {
         &self,
         workload: &ObjectRef,
         now: Timestamp,
-    ) -> Result<Option<&'static Convention>, MetricError> {
+    ) -> Result<Option<Convention>, MetricError> {
         let found = self.find_signals(workload, WatchTimes::new(now, now, STEP * STEPS as u32)).await?;
         Ok(found.convention.as_deref().and_then(Convention::named))
     }
@@ -128,11 +129,15 @@ impl Prometheus {
         now: Timestamp,
     ) -> Result<Option<f64>, MetricError> {
         let Some(convention) = Convention::named(&traffic.convention) else { return Ok(None) };
-        let counter = convention.select(convention.counter, Reach::Workload);
-        let query = self.query(&format!("60 * sum(rate({counter}[15m]))"), scope(workload), STEP);
-        let ago = |hours| self.value(&query, now - SignedDuration::from_hours(hours));
+        let requests = convention.requests(Reach::Workload).increase("15m");
+        let query = self.query(&sum_requests("", &requests), scope(workload), STEP);
+        let ago = |hours| self.instant(&query, now - SignedDuration::from_hours(hours));
         let (day, week) = futures::try_join!(ago(24), ago(7 * 24))?;
-        Ok([complete(day)?, complete(week)?].into_iter().filter_map(|one| one.value()).reduce(f64::max))
+        let per_minute = |samples: Vec<Sample>| {
+            let counts = samples.into_iter().filter(|one| one.value.is_finite() && !is_probe(&one.labels));
+            counts.map(|one| one.value / 15.0).reduce(|sum, count| sum + count)
+        };
+        Ok([complete(day)?, complete(week)?].into_iter().filter_map(per_minute).reduce(f64::max))
     }
 
     /// Returns a query for the share of the time in which the most throttled container is throttled.

@@ -111,6 +111,7 @@ async fn start(
                 object: object.clone(),
                 convention: found.convention,
                 template,
+                canary: canary_of(attempt, object).await,
             });
         }
     }
@@ -174,6 +175,14 @@ async fn is_changed_since(attempt: &Attempt<'_>, watch: &SignalWatch) -> bool {
         }
     }
     false
+}
+
+/// Returns the hash of a new version that an Argo Rollout runs beside its stable one.
+async fn canary_of(attempt: &Attempt<'_>, workload: &ObjectRef) -> Option<String> {
+    if workload.kind != "Rollout" || !attempt.plan().changes_version() {
+        return None;
+    }
+    Box::pin(attempt.cluster.workload(workload)).await.ok()?.argo.canary().map(String::from)
 }
 
 /// Returns `None` if the cluster does not answer.
