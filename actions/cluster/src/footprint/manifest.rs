@@ -29,7 +29,7 @@ impl ObjectManifests {
     /// Returns the fields of the manifests in which `live` differs from `expected`.
     pub fn differing(&self, expected: &Value, live: &Value) -> Option<Foreign> {
         let mut paths = self.fields(expected);
-        paths.retain(|path| path.value_in(expected) != path.value_in(live));
+        paths.retain(|path| path.comparable_in(expected) != path.comparable_in(live));
         foreign(paths, live)
     }
 
@@ -42,7 +42,7 @@ impl ObjectManifests {
         let mut paths = self.fields(live);
         paths.retain(|path| {
             let [new, old, found] =
-                [&self.new, &self.old, live].map(|one| path.value_in(one).unwrap_or_default());
+                [&self.new, &self.old, live].map(|one| path.comparable_in(one).unwrap_or_default());
             match found {
                 Value::Null => is_filled(&new) && is_filled(&old),
                 found => found != new && found != old && authors(live, path).any(is_other),

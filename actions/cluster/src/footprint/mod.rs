@@ -338,7 +338,7 @@ fn may_remain(states: &[(&WrittenField, FieldState)], live: &Value) -> bool {
 
 /// Returns what the signature of a field's value covers.
 fn signed(request: &str, path: &FieldPath, object: &Value) -> Value {
-    serde_json::json!([request, path, Vec::from_iter(path.value_in(object))])
+    serde_json::json!([request, path, Vec::from_iter(path.comparable_in(object))])
 }
 
 fn uid(object: &Value) -> Option<String> {

@@ -3,7 +3,7 @@
 //! A field is the smallest part that Petrel can restore by itself. A struct that only one object
 //! has is one field, and so is a reordered list.
 
-use crate::objects::{ItemIndex, STEP_ANNOTATION, are_unique, merge_key};
+use crate::objects::{ItemIndex, STEP_ANNOTATION, are_unique, comparable, merge_key};
 use model::is_placeholder;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -74,6 +74,15 @@ impl FieldPath {
             Segment::Position(index) => parent.get(index),
         });
         found.cloned()
+    }
+
+    /// Like [`FieldPath::value_in`], but equal values have one notation.
+    pub(super) fn comparable_in(&self, object: &Value) -> Option<Value> {
+        let names = self.0.iter().filter_map(|segment| match segment {
+            Segment::Name(name) => Some(name.as_str()),
+            _ => None,
+        });
+        Some(comparable(object, &Vec::from_iter(names), self.value_in(object)?))
     }
 
     pub(super) fn child(&self, segment: Segment) -> FieldPath {

@@ -265,3 +265,19 @@ fn a_patch_of_the_whole_spec_writes_the_template() {
         );
     }
 }
+
+#[test]
+fn the_notation_of_the_controller_of_a_rollout_is_no_change() {
+    let mut rollout = checkout();
+    rollout["kind"] = "Rollout".into();
+    let limits = |cpu: Value, memory: &str| json!({"limits": {"cpu": cpu, "memory": memory}});
+    let change = |app: Value, sidecar: Value| {
+        containers(json!([{"name": "app", "resources": app}, {"name": "proxy", "resources": sidecar}]))
+    };
+    let own = change(limits("1000m".into(), "1024Mi"), limits(2.into(), "0.5Gi"));
+    let (footprint, after) = written(&rollout, &[own]);
+    let rewritten = edited(&after, change(limits("1".into(), "1Gi"), limits("2".into(), "512Mi")));
+    assert_eq!(compared(&footprint, &rewritten), "Intact");
+    let foreign = edited(&rewritten, app(json!({"resources": limits("1".into(), "1G")})));
+    assert_eq!(compared(&footprint, &foreign), "app.resources.limits.memory, remains: true");
+}

@@ -10,6 +10,7 @@ pub mod harm;
 mod lists;
 mod masked_diff;
 mod metadata;
+mod notation;
 mod pods;
 mod revisions;
 mod rollout;
@@ -37,6 +38,7 @@ pub use metadata::{
     annotation, controlled_by, has_owner, label, lacks_annotations, name, namespace, require_version,
     resource_version,
 };
+pub(crate) use notation::comparable;
 pub use pods::{
     MAX_PODS, amount, controller, is_live, node_access, pods_of, pods_with, quantity, service_accounts, text,
 };

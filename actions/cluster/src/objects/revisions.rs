@@ -1,6 +1,7 @@
 //! Reads the earlier pod templates of a workload.
 //! Kubernetes stores them as ReplicaSets, or as ControllerRevisions for other workloads.
 
+use super::notation::rewrite_quantities;
 use crate::views::{
     Listing, ROLLOUT_HASH_LABEL, View, WithJson, Workload, WorkloadKind, apps::ControllerRevision,
 };
@@ -77,13 +78,17 @@ impl Workload {
                 let is_known = is_rollout && self.is_observed() && !self.argo.template.is_null();
                 is_known && set.label(ROLLOUT_HASH_LABEL) == self.argo.current_hash.as_deref()
             };
-            let current = sets.iter().find(|set| is_current(set));
+            let template_of = |set: &WithJson<Workload>| match is_rollout {
+                true => self.argo.template_of(&set.json),
+                false => set.json["spec"]["template"].clone(),
+            };
+            let current = sets.iter().find(|set| is_current(set)).map(template_of);
             for set in &sets {
-                let mut template = set.json["spec"]["template"].clone();
+                let mut template = template_of(set);
                 if is_current(set) {
                     template.clone_from(&self.argo.template);
-                } else if let Some(current) = current {
-                    remove_defaults(&mut template, &current.json["spec"]["template"], &self.argo.template);
+                } else if let Some(current) = &current {
+                    remove_defaults(&mut template, current, &self.argo.template);
                 }
                 let numbers = |name: &str| -> Vec<u64> {
                     let text = set.annotation(&format!("{prefix}/{name}")).unwrap_or_default();
@@ -138,11 +143,15 @@ fn remove_defaults(revision: &mut Value, stored: &Value, written: &Value) {
     }
 }
 
-/// Returns the template without the fields that controllers add to their copies.
+/// Returns the template without the fields that controllers add to their copies, and with their
+/// notation of quantities.
 pub fn canonical(template: &Value) -> Value {
     let mut template = template.clone();
     if let Some(fields) = template.as_object_mut() {
         fields.remove("$patch");
+        if let Some(spec) = fields.get_mut("spec") {
+            rewrite_quantities("template", "spec", spec);
+        }
         if let Some(metadata) = fields.get_mut("metadata").and_then(Value::as_object_mut) {
             metadata.remove("creationTimestamp");
             if let Some(labels) = metadata.get_mut("labels").and_then(Value::as_object_mut) {

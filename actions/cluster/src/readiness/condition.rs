@@ -130,6 +130,11 @@ pub fn subject_of(condition: &Condition) -> Option<&ObjectRef> {
 
 fn field(object: &ObjectRef, seen: &Value, pointer: &str, expected: &Value) -> Readiness {
     let found = seen.pointer(pointer).unwrap_or(&Value::Null);
+    // A restart gets its time when it is sent, so the plan cannot know it.
+    let expected =
+        if pointer == crate::views::ROLLOUT_RESTARTED { &seen["spec"]["restartAt"] } else { expected };
+    let names = Vec::from_iter(pointer.split('/').skip(1));
+    let comparable = |value: &Value| crate::objects::comparable(seen, &names, value.clone());
     let differs = |owner: Option<&ObjectRef>| Unready::FieldDiffers {
         owner: owner.cloned().map(Box::new),
         pointer: pointer.into(),
@@ -137,7 +142,7 @@ fn field(object: &ObjectRef, seen: &Value, pointer: &str, expected: &Value) -> R
         expected: expected.clone(),
     };
     match object.kind.as_str() {
-        _ if found == expected => Current,
+        _ if comparable(found) == comparable(expected) => Current,
         // No controller writes a ConfigMap, so somebody has overwritten the value.
         "ConfigMap" => Failed(differs(Some(object))),
         "PersistentVolumeClaim" => InProgress(differs(Some(object))),

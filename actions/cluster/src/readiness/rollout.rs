@@ -2,9 +2,10 @@
 //! status`, see k8s.io/kubectl/pkg/polymorphichelpers/rollout_status.go.
 
 use super::Readiness::{Current, Failed, InProgress, Unknown};
+use super::containers::of_newest_revision;
 use super::facts::if_readable;
 use super::{ChangeContext, Facts, Lack, LastWrites, Readiness, Unready, daemon_set, stateful_set};
-use crate::views::{OfKind, StatusCondition, View, Workload, WorkloadKind};
+use crate::views::{OfKind, StatusCondition, Strategy, View, Workload, WorkloadKind};
 use crate::{Cluster, by_word};
 use jiff::Timestamp;
 use model::ObjectRef;
@@ -60,14 +61,16 @@ fn deployment(deployment: &Workload) -> Option<Unready> {
 /// The old pods can stay for long after a promotion.
 fn argo_rollout(rollout: &Workload) -> Option<Unready> {
     let (wanted, status) = (rollout.replicas(), &rollout.status);
+    // With blue-green, only the pods behind the active Service count as available.
+    let counted = if rollout.strategy == Strategy::BlueGreen { wanted } else { status.replicas };
     if !rollout.is_paused && !rollout.argo.is_held {
         if status.updated < wanted {
             return Some(Unready::PodsUpdated { updated: status.updated, wanted, partition: 0 });
-        } else if rollout.argo.is_releasing && status.available >= status.replicas {
+        } else if rollout.argo.is_releasing && status.available >= counted {
             return Some(Unready::NotPromoted);
         }
     }
-    let wanted = wanted.max(status.replicas);
+    let wanted = wanted.max(counted);
     (status.available < wanted).then_some(Unready::PodsReady { ready: status.available, wanted })
 }
 
@@ -97,6 +100,12 @@ pub(super) fn by_pods(
         // After a rollback, a StatefulSet counts the pods below its partition as updated.
         Current if workload.strategy.partition() > 0 => {
             Readiness::unless(stateful_set::from_partition(workload, facts.pods()?))
+        }
+        // The status of a blue-green Rollout does not say whether the pods of its preview are ready.
+        Current if workload.strategy == Strategy::BlueGreen && workload.argo.is_releasing => {
+            let ready = of_newest_revision(facts)?.into_iter().filter(|pod| pod.is_ready()).count() as u32;
+            let wanted = workload.status.updated;
+            Readiness::unless((ready < wanted).then_some(Unready::PodsReady { ready, wanted }))
         }
         InProgress(_) if change.is_thorough => without_down_nodes(facts, change)?.unwrap_or(by_status),
         _ => by_status,

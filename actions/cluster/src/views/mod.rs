@@ -23,7 +23,7 @@ mod table;
 mod workload;
 
 pub use amounts::{Amounts, Bound, Usage, amount_of, units};
-pub use argo::{ArgoRollout, ROLLOUT_HASH_LABEL, with_template_of};
+pub use argo::{ArgoRollout, ROLLOUT_HASH_LABEL, ROLLOUT_RESTARTED, with_template_of};
 pub use budget::Budget;
 pub use condition::StatusCondition;
 pub use hpa::{Hpa, ReplicaOwner};

@@ -2,7 +2,7 @@
 
 use crate::catalogue::prelude::*;
 use cluster::objects::RESTARTED_AT;
-use cluster::views::WorkloadKind;
+use cluster::views::{ROLLOUT_RESTARTED, WorkloadKind};
 
 pub struct Restart;
 
@@ -61,7 +61,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 /// A new template would have to pass all steps of a release. With `restartAt`, Argo Rollouts evicts
-/// the older pods instead, as `kubectl argo rollouts restart` does.
+/// the older pods instead, as `kubectl argo rollouts restart` does. The runner replaces the time
+/// by that of the run.
 async fn plan_for_rollout(context: PlanContext<'_>, subject: &LiveTarget) -> Result<Plan> {
     let at = context.at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
     let draft = Draft::new(subject, PatchKind::Merge, json!({"spec": {"restartAt": at}})).await?;
@@ -79,7 +80,7 @@ async fn plan_for_rollout(context: PlanContext<'_>, subject: &LiveTarget) -> Res
     let draft = Draft {
         summary: format!("restart {name} ({})", pods(blast.pods)),
         conditions: vec![
-            Condition::Field { object: object(), pointer: "/status/restartedAt".into(), equals: at.into() },
+            Condition::Field { object: object(), pointer: ROLLOUT_RESTARTED.into(), equals: at.into() },
             Condition::PodReplaced { object: object() },
             Condition::NotCrashLooping { object: object() },
         ],

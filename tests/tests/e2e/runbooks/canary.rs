@@ -49,11 +49,12 @@ async fn a_canary_gets_all_traffic_unless_its_requests_fail() {
 async fn a_release_of_argo_rollouts_is_continued_aborted_and_promoted() {
     let Some(runbooks) = Runbooks::with(&[Product::ArgoRollouts]).await else { return };
     let template = |image: &str| json!({"metadata": {"labels": {"app": "shop"}}, "spec": {"containers": [{"name": "app", "image": image}]}});
-    let steps = json!([{"setWeight": 20}, {"pause": {}}, {"setWeight": 50}, {"pause": {}}]);
+    let steps = json!([{"setWeight": 20}, {"pause": {}}, {"setWeight": 50}, {"analysis": {}}, {"setWeight": 80}, {"pause": {}}]);
+    let metadata = json!({"name": "shop", "annotations": {"practice.petrel.dev/analysis": "inconclusive"}});
     let spec = json!({"replicas": 3, "selector": {"matchLabels": {"app": "shop"}}, "template": template("shop:1"),
         "strategy": {"canary": {"steps": steps}}});
     runbooks
-        .create(json!({"apiVersion": ROLLOUT, "kind": "Rollout", "metadata": {"name": "shop"}, "spec": spec}))
+        .create(json!({"apiVersion": ROLLOUT, "kind": "Rollout", "metadata": metadata, "spec": spec}))
         .await;
     let phase =
         async |wanted: &str| runbooks.until(ROLLOUT, "Rollout", "shop", "/status/phase", json!(wanted)).await;
@@ -79,6 +80,8 @@ async fn a_release_of_argo_rollouts_is_continued_aborted_and_promoted() {
     runbooks.succeeds("canary next shop").await;
     let weight = "/status/canary/weights/canary/weight";
     runbooks.until(ROLLOUT, "Rollout", "shop", weight, json!(50)).await;
+    runbooks.succeeds("canary next shop").await;
+    assert_eq!(runbooks.get(ROLLOUT, "Rollout", "shop").await.pointer(weight), Some(&json!(80)));
     runbooks.succeeds("canary abort shop").await;
     phase("Degraded").await;
     release("shop:3").await;

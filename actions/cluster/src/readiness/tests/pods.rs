@@ -249,3 +249,29 @@ fn a_workload_is_unhealthy_while_a_pod_that_stays_is_in_trouble() {
     assert_eq!(health(crashing("p", "a")), Ok(Failed(Unready::PodInTrouble("p".into()))));
     assert_eq!(health(terminating(crashing("p", "a"))), Ok(Current));
 }
+
+#[test]
+fn a_blue_green_rollout_counts_only_its_active_pods_in_its_status() {
+    let of = |hash: &str, name: &str, is_ready| {
+        let mut pod = pod(name, hash, is_ready);
+        pod["metadata"]["labels"] = json!({"rollouts-pod-template-hash": hash});
+        pod
+    };
+    let pause = json!([{"reason": "BlueGreenPause"}]);
+    for (stable, pauses, is_ready, expected) in [
+        ("old", &pause, true, current()),
+        ("old", &pause, false, waiting("0 of 1 pods ready")),
+        ("old", &Value::Null, true, waiting(&Unready::NotPromoted.to_string())),
+        // The old pods stay for a while after the promotion.
+        ("new", &Value::Null, true, current()),
+    ] {
+        let status = json!({"replicas": 2, "updatedReplicas": 1, "availableReplicas": 1,
+            "stableRS": stable, "currentPodHash": "new", "pauseConditions": pauses});
+        let rollout = json!({"spec": {"replicas": 1, "strategy": {"blueGreen": {}}}, "status": status});
+        let mut facts = Facts::about(ObjectRef::new("argoproj.io/v1alpha1", "Rollout", Some("shop"), "db"));
+        facts.set_object(Ok(Some(rollout)));
+        facts.pods =
+            Some(Ok([of("old", "a", true), of("new", "b", is_ready)].iter().map(Pod::from).collect()));
+        assert_eq!(facts.rollout(), expected, "{stable}, {pauses}, {is_ready}");
+    }
+}

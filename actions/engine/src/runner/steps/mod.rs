@@ -9,6 +9,7 @@ pub(super) mod live;
 pub(super) mod local;
 pub(super) mod outside;
 pub(super) mod question;
+mod restart;
 pub(super) mod step;
 pub(super) mod suspend;
 pub(super) mod wait;

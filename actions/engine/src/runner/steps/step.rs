@@ -3,6 +3,7 @@
 
 use super::effect::{self, ChangeEvidence, Intent, StepOutcome};
 use super::fill::{self, FillError};
+use super::restart;
 use crate::runner::attempt::{Attempt, StepResult};
 use crate::runner::checks::permit::{Permit, Sending};
 use crate::runner::checks::recheck::IMPACT_LASTS;
@@ -380,6 +381,11 @@ async fn fill_placeholders<'s>(
     context: &mut StepContext<'s>,
 ) -> Result<Cow<'s, Step>, FillError> {
     let (step, call) = (context.step, context.call);
+    if context.phase == Phase::Act
+        && let Some(timed) = restart::timed(attempt.plan(), step, context.intended_at)
+    {
+        return Ok(Cow::Owned(timed));
+    }
     let body = match step {
         Step::Subresource { body, .. } => body,
         // Reading these changes back needs only the step's key.
