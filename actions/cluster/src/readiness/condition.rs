@@ -6,8 +6,8 @@ use super::status::{is_terminating, uid};
 use super::{
     ChangeContext, Facts, Lack, LastWrites, Readiness, Unready, autoscaler, fault, replicas, rollout,
 };
-use crate::objects::{WORKLOADS, as_workload};
-use crate::views::{Pod, Workload};
+use crate::objects::{WORKLOADS, as_workload, comparable};
+use crate::views::{Pod, ROLLOUT_RESTARTED, Workload};
 use model::{Condition, ObjectRef};
 use serde_json::Value;
 
@@ -131,10 +131,9 @@ pub fn subject_of(condition: &Condition) -> Option<&ObjectRef> {
 fn field(object: &ObjectRef, seen: &Value, pointer: &str, expected: &Value) -> Readiness {
     let found = seen.pointer(pointer).unwrap_or(&Value::Null);
     // A restart gets its time when it is sent, so the plan cannot know it.
-    let expected =
-        if pointer == crate::views::ROLLOUT_RESTARTED { &seen["spec"]["restartAt"] } else { expected };
+    let expected = if pointer == ROLLOUT_RESTARTED { &seen["spec"]["restartAt"] } else { expected };
     let names = Vec::from_iter(pointer.split('/').skip(1));
-    let comparable = |value: &Value| crate::objects::comparable(seen, &names, value.clone());
+    let usual = |value: &Value| comparable(seen, &names, value.clone());
     let differs = |owner: Option<&ObjectRef>| Unready::FieldDiffers {
         owner: owner.cloned().map(Box::new),
         pointer: pointer.into(),
@@ -142,7 +141,7 @@ fn field(object: &ObjectRef, seen: &Value, pointer: &str, expected: &Value) -> R
         expected: expected.clone(),
     };
     match object.kind.as_str() {
-        _ if comparable(found) == comparable(expected) => Current,
+        _ if usual(found) == usual(expected) => Current,
         // No controller writes a ConfigMap, so somebody has overwritten the value.
         "ConfigMap" => Failed(differs(Some(object))),
         "PersistentVolumeClaim" => InProgress(differs(Some(object))),

@@ -276,7 +276,8 @@ async fn judges_the_recording(server: &Prometheus, times: WatchTimes) {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
     let found = prometheus.workloads_with_signals(times.end()).await.expect("the workloads");
-    assert_eq!((found.len(), found["OpenTelemetry"].len()), (7, 10), "{found:?}");
+    // The collector's pod is one of these workloads.
+    assert_eq!((found.len(), found["OpenTelemetry"].len()), (7, 11), "{found:?}");
     assert!(found["Prometheus client"].contains("outage/web-api"), "{found:?}");
 }
 

@@ -63,7 +63,8 @@ pub fn sum_requests(by: &str, series: &str) -> String {
 
 /// Returns true for the probes and scrapes in a result of [`sum_requests`].
 pub fn is_probe(labels: &BTreeMap<String, String>) -> bool {
-    labels.contains_key(PROBE)
+    // VictoriaMetrics gives the other series this label with an empty value.
+    labels.get(PROBE).is_some_and(|value| !value.is_empty())
 }
 
 /// Returns true if these labels mean that the server has failed. Returns `None` if they do not say,
