@@ -6,8 +6,9 @@ mod trials;
 
 use std::error::Error;
 use std::ops::Range;
-use trials::{Change, MINUTES, MINUTES_BEFORE, Random, watch};
+use trials::{Change, MINUTES, MINUTES_BEFORE, Random, SURVEYED_MINUTES, Watcher, survey, watch};
 
+const TRIALS: usize = 10_000;
 const CHANGES: [Change; 4] =
     [Change::MoreErrors, Change::DoubledLatency, Change::Harmless, Change::UselessFix];
 /// The minutes of a trial in which its watch takes place.
@@ -22,24 +23,41 @@ const SCALES: [(&str, Option<Range<usize>>); 3] = [
 fn main() -> Result<(), Box<dyn Error>> {
     let folder = std::env::args().nth(1).ok_or("name a folder with traces of load")?;
     let seed = std::env::args().nth(2).map_or(Ok(1), |seed| seed.parse())?;
-    let count: usize = std::env::args().nth(3).map_or(Ok(10_000), |count| count.parse())?;
+    let count: usize = std::env::args().nth(3).map_or(Ok(TRIALS), |count| count.parse())?;
     let traces = read(&folder)?;
     println!("{count} trials in each line, on {} traces, with seed {seed}", traces.len());
     for ((when, minutes), rate) in SCALES.iter().flat_map(|scale| [(scale, 5.0), (scale, 50.0)]) {
         println!("{rate} requests a second {when}");
-        for change in CHANGES {
+        for (watcher, change) in
+            [Watcher::Request, Watcher::Judge].into_iter().flat_map(|one| CHANGES.map(|change| (one, change)))
+        {
             let (mut random, mut found, mut undone) = (Random(seed), 0, 0);
             for trace in traces.iter().cycle().take(count) {
                 let load = window(trace, &mut random);
                 let usual = minutes.clone().map_or(trace.mean, |minutes| mean(&load[minutes]));
                 let load: Vec<f64> = load.iter().map(|load| load * rate / usual).collect();
-                let worse = watch(&load, change, &mut random);
+                let worse = watch(&load, change, watcher, &mut random);
                 found += usize::from(worse.is_some());
                 undone += usize::from(matches!(worse, Some((_, None))));
             }
             let [found, undone] = [found, undone].map(|part| 100.0 * part as f64 / count as f64);
-            println!("  {:16} found worse {found:6.2} %, undone {undone:6.2} %", format!("{change:?}"));
+            let reaction = if watcher == Watcher::Request { "undone" } else { "incident" };
+            println!(
+                "  {:26} found worse {found:6.2} %, {reaction} {undone:6.2} %",
+                format!("{watcher:?}, {change:?}")
+            );
         }
+    }
+    // By default, the trials without a change add up to a week of 1,000 workloads.
+    let quiet = count * 1_000 * 7 * 24 * 60 / SURVEYED_MINUTES / TRIALS;
+    println!("surveys at 5 requests a second over the whole trace");
+    for (change, count) in [(Change::Outage, count), (Change::Nothing, quiet)] {
+        let mut random = Random(seed);
+        let incidents = traces.iter().cycle().take(count).filter(|trace| {
+            let load = Vec::from_iter(window(trace, &mut random).iter().map(|load| load * 5.0 / trace.mean));
+            survey(&load, change, &mut random)
+        });
+        println!("  {change:?}: {} incidents in {count} times {SURVEYED_MINUTES} minutes", incidents.count());
     }
     Ok(())
 }

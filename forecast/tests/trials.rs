@@ -3,15 +3,22 @@
 //! Each trial draws its own service: the number of pods, how bursty its errors are, how its latency
 //! varies and depends on the load, and how its new pods warm up.
 
-use forecast::verdict::{Doubt, Periods, STEPS, STEPS_BEFORE, Signal, Step};
+use forecast::verdict::sudden::{
+    LARGE_SHARE, SURVEY_BACK, SURVEY_EVERY, SURVEY_STEPS, WATCH_AGE, is_suspect,
+};
+use forecast::verdict::{
+    Doubt, LEAST_REQUESTS_BEFORE, LEAST_REQUESTS_BEFORE_LONG, Periods, STEPS, STEPS_BEFORE, Signal, Step,
+};
+use std::iter::successors;
 
 /// Seconds between two scrapes, and the length of a step.
 const SCRAPE: usize = 30;
 /// The simulation advances by this many seconds.
 const TICK: usize = 5;
 /// Minutes of load that a trial needs. The change begins after [`MINUTES_BEFORE`].
-pub const MINUTES: usize = 40;
+pub const MINUTES: usize = 50;
 pub const MINUTES_BEFORE: usize = 31;
+pub const SURVEYED_MINUTES: usize = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
@@ -21,6 +28,10 @@ pub enum Change {
     DoubledLatency,
     /// A fix that does not help: 20 % of the requests fail since 1 to 10 minutes before it.
     UselessFix,
+    /// Nothing changes, and no pod warms up.
+    Nothing,
+    /// Without a change, 35 % of the requests begin to fail.
+    Outage,
 }
 
 /// SplitMix64.
@@ -76,17 +87,60 @@ fn log_normal(sigma: f64, normal: f64) -> f64 {
     (sigma * normal - sigma * sigma / 2.0).exp()
 }
 
-/// Returns the signal that the watch finds worse, and the doubt that would prevent an undo. `load`
-/// has the requests per second of each minute.
-pub fn watch(load: &[f64], change: Change, random: &mut Random) -> Option<(Signal, Option<Doubt>)> {
+/// Who watches a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Watcher {
+    /// The request that has made it, for three minutes.
+    Request,
+    /// The judge of all releases, for longer while there is too little traffic.
+    Judge,
+}
+
+/// Returns the signal that the watch finds worse, and the doubt that would prevent an undo or an
+/// incident. `load` has the requests per second of each minute.
+pub fn watch(
+    load: &[f64],
+    change: Change,
+    watcher: Watcher,
+    random: &mut Random,
+) -> Option<(Signal, Option<Doubt>)> {
     let began = MINUTES_BEFORE * 60 + random.below(SCRAPE);
     let ready = began + 20 + random.below(160);
     let steps = simulate(load, change, (began, ready), random);
-    let (before, after) = (&steps[..began / SCRAPE], &steps[ready / SCRAPE..]);
-    (STEPS / 2..=STEPS).find_map(|count| {
-        let periods = Periods { before: &before[before.len() - STEPS_BEFORE..], after: &after[..count] };
+    let (before, after) = (&steps[began / SCRAPE - STEPS_BEFORE..began / SCRAPE], &steps[ready / SCRAPE..]);
+    let least = if watcher == Watcher::Judge { LEAST_REQUESTS_BEFORE_LONG } else { LEAST_REQUESTS_BEFORE };
+    if before.iter().map(|step| step.requests).sum::<f64>() < least {
+        return None;
+    }
+    let periods = |count: usize| Periods { before, after: &after[..count] };
+    let longer =
+        successors(Some(STEPS), |count| periods(*count).longer_watch().filter(|_| watcher == Watcher::Judge));
+    (STEPS / 2..STEPS).chain(longer).map(periods).find_map(|periods| {
         let worse = periods.compare(None).into_iter().find(|shift| shift.is_worse)?;
         Some((worse.signal, periods.doubt(worse, &[])))
+    })
+}
+
+/// Returns true if the surveys of [`SURVEYED_MINUTES`] open an incident.
+pub fn survey(load: &[f64], change: Change, random: &mut Random) -> bool {
+    let first = STEPS_BEFORE + SURVEY_BACK;
+    let onset = first * SCRAPE + random.below(SURVEY_EVERY * SCRAPE);
+    let steps = simulate(load, change, (onset - 1, onset), random);
+    let counted = |end: usize| {
+        let add = |all: Step, one: &Step| Step {
+            requests: all.requests + one.requests,
+            failed: all.failed + one.failed,
+            ..all
+        };
+        steps[end - SURVEY_STEPS..end].iter().fold(Step::default(), add)
+    };
+    let surveys = (first..first + SURVEYED_MINUTES * 60 / SCRAPE).step_by(SURVEY_EVERY);
+    surveys.filter(|now| is_suspect(counted(now - SURVEY_BACK), counted(*now))).any(|now| {
+        let before = &steps[now - first..now - SURVEY_BACK];
+        [STEPS * 2 / 3, STEPS].into_iter().any(|count| {
+            let shifts = Periods { before, after: &steps[now - WATCH_AGE..][..count] }.compare(None);
+            shifts.iter().any(|one| one.signal == Signal::Errors && one.is_worse && one.after >= LARGE_SHARE)
+        })
     })
 }
 
@@ -105,7 +159,8 @@ fn simulate(load: &[f64], change: Change, (began, ready): (usize, usize), random
     for second in (0..MINUTES * 60).step_by(TICK) {
         let rate = load[second / 60];
         let rolled_out = (second.saturating_sub(began) as f64 / (ready - began) as f64).min(1.0);
-        let cold = rolled_out * (-(second.saturating_sub(ready) as f64) / warms_in).exp();
+        let has_new_pods = f64::from(!matches!(change, Change::Nothing | Change::Outage));
+        let cold = has_new_pods * rolled_out * (-(second.saturating_sub(ready) as f64) / warms_in).exp();
         // About twice an hour, a tenth of the requests fail for up to 20 s.
         if random.below(1800 / TICK) == 0 {
             burst_until = second + TICK + random.below(15);
@@ -118,7 +173,8 @@ fn simulate(load: &[f64], change: Change, (began, ready): (usize, usize), random
             Change::MoreErrors => failing += 0.045 * rolled_out,
             Change::DoubledLatency => takes *= 1.0 + rolled_out,
             Change::UselessFix if second >= ill_since => failing += 0.2,
-            Change::UselessFix | Change::Harmless => {}
+            Change::Outage if second >= ready => failing += 0.35,
+            Change::UselessFix | Change::Harmless | Change::Nothing | Change::Outage => {}
         }
         for delay in &delays {
             let requests = rate * TICK as f64 / delays.len() as f64;

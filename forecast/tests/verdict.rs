@@ -1,7 +1,7 @@
 //! The verdict about a change: single cases, and seeded trials on a synthetic load.
 
-use crate::trials::{Change, MINUTES, Random, watch};
-use forecast::verdict::{Doubt, Periods, STEPS, STEPS_BEFORE, Signal, Step};
+use crate::trials::{Change, MINUTES, Random, Watcher, survey, watch};
+use forecast::verdict::{Doubt, MOST_STEPS, Periods, STEPS, STEPS_BEFORE, Signal, Step};
 
 const USUAL: Step = Step {
     requests: 1000.0,
@@ -78,13 +78,32 @@ fn an_objective_decides_how_many_errors_matter() {
 }
 
 #[test]
+fn a_longer_watch_finds_errors_that_little_traffic_hides_for_three_minutes() {
+    let [before, after] = [0.0, 0.5].map(|failed| Step { requests: 6.0, failed, ..Step::default() });
+    let (before, after) = ([before; STEPS_BEFORE], [after; MOST_STEPS]);
+    let periods = |count: usize| Periods { before: &before, after: &after[..count] };
+    let is_worse = |count| periods(count).compare(None).iter().any(|shift| shift.is_worse);
+    let looks = Vec::from_iter(std::iter::successors(Some(STEPS), |count| periods(*count).longer_watch()));
+    assert_eq!(looks, [6, 10, 18, 26]);
+    assert!(!is_worse(STEPS) && is_worse(MOST_STEPS));
+    assert_eq!(Periods { before: &[USUAL; STEPS_BEFORE], after: &[USUAL; STEPS] }.longer_watch(), None);
+}
+
+#[test]
+fn surveys_find_outages_and_no_bursts() {
+    let mut random = Random(1);
+    let mut incidents = |change| (0..500).filter(|_| survey(&[5.0; MINUTES], change, &mut random)).count();
+    assert_eq!([Change::Outage, Change::Nothing].map(&mut incidents), [500, 0]);
+}
+
+#[test]
 fn seeded_trials_find_harmful_changes_and_keep_harmless_ones() {
     for rate in [5.0, 50.0] {
         let load: Vec<f64> =
             (0..MINUTES).map(|minute| rate * (1.0 + 0.2 * (minute as f64 / 5.0).sin())).collect();
         let trials = |change| {
             let mut random = Random(1);
-            Vec::from_iter((0..500).filter_map(|_| watch(&load, change, &mut random)))
+            Vec::from_iter((0..500).filter_map(|_| watch(&load, change, Watcher::Request, &mut random)))
         };
         for change in [Change::MoreErrors, Change::DoubledLatency] {
             assert!(trials(change).len() >= 475, "{change:?} at {rate}: {}", trials(change).len());

@@ -6,19 +6,29 @@
 mod errors;
 mod latency;
 mod restarts;
+pub mod sudden;
 
 use crate::stat::median;
 
 /// Number of steps that a watch lasts.
 pub const STEPS: usize = 6;
+/// A watch with little traffic can go on for up to this many steps.
+pub const MOST_STEPS: usize = 26;
 /// Number of steps before the change that show what is usual.
 pub const STEPS_BEFORE: usize = 60;
 /// Number of steps in which new pods may warm up.
 const WARM_UP: usize = 2;
 /// Fewer requests after the warm-up say nothing about errors and latency.
 const LEAST_REQUESTS: f64 = 30.0;
+/// With fewer requests after the warm-up, errors that rise to 5 % often go unnoticed.
+const ENOUGH_REQUESTS: f64 = 800.0;
+/// The steps after the warm-up are compared in this many parts, however long the watch is.
+const PARTS: usize = STEPS - WARM_UP;
 /// With fewer requests in the steps before a change, a watch cannot expect [`LEAST_REQUESTS`].
-pub const LEAST_REQUESTS_BEFORE: f64 = LEAST_REQUESTS * (STEPS_BEFORE / (STEPS - WARM_UP)) as f64;
+pub const LEAST_REQUESTS_BEFORE: f64 = LEAST_REQUESTS * (STEPS_BEFORE / PARTS) as f64;
+/// The same for a watch that can last [`MOST_STEPS`].
+pub const LEAST_REQUESTS_BEFORE_LONG: f64 =
+    LEAST_REQUESTS * STEPS_BEFORE as f64 / (MOST_STEPS - WARM_UP) as f64;
 
 /// What all pods of a workload did in one step of time. Whatever was not measured is zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -78,8 +88,21 @@ impl<'a> Periods<'a> {
     /// Returns each signal that has enough data. Before the last step, only drastic rises count as
     /// worse. `allowed` is the share of requests that may fail, if an objective names one.
     pub fn compare(self, allowed: Option<f64>) -> Vec<Shift> {
-        let requests = [errors::compare(self, allowed), latency::compare(self)];
-        requests.into_iter().chain(restarts::compare(self)).flatten().collect()
+        let size = (self.warm().len() / PARTS).max(1);
+        let after = &[&self.after[..WARM_UP.min(self.after.len())], &merged(self.warm(), size)].concat();
+        // Only errors gain from a longer watch. With so few requests, the mean latency is too random.
+        let first = Periods { after: &self.after[..STEPS.min(self.after.len())], ..self };
+        let requests = [errors::compare(Periods { after, ..self }, allowed), latency::compare(first)];
+        requests.into_iter().chain(restarts::compare(first)).flatten().collect()
+    }
+
+    /// Returns how many steps a complete watch should have at its next look, if it has seen some
+    /// requests, but too few to notice a moderate rise.
+    pub fn longer_watch(self) -> Option<usize> {
+        let has_traffic = sum(self.before, |step| step.requests) >= LEAST_REQUESTS_BEFORE_LONG;
+        let has_too_few = sum(self.warm(), |step| step.requests) < ENOUGH_REQUESTS;
+        (self.is_complete() && self.after.len() < MOST_STEPS && has_traffic && has_too_few)
+            .then(|| (2 * self.after.len() - WARM_UP).min(MOST_STEPS))
     }
 
     /// Returns what else can explain a worse signal. `neighbours` are other workloads at the same
@@ -119,6 +142,16 @@ impl Shift {
             _ => self.after - self.before >= (other.after - other.before) / 4.0,
         }
     }
+}
+
+/// Adds up the requests and failures of each `size` steps. Leaves out the oldest steps if they fill no part.
+fn merged(steps: &[Step], size: usize) -> Vec<Step> {
+    let add = |part: &[Step]| Step {
+        requests: sum(part, |step| step.requests),
+        failed: sum(part, |step| step.failed),
+        ..Step::default()
+    };
+    steps.rchunks_exact(size).rev().map(add).collect()
 }
 
 fn sum(steps: &[Step], part: impl Fn(&Step) -> f64) -> f64 {
