@@ -6,6 +6,9 @@
 //! image. Without the annotation, the image decides: `crash` or `slow` in its name, and `missing`
 //! in its name or the tag `nope`. Pods of Jobs finish, except with the command `sleep infinity`.
 //! They fail if their command or a variable contains `exit 1`.
+//!
+//! Other pods become ready, and fail later. With `errors` as behaviour or tag, they fail 35 % of their
+//! requests. A container or a sidecar with the tag `dies` ends after eight seconds, again and again.
 
 use crate::controllers::pod::{is_finished, set_condition};
 use crate::object::{self, annotation, at, list, number, set, text};
@@ -27,6 +30,8 @@ pub enum Behaviour {
     /// The image of the pod cannot be pulled.
     Missing,
     Unready,
+    /// The pod is ready, but many of its requests fail.
+    Errors,
 }
 
 impl Behaviour {
@@ -36,6 +41,7 @@ impl Behaviour {
             "missing" => Some(Behaviour::Missing),
             "slow" => Some(Behaviour::Slow),
             "unready" => Some(Behaviour::Unready),
+            "errors" => Some(Behaviour::Errors),
             _ => None,
         };
         let images =
@@ -53,6 +59,8 @@ impl Behaviour {
             Behaviour::Crash
         } else if images().any(|image| image.contains("slow")) {
             Behaviour::Slow
+        } else if images().any(|image| image.ends_with(":errors")) {
+            Behaviour::Errors
         } else {
             Behaviour::Good
         }
@@ -217,6 +225,57 @@ pub fn crashed(pod: &Value) -> (Report, Duration) {
     (Report { status, events: vec![event(true, "BackOff", again)] }, wait)
 }
 
+/// How long a container with the tag `dies` runs.
+pub const DIES_AFTER: Duration = Duration::from_secs(8);
+
+pub fn has_dying_container(pod: &Value) -> bool {
+    ["initContainers", "containers"].iter().flat_map(|kind| list(pod, &["spec", kind])).any(dies)
+}
+
+fn dies(container: &Value) -> bool {
+    text(container, &["image"]).ends_with(":dies")
+}
+
+/// Returns the report for a pod whose dying containers have ended, and the time until they start
+/// again. As with a real kubelet, the first restart comes at once, and the status keeps showing the end.
+pub fn died(pod: &Value) -> (Report, Duration) {
+    let (end, mut restarts) = (terminated(pod, 1), 0);
+    let status = with_dying(pod, false, |one| {
+        restarts = number(one, &["restartCount"]).unwrap_or(0);
+        one["state"] = json!({"terminated": end});
+    });
+    let seconds = if restarts == 0 { 1 } else { (5 << restarts.min(6)).min(300) };
+    (Report { status, events: Vec::new() }, Duration::from_secs(seconds))
+}
+
+/// Returns the report for a pod whose dying containers run again.
+pub fn revived(pod: &Value) -> Report {
+    let status = with_dying(pod, true, |one| {
+        one["restartCount"] = json!(number(one, &["restartCount"]).unwrap_or(0) + 1);
+        one["lastState"] = one["state"].take();
+        one["state"] = json!({"running": {"startedAt": object::now()}});
+    });
+    Report { status, events: Vec::new() }
+}
+
+/// Returns the status of a pod after a change of the statuses of its dying containers.
+fn with_dying(pod: &Value, is_ready: bool, mut change: impl FnMut(&mut Value)) -> Value {
+    let mut status = pod["status"].clone();
+    for kind in ["initContainerStatuses", "containerStatuses"] {
+        for one in
+            status.get_mut(kind).and_then(Value::as_array_mut).into_iter().flatten().filter(|one| dies(one))
+        {
+            change(one);
+            (one["ready"], one["started"]) = (json!(is_ready), json!(is_ready));
+        }
+    }
+    let (is, reason) = if is_ready { ("True", "") } else { ("False", "ContainersNotReady") };
+    for condition in ["Ready", "ContainersReady"] {
+        set_condition(&mut status, condition, is, reason, "");
+    }
+    status
+}
+
 /// Returns the report for a pod whose containers ended with this exit code.
 pub fn finished(pod: &Value, code: i64) -> Report {
     ended(pod, code)
@@ -347,6 +406,14 @@ fn status_of(pod: &Value, phase: &str, ready: bool, state: &dyn Fn(&Value) -> Va
         .iter()
         .map(|container| json!({"name": container["name"], "image": container["image"], "imageID": "", "ready": true, "started": false, "restartCount": 0, "lastState": {},
             "state": {"terminated": {"exitCode": 0, "reason": "Completed", "startedAt": status["startTime"], "finishedAt": status["startTime"]}}}))
+        .zip(list(pod, &["spec", "initContainers"]))
+        .map(|(mut shown, container)| {
+            // A sidecar runs as long as its pod.
+            if phase == "Running" && container["restartPolicy"] == "Always" {
+                (shown["started"], shown["state"]) = (json!(true), json!({"running": {"startedAt": status["startTime"]}}));
+            }
+            shown
+        })
         .collect();
     if !prepared.is_empty() {
         status["initContainerStatuses"] = Value::Array(prepared);

@@ -33,7 +33,18 @@ enum Stage {
     Stuck,
     /// The pod waits before its next restart.
     Crashed,
+    /// The pod runs, but one of its containers will end.
+    Dying,
+    /// That container waits for its restart.
+    Dead,
     Stopping,
+}
+
+impl Stage {
+    /// Returns false for the stages of a crash loop, which goes on for ever.
+    fn ends(self) -> bool {
+        !matches!(self, Stage::Crashed | Stage::Dying | Stage::Dead)
+    }
 }
 
 pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
@@ -75,8 +86,17 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
         Stage::Starting if due => started(control, place, &pod),
         Stage::Finishing if due => finished(control, place, &pod),
         Stage::Crashed if due => crash(control, place, &pod),
-        Stage::Starting | Stage::Finishing | Stage::Crashed => {
-            let (wait, moving) = (run.until - now, stage != Stage::Crashed);
+        Stage::Dying if due => {
+            let (report, wait) = container::died(&pod);
+            let pod = write(control, &pod, report);
+            enter(control, place, &pod, Stage::Dead, wait);
+        }
+        Stage::Dead if due => {
+            let pod = write(control, &pod, container::revived(&pod));
+            enter(control, place, &pod, Stage::Dying, container::DIES_AFTER);
+        }
+        Stage::Starting | Stage::Finishing | Stage::Crashed | Stage::Dying | Stage::Dead => {
+            let (wait, moving) = (run.until - now, stage.ends());
             control.work.after(wait, Task::Kubelet(place.clone()), moving);
         }
         Stage::Running if object::holds(&pod, "ContainersReady") && !pod::is_ready(&pod) => {
@@ -99,7 +119,7 @@ fn enter(control: &mut Control<'_>, place: &Place, pod: &Value, stage: Stage, wa
         Run { uid: object::uid(pod).to_owned(), stage, until: Instant::now() + wait, images: images(pod) };
     control.work.runs.insert(place.clone(), run);
     if !wait.is_zero() {
-        control.work.after(wait, Task::Kubelet(place.clone()), stage != Stage::Crashed);
+        control.work.after(wait, Task::Kubelet(place.clone()), stage.ends());
     }
 }
 
@@ -139,6 +159,8 @@ fn started(control: &mut Control<'_>, place: &Place, pod: &Arc<Value>) {
                 if control.speed.is_zero() {
                     finished(control, place, &pod);
                 }
+            } else if container::has_dying_container(&pod) {
+                enter(control, place, &pod, Stage::Dying, container::DIES_AFTER);
             } else {
                 enter(control, place, &pod, Stage::Running, Duration::ZERO);
             }

@@ -9,6 +9,7 @@ use serde_json::Value;
 use std::collections::HashMap;
 
 const REQUESTS: &str = "http_requests_total";
+const CPU_PERIOD_S: f64 = 0.1;
 
 /// The cumulative values of each container since its last restart.
 #[derive(Default)]
@@ -25,11 +26,13 @@ pub(super) struct Count {
     failed: f64,
     /// The total duration of all requests, in seconds.
     pub seconds: f64,
+    /// The number of the kernel's CPU periods, and of those in which the limit was reached.
+    periods: [f64; 2],
 }
 
 impl Count {
     pub fn from(at: f64) -> Count {
-        Count { at, cpu_seconds: 0.0, requests: 0.0, failed: 0.0, seconds: 0.0 }
+        Count { at, cpu_seconds: 0.0, requests: 0.0, failed: 0.0, seconds: 0.0, periods: [0.0; 2] }
     }
 
     /// Adds the usage and the requests since the last update.
@@ -132,6 +135,15 @@ pub(crate) fn samples(store: &Store, counters: &mut Counters, at: f64) -> Vec<Sa
     for container in Running::all(store) {
         let now = container.meter.at(at);
         let mut count = counters.0.get(&container.key).copied().unwrap_or(Count::from(at));
+        if let Some(is_throttled) = container.meter.is_throttled(now) {
+            let periods = (at - count.at).max(0.0) / CPU_PERIOD_S;
+            count.periods =
+                [count.periods[0] + periods, count.periods[1] + periods * f64::from(is_throttled)];
+            let names = ["container_cpu_cfs_periods_total", "container_cpu_cfs_throttled_periods_total"];
+            out.extend(
+                names.into_iter().zip(count.periods).map(|(name, value)| container.sample(name, "", value)),
+            );
+        }
         count.add(now, at);
         out.extend(container.samples(count, now));
         out.extend(container.durations(count, now));

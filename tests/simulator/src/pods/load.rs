@@ -1,6 +1,7 @@
 //! Simulates the resource usage and logs of pods.
 //! They vary with the time of day, and all callers get the same values.
 
+use crate::container::Behaviour;
 use crate::controllers::pod;
 use crate::object::{self, annotation, at, list, text};
 use crate::pods::demand::Demand;
@@ -31,6 +32,8 @@ const ANSWER: f64 = 0.04;
 /// The share of HTTP requests that fail: in normal operation, and while a pod of the workload
 /// crashes.
 const FAILS: [f64; 2] = [0.0004, 0.02];
+/// The share of requests that fail with the behaviour `errors`.
+const BROKEN: f64 = 0.35;
 
 /// The parameters of a container's simulated usage.
 pub(crate) struct Meter {
@@ -42,6 +45,8 @@ pub(crate) struct Meter {
     customers: Option<Customers>,
     /// The duration of a request, in seconds.
     takes: f64,
+    /// The CPU time of a request and the CPU limit, if the container has one and the variable `WORK_MS`.
+    work: Option<(f64, f64)>,
 }
 
 /// The requests that one pod of a workload receives.
@@ -78,7 +83,16 @@ impl Meter {
             pod: object::name(pod).to_owned(),
             customers: customers(store, pod).filter(|_| is_first),
             takes: ANSWER + delay(store, pod),
+            work: variable(container, "WORK_MS")
+                .and_then(|work| Some(work.parse::<f64>().ok()? / 1000.0))
+                .zip(quantity::parse(at(container, &["resources", "limits", "cpu"]))),
         }
+    }
+
+    /// Returns whether the requests need more CPU than the limit. `None` without `WORK_MS`.
+    pub fn is_throttled(&self, now: Use) -> Option<bool> {
+        let (work, limit) = self.work?;
+        Some(now.requests? * work > limit)
     }
 
     /// Makes the container answer its part of the requests that this many pods share.
@@ -120,11 +134,7 @@ impl Meter {
 /// route of each VirtualService.
 fn delay(store: &Store, pod: &Value) -> f64 {
     let namespace = object::namespace(pod);
-    let leads_here = |service: &&Arc<Value>| {
-        let selector = at(service, &["spec", "selector"]).as_object().filter(|selector| !selector.is_empty());
-        let labels = object::labels(pod);
-        selector.is_some_and(|selector| selector.iter().all(|(key, value)| labels.get(key) == Some(value)))
-    };
+    let leads_here = |service: &&Arc<Value>| selects(service, pod);
     let mut routes = store.list("virtualservices.networking.istio.io", namespace).peekable();
     if routes.peek().is_none() {
         return 0.0;
@@ -150,11 +160,36 @@ fn customers(store: &Store, one: &Value) -> Option<Customers> {
     let seed = format!("{}/{}", object::namespace(&workload), object::name(&workload));
     let pods = pods(store, &workload);
     let ready = pods.iter().filter(|pod| pod::is_ready(pod)).count();
-    let fails = FAILS[usize::from(pods.iter().any(|pod| crashes(pod)))];
+    let is_cut_off =
+        |container: &Value| variable(container, "NEEDS").is_some_and(|name| !is_served(store, one, name));
+    let fails = match Behaviour::of(one) {
+        _ if list(one, &["spec", "containers"]).iter().any(is_cut_off) => 1.0,
+        Behaviour::Errors => BROKEN,
+        _ => FAILS[usize::from(pods.iter().any(|pod| crashes(pod)))],
+    };
     // Pods that are not ready get no requests.
     let share = if ready > 0 && pod::is_ready(one) { 1.0 / ready as f64 } else { 0.0 };
     let spike = annotation(&workload, SPIKE).and_then(|text| text.parse().ok()).unwrap_or(1.0);
     Some(Customers { demand: Demand { seed, usual, spike, origin: origin(store) }, share, fails })
+}
+
+fn variable<'a>(container: &'a Value, name: &str) -> Option<&'a str> {
+    list(container, &["env"]).iter().find(|one| one["name"] == name)?["value"].as_str()
+}
+
+/// Returns whether the Service with this name beside a pod leads to a ready pod.
+fn is_served(store: &Store, caller: &Value, service: &str) -> bool {
+    let namespace = object::namespace(caller);
+    let service = store.get("services", namespace, service);
+    service.is_some_and(|service| {
+        store.list("pods", namespace).any(|one| pod::is_ready(one) && selects(&service, one))
+    })
+}
+
+fn selects(service: &Value, pod: &Value) -> bool {
+    let selector = at(service, &["spec", "selector"]).as_object().filter(|selector| !selector.is_empty());
+    let labels = object::labels(pod);
+    selector.is_some_and(|selector| selector.iter().all(|(key, value)| labels.get(key) == Some(value)))
 }
 
 fn crashes(pod: &Value) -> bool {

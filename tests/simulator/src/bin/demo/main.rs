@@ -82,7 +82,7 @@ async fn run() -> anyhow::Result<()> {
     // Start Prometheus before Petrel. Otherwise the first cards would show connection errors.
     tokio::select! {
         watching = prometheus::start(&files, ask.listen, [(PRODUCTION, &production), ("staging", &staging)]) => {
-            result = run_petrel(&files, &ask, &production, watching.is_some(), stopped.as_mut()).await;
+            result = run_petrel(&files, &ask, [&production, &staging], watching.is_some(), stopped.as_mut()).await;
             if let Some(servers) = watching {
                 servers.stop(&files).await;
             }
@@ -98,7 +98,7 @@ async fn run() -> anyhow::Result<()> {
 async fn run_petrel(
     files: &Files,
     ask: &Arguments,
-    production: &Practice,
+    [production, staging]: [&Practice; 2],
     has_metrics: bool,
     stopped: impl Future<Output = ()>,
 ) -> anyhow::Result<()> {
@@ -108,7 +108,7 @@ async fn run_petrel(
         println!("{}", files.welcome(&address(ask.listen)));
         let trouble = async {
             if has_metrics {
-                story(production, Duration::from_secs(ask.trouble_after)).await;
+                story(production, staging, Duration::from_secs(ask.trouble_after)).await;
             }
         };
         tokio::join!(trouble, patrol::run(files, ask.listen, production));
@@ -123,13 +123,20 @@ async fn run_petrel(
     result
 }
 
-/// Suggests commands that use the metrics, and later releases a crashing version.
-async fn story(production: &Practice, trouble_after: Duration) {
+/// Suggests commands that use the metrics, and later releases a crashing version and a failing one.
+async fn story(production: &Practice, staging: &Practice, trouble_after: Duration) {
     println!("{}", files::METRICS);
     tokio::time::sleep(trouble_after).await;
-    if let Some((workload, tag)) = trouble::bad_release(production) {
+    if let Some((workload, tag)) = trouble::bad_release(production, "crash") {
         println!(
             "Release {tag} of {workload} is crashing in prod-eu. The incident appears in #ops within seconds.\n"
+        );
+    }
+    tokio::time::sleep(Duration::from_mins(2)).await;
+    if let Some((workload, tag)) = trouble::bad_release(staging, "errors") {
+        println!(
+            "A pipeline has released {tag} of {workload} in staging. Its pods are ready, but many requests fail. \
+             Try: verify deploy/{workload} -n shop -c staging\n"
         );
     }
 }

@@ -7,7 +7,7 @@ const NAMESPACE: &str = "shop";
 /// Path of the annotation that defines how the pods of a workload behave in a practice cluster.
 const BEHAVIOUR: &str = "/spec/template/metadata/annotations/practice.petrel.dev~1behaviour";
 const IMAGE: &str = "/spec/template/spec/containers/0/image";
-/// Workloads that can get a crashing release.
+/// Workloads that can get a bad release.
 const RELEASED: [&str; 3] = ["payments", "cart", "checkout"];
 
 /// Creates a Deployment that always crashes.
@@ -21,11 +21,13 @@ pub fn standing(staging: &Practice) {
     }
 }
 
-/// Releases a crashing version. Returns the workload and the tag, or `None` if there is already a
-/// bad release, or no workload is left.
-pub fn bad_release(production: &Practice) -> Option<(String, String)> {
-    let all: Vec<Value> = RELEASED.iter().filter_map(|name| deployment(production, name)).collect();
-    let is_bad = |one: &Value| one.pointer(BEHAVIOUR) == one.pointer(IMAGE).map(crash_with).as_ref();
+/// Releases a version with a behaviour such as `crash`. Returns the workload and the tag, or `None` if
+/// there is already such a release, or no workload is left.
+pub fn bad_release(cluster: &Practice, behaviour: &str) -> Option<(String, String)> {
+    let all: Vec<Value> = RELEASED.iter().filter_map(|name| deployment(cluster, name)).collect();
+    // Setting another image repairs the release.
+    let only_with = |image: &Value| json!(format!("{behaviour} with {}", image.as_str().unwrap_or_default()));
+    let is_bad = |one: &Value| one.pointer(BEHAVIOUR) == one.pointer(IMAGE).map(only_with).as_ref();
     if all.iter().any(is_bad) {
         return None;
     }
@@ -39,15 +41,10 @@ pub fn bad_release(production: &Practice) -> Option<(String, String)> {
     let image = json!(format!("{repository}:{tag}"));
     next["metadata"]["annotations"]["kubernetes.io/change-cause"] = json!(format!("release {tag}"));
     let template = &mut next["spec"]["template"];
-    template["metadata"]["annotations"]["practice.petrel.dev/behaviour"] = crash_with(&image);
+    template["metadata"]["annotations"]["practice.petrel.dev/behaviour"] = only_with(&image);
     template["spec"]["containers"][0]["image"] = image;
-    production.apply(next);
+    cluster.apply(next);
     Some((name, tag))
-}
-
-/// Returns the behaviour of a bad release. Setting another image repairs it.
-fn crash_with(image: &Value) -> Value {
-    json!(format!("crash with {}", image.as_str().unwrap_or_default()))
 }
 
 fn deployment(cluster: &Practice, name: &str) -> Option<Value> {
