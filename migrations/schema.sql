@@ -259,14 +259,14 @@ declare
     decision text := r.decision ->> 'decision';
 begin
     return '0001-01-01 00:00+00' <= all (times) and '9999-12-30 22:00+00' >= all (times)
-        and r.state = any ('{planned,awaiting,approved,running,verifying,succeeded,refused,denied,expired,cancelled,failed,rolled_back,unknown}')
+        and r.state = any ('{planned,awaiting,approved,running,verifying,succeeded,unverified,refused,denied,expired,cancelled,failed,rolled_back,unknown}')
         and (r.state = any ('{awaiting,approved}')) = (r.expires_at is not null)
         and (r.state <> 'planned' or r.dry_run)
         and (not r.dry_run or r.state = any ('{planned,refused}'))
         and (r.state = 'refused') = (decision = 'refuse')
         and (r.state <> all ('{awaiting,denied}') or decision = 'needs')
         and (r.approval_reason is null or decision <> 'allow')
-        and (r.cancel is null or r.state = any ('{running,verifying,succeeded,cancelled,failed,rolled_back,unknown}'))
+        and (r.cancel is null or r.state = any ('{running,verifying,succeeded,unverified,cancelled,failed,rolled_back,unknown}'))
         and (r.not_before is null or not r.break_glass)
         and r.revision >= 1 and octet_length(r.digest) = 32
         and is_list(r.changes);
@@ -512,7 +512,7 @@ begin
                 or new.state = 'approved' and not exists (
                     select from step join run on run.id = step.run
                     where run.request = new.id and run.revision = new.revision)
-            when 'verifying' then new.state in ('verifying', 'succeeded', 'failed', 'rolled_back', 'unknown', 'cancelled')
+            when 'verifying' then new.state in ('verifying', 'succeeded', 'unverified', 'failed', 'rolled_back', 'unknown', 'cancelled')
             else false
         end) then
             raise exception 'request % cannot go from % to %', old.id, old.state, new.state using errcode = 'check_violation';
@@ -548,7 +548,7 @@ begin
         case when new.state = 'awaiting' then 'approvals' end,
         case when new.break_glass and new.state not in ('planned', 'refused') then 'break-glass' end,
         case when new.state = 'unknown' then 'unknown' end,
-        case when new.state in ('succeeded', 'denied', 'expired', 'cancelled', 'failed', 'rolled_back') then 'result' end]) kind
+        case when new.state in ('succeeded', 'unverified', 'denied', 'expired', 'cancelled', 'failed', 'rolled_back') then 'result' end]) kind
     where kind is not null
     on conflict do nothing;
     return null;
@@ -1515,6 +1515,20 @@ CREATE TABLE watched_cluster (
     CONSTRAINT watched_cluster_missing_check CHECK (((array_ndims(missing) = 1) AND (array_lower(missing, 1) = 1) AND (array_position(missing, NULL::text) IS NULL)))
 );
 
+CREATE TABLE workload_watch (
+    cluster text NOT NULL,
+    namespace text NOT NULL,
+    kind text NOT NULL,
+    name text NOT NULL,
+    began timestamptz NOT NULL,
+    changed_at timestamptz NOT NULL,
+    occasion text NOT NULL,
+    due_at timestamptz,
+    progress json DEFAULT '{}'::json NOT NULL,
+    CONSTRAINT workload_watch_check CHECK (/* each time is in the years 1 to 9999 */),
+    CONSTRAINT workload_watch_occasion_check CHECK ((occasion = ANY (ARRAY['release'::text, 'restart'::text, 'configuration'::text, 'errors'::text])))
+);
+
 ALTER TABLE ONLY accepted_finding
     ADD CONSTRAINT accepted_finding_pkey PRIMARY KEY (cluster, finding);
 
@@ -1758,6 +1772,9 @@ ALTER TABLE ONLY vote
 ALTER TABLE ONLY watched_cluster
     ADD CONSTRAINT watched_cluster_pkey PRIMARY KEY (cluster);
 
+ALTER TABLE ONLY workload_watch
+    ADD CONSTRAINT workload_watch_pkey PRIMARY KEY (cluster, namespace, kind, name, began);
+
 CREATE INDEX accepted_finding_until ON accepted_finding USING btree (until);
 
 CREATE INDEX alert_began ON alert USING btree (cluster, began_at);
@@ -1958,6 +1975,10 @@ CREATE INDEX standing_plan_active ON standing_plan USING btree (cluster, workloa
 
 CREATE INDEX temporary_change_active ON temporary_change USING btree (request) WHERE (ended_at IS NULL);
 
+CREATE INDEX workload_watch_due ON workload_watch USING btree (due_at) WHERE (due_at IS NOT NULL);
+
+CREATE UNIQUE INDEX workload_watch_open ON workload_watch USING btree (cluster, namespace, kind, name) WHERE (due_at IS NOT NULL);
+
 CREATE TRIGGER alert_kept BEFORE DELETE ON alert FOR EACH ROW WHEN ((old.at > (now() - '6 days'::interval))) EXECUTE FUNCTION refuse_replay();
 
 CREATE TRIGGER alert_signed BEFORE INSERT ON alert FOR EACH ROW WHEN (((new.signature = ''::text) OR (new.event_signature = ''::text))) EXECUTE FUNCTION refuse_unsigned();
@@ -2030,7 +2051,7 @@ CREATE TRIGGER request_guard BEFORE UPDATE ON request FOR EACH ROW EXECUTE FUNCT
 
 CREATE TRIGGER request_made AFTER INSERT ON request FOR EACH ROW WHEN (((new.state = 'awaiting'::text) OR new.break_glass)) EXECUTE FUNCTION request_notice();
 
-CREATE TRIGGER request_moved AFTER UPDATE OF state ON request FOR EACH ROW WHEN (((new.state <> old.state) AND ((new.state = ANY (ARRAY['awaiting'::text, 'unknown'::text])) OR ((new.state = ANY (ARRAY['succeeded'::text, 'denied'::text, 'expired'::text, 'cancelled'::text, 'failed'::text, 'rolled_back'::text])) AND (((new.decision ->> 'decision'::text) = 'needs'::text) OR (new.updated_at > (new.created_at + '00:01:00'::interval))))))) EXECUTE FUNCTION request_notice();
+CREATE TRIGGER request_moved AFTER UPDATE OF state ON request FOR EACH ROW WHEN (((new.state <> old.state) AND ((new.state = ANY (ARRAY['awaiting'::text, 'unknown'::text, 'unverified'::text])) OR ((new.state = ANY (ARRAY['succeeded'::text, 'denied'::text, 'expired'::text, 'cancelled'::text, 'failed'::text, 'rolled_back'::text])) AND (((new.decision ->> 'decision'::text) = 'needs'::text) OR (new.updated_at > (new.created_at + '00:01:00'::interval))))))) EXECUTE FUNCTION request_notice();
 
 CREATE TRIGGER request_not_before_guard BEFORE UPDATE OF not_before ON request FOR EACH ROW WHEN ((new.not_before IS DISTINCT FROM old.not_before)) EXECUTE FUNCTION request_not_before_guard();
 

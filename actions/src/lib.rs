@@ -5,6 +5,7 @@ pub mod account;
 mod admission;
 pub mod catalogue;
 pub mod git;
+pub mod health;
 pub mod inspection;
 pub mod listed;
 pub mod load;

@@ -6,6 +6,7 @@
 //! | [`inspection`] | runs checks in clusters, on a schedule or on request |
 //! | [`checks`] | finds throttled containers and stopped log agents |
 //! | [`objective`] | measures error budgets of services |
+//! | [`verdict`] | judges each release, whoever has made it |
 //! | [`language`], [`rules`] | read `.heal` files, and find the rules for an event |
 //! | `cause` | finds the likely cause of an incident |
 //! | [`incident`] | pure functions that decide how to react to an incident |
@@ -25,6 +26,7 @@ pub mod objective;
 pub mod react;
 pub mod rules;
 mod turns;
+pub mod verdict;
 
 pub use cause::cause_last_seen;
 pub use healer::{Healer, Rooms};
@@ -39,6 +41,7 @@ pub fn start(healer: &Healer, tasks: &TaskTracker) {
     tasks.spawn(supervise(healer.clone(), intake::otlp::work));
     objective::start(healer, tasks);
     tasks.spawn(supervise(healer.clone(), checks::work));
+    verdict::start(healer, tasks);
     let watch = |healer: Healer| async move { healer.rules.watch(healer.stop.clone()).await };
     tasks.spawn(supervise(healer.clone(), watch));
 }

@@ -28,7 +28,7 @@ impl Default for Retention {
 }
 
 /// Lists tables, a condition for their old rows (`t` is the table), and how long rows are kept.
-fn old_rows(Retention { rooms, events }: Retention) -> [(&'static str, &'static str, SignedDuration); 22] {
+fn old_rows(Retention { rooms, events }: Retention) -> [(&'static str, &'static str, SignedDuration); 23] {
     [
         // Also deletes messages that nobody could handle. A trigger protects newer messages.
         ("inbox", "(handled_at < $1 or handled_at is null) and at < $1", events),
@@ -56,6 +56,7 @@ fn old_rows(Retention { rooms, events }: Retention) -> [(&'static str, &'static 
         // Summaries of deleted workloads, and those that Prometheus has not renewed.
         ("load_summary", "until < $1", SignedDuration::from_secs(LoadSummary::COVERS)),
         ("chart", "at < $1", chart::RETENTION),
+        ("workload_watch", "due_at is null and changed_at < $1", objects::RETENTION),
         ("known_object", "gone_at < $1", objects::RETENTION),
         // Records of which workload last used a volume, if that volume no longer exists.
         (
@@ -84,7 +85,7 @@ fn old_rows(Retention { rooms, events }: Retention) -> [(&'static str, &'static 
                      where (n.cluster, n.kind, n.namespace, n.name) = (t.cluster, t.kind, t.namespace, t.name)
                        and n.number > t.number and n.at < $1)
                  and (not exists (select from request r
-                         where r.id = t.request and r.state in ('running', 'verifying', 'succeeded'))
+                         where r.id = t.request and r.state in ('running', 'verifying', 'succeeded', 'unverified'))
                      or exists (select from object_version n join request r on r.id = n.request
                          where (n.cluster, n.kind, n.namespace, n.name) = (t.cluster, t.kind, t.namespace, t.name)
                            and n.number > t.number and n.signature is not null and r.state = 'succeeded'))
@@ -135,7 +136,7 @@ impl Ledger {
             "select c.id from card c left join request r on r.id = c.request left join incident i on i.id = c.incident
              where c.id < $1
                and (c.request is null or r.updated_at < $2 and r.state in
-                   ('planned', 'succeeded', 'refused', 'denied', 'expired', 'cancelled', 'failed', 'rolled_back', 'unknown'))
+                   ('planned', 'succeeded', 'unverified', 'refused', 'denied', 'expired', 'cancelled', 'failed', 'rolled_back', 'unknown'))
                and (c.incident is null or i.ended_at < $2)
                and not exists (select from delivery d where d.card = c.id and d.shown < d.wanted and d.given_up_at is null)
              order by c.id limit $3",

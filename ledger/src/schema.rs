@@ -157,6 +157,11 @@ const GRANTS: &[(&str, &str)] = &[
     ("load_period", "select, insert (cluster, since, until), update (since, until)"),
     ("load_summary", "select, insert (cluster, workload, since, until, doc), update (since, until, doc), delete"),
     ("release_history", "select, insert (cluster, uid, doc), update (doc)"),
+    (
+        "workload_watch",
+        "select, insert (cluster, namespace, kind, name, began, changed_at, occasion, due_at),
+         update (changed_at, occasion, due_at, progress), delete",
+    ),
     ("watched_cluster", "select, insert (cluster, at, missing), update (at, missing)"),
     ("claim_user", "select, insert (cluster, namespace, claim, owner, until), update (owner, until), delete"),
     (

@@ -72,7 +72,7 @@ fn add(
 pub fn record_final_state(state: RequestState) {
     let span = Span::current();
     span.set_attribute("petrel.request.state", state.as_str());
-    if matches!(state, RequestState::Failed | RequestState::Unknown) {
+    if matches!(state, RequestState::Failed | RequestState::Unknown | RequestState::Unverified) {
         span.set_status(Status::error(""));
     }
 }

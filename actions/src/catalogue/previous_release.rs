@@ -128,7 +128,12 @@ async fn last_short_lived_end(
 fn finished_requests(target: &Target) -> RequestFilter {
     RequestFilter {
         targets: vec![target.key()],
-        states: vec![RequestState::Succeeded, RequestState::RolledBack, RequestState::Failed],
+        states: vec![
+            RequestState::Succeeded,
+            RequestState::Unverified,
+            RequestState::RolledBack,
+            RequestState::Failed,
+        ],
         limit: MAX_REQUESTS,
         ..RequestFilter::default()
     }

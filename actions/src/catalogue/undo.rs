@@ -338,7 +338,7 @@ pub(super) fn footprint(view: &RequestView, object: &ObjectRef) -> Option<Footpr
 /// if they have written other fields. Leaves out those that concern further objects (G13).
 async fn later_requests(ledger: &Ledger, undone: &Request) -> Result<Vec<String>> {
     let filter = RequestFilter {
-        states: vec![RequestState::Succeeded],
+        states: vec![RequestState::Succeeded, RequestState::Unverified],
         targets: vec![undone.plan.target.key()],
         cluster: Some(undone.plan.target.cluster.clone()),
         updated_after: Some(undone.updated_at),

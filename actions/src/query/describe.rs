@@ -10,7 +10,8 @@ use cluster::views::{QueryTable, is_quota_usage};
 use cluster::{Cluster, ClusterError, Right, may_read_all};
 use futures::future::{BoxFuture, OptionFuture, try_join};
 use jiff::Timestamp;
-use model::ObjectRef;
+use ledger::Ledger;
+use model::{ObjectRef, Target};
 use serde_json::{Map, Value, json};
 use text::duration::duration;
 use text::json::items;
@@ -47,19 +48,28 @@ impl Query for Describe {
     }
 
     fn answer<'a>(&self, context: QueryContext<'a>) -> BoxFuture<'a, Result<Answer>> {
-        let QueryContext { cluster, namespace, matches, .. } = context;
+        let QueryContext { cluster, namespace, matches, ledger } = context;
         Box::pin(async move {
             let target = reference(typed(matches, "target"), namespace)?;
-            describe(cluster, &target, !matches.get_flag("no-events")).await
+            describe(cluster, ledger, &target, !matches.get_flag("no-events")).await
         })
     }
 }
 
-async fn describe(cluster: &Cluster, target: &ObjectRef, with_events: bool) -> Result<Answer> {
+async fn describe(
+    cluster: &Cluster,
+    ledger: Option<&Ledger>,
+    target: &ObjectRef,
+    with_events: bool,
+) -> Result<Answer> {
     let (object, printed) = try_join(cluster.get_with_template(target), cluster.table_of(target)).await?;
     let printed = QueryTable::read(&target.kind, &printed, false);
     let now = Timestamp::now();
     let workload = Workload::at(target, &object);
+    let stored = Target::new(cluster.name(), target.namespace.as_deref(), &target.kind, &target.name);
+    let health =
+        OptionFuture::from(ledger.map(|ledger| crate::health::last_seen(ledger, &stored, &object, now)));
+    let health = health.await.flatten().map(|text| ("Health".to_string(), text));
     let object = masked_view(&object, &crate::secrets::read(cluster, &[&object]).await);
     let events = with_events.then(|| events_about(cluster, target.namespace.as_deref(), Some(target)));
     let (events, pods, revisions) = futures::join!(
@@ -80,7 +90,11 @@ async fn describe(cluster: &Cluster, target: &ObjectRef, with_events: bool) -> R
     Ok(Answer {
         title: format!("{} {} in {}", target.kind, target.name, place(cluster, target.namespace.as_deref())),
         text: (count > PODS).then(|| format!("{PODS} of {count} pods shown")),
-        fields: fields(&target.kind, &object, &printed, now).into_iter().chain(revisions).collect(),
+        fields: health
+            .into_iter()
+            .chain(fields(&target.kind, &object, &printed, now))
+            .chain(revisions)
+            .collect(),
         table: (count > 0).then_some((pods.header, pods.rows)),
         code: spec_section(&target.kind, &object),
         events,

@@ -43,11 +43,12 @@ use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::runtime::watcher;
 use ledger::KnownDigest;
 use list_turn::{LONGEST_TURN, ListQueue, list_in_turns};
-use model::{ClusterEvent, Keys, SeenObject, SeenObjects};
+use model::{ClusterEvent, Keys, SeenObject, SeenObjects, Target};
 use problem::{ObjectKey, ObjectKind};
 use releases::Releases;
 pub(crate) use releases::release_digest;
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use tracker::Tracker;
 
@@ -100,7 +101,9 @@ pub fn rights() -> Vec<Right> {
     let owners = [REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS, JOBS];
     let objects = kinds().map(|kind| RbacResource(kind.group(), kind.plural)).chain([EVENTS]);
     let watch = objects.flat_map(|resource| may([Verb::List, Verb::Watch], [resource]));
-    watch.chain(may([Verb::Get], owners)).collect()
+    let releases =
+        may([Verb::Get], [DEPLOYMENTS, ARGO_ROLLOUTS]).into_iter().chain(may([Verb::List], [REPLICA_SETS]));
+    watch.chain(may([Verb::Get], owners)).chain(releases).collect()
 }
 
 fn kinds() -> impl Iterator<Item = &'static BuiltInKind> {
@@ -127,6 +130,10 @@ pub struct WatchUpdate {
     pub inventory: SeenObjects,
     /// For [`ledger::Inventory::store_releases`], after the objects.
     pub releases: Vec<model::SeenRelease>,
+    /// The workloads whose containers have crashed again.
+    pub crashing: Vec<Target>,
+    /// For [`ledger::Inventory::watch_readers`].
+    pub changed_maps: Vec<(String, String)>,
     /// New events, for [`ledger::Inventory::store_cluster_events`].
     pub events: Vec<ClusterEvent>,
 }
@@ -144,6 +151,8 @@ pub struct Watcher {
     tracker: Tracker,
     inventory: Inventory,
     releases: Releases,
+    /// By [`Target::key`].
+    crashing: HashMap<String, Target>,
     feed: Feed,
     health: WatchHealth,
 }
@@ -198,6 +207,7 @@ impl Watcher {
             has_events: false,
             tick,
             tracker,
+            crashing: HashMap::new(),
             releases: Releases::new(keys.clone()),
             inventory: Inventory::resume(cluster.name(), keys, digests),
             feed: Feed::default(),
@@ -231,6 +241,12 @@ impl Watcher {
                     problems,
                     inventory: self.inventory.take(),
                     releases: self.releases.take(),
+                    crashing: if is_due {
+                        self.crashing.drain().map(|(_, one)| one).collect()
+                    } else {
+                        Vec::new()
+                    },
+                    changed_maps: self.releases.take_maps(),
                     events,
                 };
             }
@@ -333,6 +349,14 @@ impl Watcher {
                     return self.tracker.see_object(&key, detect::in_node(&(&object).into(), now), now);
                 }
                 let pod = Pod::from(&object);
+                if pod.is_running()
+                    && !pod.is_terminating()
+                    && pod.containers().any(|one| one.is_in_crash_loop())
+                    && let Some((kind, name)) = owner::placement(&pod).workload
+                {
+                    let workload = Target::new(&self.cluster, pod.namespace(), &kind, &name);
+                    self.crashing.insert(workload.key(), workload);
+                }
                 let mut changes = self.tracker.see_object(&key, detect::in_pod(&pod, now), now);
                 for (recovered, kinds, at) in detect::recoveries(&pod, now) {
                     changes.extend(self.tracker.recover(&recovered, kinds, at));

@@ -1,10 +1,11 @@
-//! Notices when a workload gets another pod template, or when its pods become ready or unready.
+//! Notices when a workload gets another pod template, when its pods become ready or unready, and when
+//! a ConfigMap gets other data.
 
 use cluster::is_huge;
 use cluster::objects::{
     STEP_ANNOTATION, WORKLOADS, canonical, is_undo_key, revision_number, without_restart,
 };
-use cluster::views::{View, Workload, WorkloadKind};
+use cluster::views::{ObjectMeta, View, Workload, WorkloadKind, typed};
 use jiff::Timestamp;
 use model::{Digest, Keys, SeenRelease};
 use serde_json::{Value, json};
@@ -17,6 +18,9 @@ pub(super) struct Releases {
     /// The digests of the last observation of each workload, and of its [`STEP_ANNOTATION`].
     last: HashMap<Uuid, [Digest; 2]>,
     pending: Vec<SeenRelease>,
+    /// The digest of the data of each ConfigMap.
+    maps: HashMap<Uuid, Digest>,
+    changed_maps: Vec<(String, String)>,
 }
 
 /// Identifies the release of a pod template. The digest is keyed, because templates have secrets.
@@ -26,10 +30,19 @@ pub fn release_digest(keys: &Keys, workload: &str, template: &Value) -> String {
 
 impl Releases {
     pub fn new(keys: Keys) -> Releases {
-        Releases { keys, last: HashMap::new(), pending: Vec::new() }
+        Releases {
+            keys,
+            last: HashMap::new(),
+            pending: Vec::new(),
+            maps: HashMap::new(),
+            changed_maps: Vec::new(),
+        }
     }
 
     pub fn see(&mut self, kind: &str, object: &Value, at: Timestamp) {
+        if kind == "ConfigMap" {
+            return self.see_map(object);
+        }
         let Some(kind) = WorkloadKind::of("", kind).filter(|_| WORKLOADS.contains(&kind)) else { return };
         let (view, template) = (Workload::of(kind, object), cluster::objects::template(object));
         let Some(workload) = view.uid().and_then(|uid| uid.parse::<Uuid>().ok()) else { return };
@@ -39,8 +52,9 @@ impl Releases {
         }
         let digest = release_digest(&self.keys, view.uid().unwrap_or_default(), template);
         let number = revision_number(object).filter(|_| view.is_observed() && !view.is_paused);
-        let (is_ready, step) = (is_ready(&view), view.annotation(STEP_ANNOTATION));
-        let now = [json!([digest, number, is_ready]), json!(step)].map(|part| Digest::of(&part));
+        let (is_ready, step) = (view.is_mostly_ready(), view.annotation(STEP_ANNOTATION));
+        let template = self.keys.sign("template", &(workload, Digest::of(&canonical(template))));
+        let now = [json!([template, number, is_ready]), json!(step)].map(|part| Digest::of(&part));
         let before = self.last.insert(workload, now);
         if before.is_none_or(|before| before[0] != now[0]) {
             let is_undo = step.is_some_and(is_undo_key) && before.is_none_or(|before| before[1] != now[1]);
@@ -51,13 +65,32 @@ impl Releases {
                 .filter_map(|one| one.image.as_deref())
                 .map(redact_image)
                 .collect();
-            self.pending.push(SeenRelease { workload, at, digest, number, images, is_ready, is_undo });
+            self.pending.push(SeenRelease {
+                workload,
+                at,
+                digest,
+                template,
+                number,
+                images,
+                is_ready,
+                is_undo,
+            });
+        }
+    }
+
+    fn see_map(&mut self, map: &Value) {
+        let ObjectMeta { uid, namespace, name, .. } = typed(&map["metadata"]);
+        let Some(uid) = uid.and_then(|uid| uid.parse::<Uuid>().ok()) else { return };
+        let data = Digest::of(&json!([Digest::of(&map["data"]), Digest::of(&map["binaryData"])]));
+        if self.maps.insert(uid, data).is_some_and(|before| before != data) {
+            self.changed_maps.extend(namespace.zip(name));
         }
     }
 
     pub fn delete(&mut self, uid: Option<&str>) {
         if let Some(uid) = uid.and_then(|uid| uid.parse::<Uuid>().ok()) {
             self.last.remove(&uid);
+            self.maps.remove(&uid);
         }
     }
 
@@ -65,10 +98,9 @@ impl Releases {
     pub fn take(&mut self) -> Vec<SeenRelease> {
         std::mem::take(&mut self.pending)
     }
-}
 
-/// One pod in ten may be missing, because nodes come and go.
-fn is_ready(workload: &Workload) -> bool {
-    let (status, wanted) = (&workload.status, workload.replicas());
-    workload.is_observed() && status.updated >= status.replicas && status.ready >= wanted - wanted / 10
+    /// Returns the namespace and the name of each ConfigMap that has changed since the last call.
+    pub fn take_maps(&mut self) -> Vec<(String, String)> {
+        std::mem::take(&mut self.changed_maps)
+    }
 }

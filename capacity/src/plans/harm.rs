@@ -1,14 +1,15 @@
 //! Checks whether a standing plan does harm, so that the previous autoscaler must take over.
 
 use actions::catalogue::PlanError;
+use actions::health;
 use actions::load::LoadSource;
 use actions::standing::{PlanReview, PlannedWorkload, planned_load};
 use cluster::Cluster;
-use connect::metric::{MetricError, WatchTimes};
+use connect::metric::WatchTimes;
 use forecast::capacity::scaling::{LOOK_BACK, ScalingModel};
 use forecast::capacity::watch::{Bounds, PlanHarm, WATCHED, WatchRecord};
 use jiff::Timestamp;
-use model::{Judgement, ObjectRef, PlanEnd, ServiceSignal, SignalFigures, StandingPlan, WatchedWorkload};
+use model::{Health, ObjectRef, PlanEnd, ServiceSignal, SignalFigures, StandingPlan, WatchedWorkload};
 use std::ops::Range;
 
 /// Returns the harm that a plan has done in the latest part of `period`.
@@ -58,34 +59,24 @@ pub(super) async fn check(
         return Ok(None);
     }
     let times = WatchTimes::new(from, from, bounds.after);
-    let worse = worse_signals(source.cluster, &plan.terms.workload, times, now).await;
-    Ok(worse.map_err(|error| PlanError::Unavailable(error.to_string()))?.map(PlanEnd::WorseSignals))
+    Ok(worse_signals(source.cluster, &plan.terms.workload, times, now).await?.map(PlanEnd::WorseSignals))
 }
 
+/// Only requests count, because a lack of pods makes no container crash.
 async fn worse_signals(
     cluster: &Cluster,
     workload: &ObjectRef,
     times: WatchTimes,
     now: Timestamp,
-) -> Result<Option<SignalFigures>, MetricError> {
-    let prometheus = cluster.prometheus()?;
-    let found = prometheus.find_signals(workload, times).await?;
-    if found.convention.is_none() && !found.has_queries {
-        return Ok(None);
-    }
-    let watched = WatchedWorkload {
-        object: workload.clone(),
-        convention: found.convention,
-        template: String::new(),
-        canary: None,
+) -> Result<Option<SignalFigures>, PlanError> {
+    let mut watched = [WatchedWorkload::new(workload.clone())];
+    let mut found = match Box::pin(health::look(cluster, &mut watched, times, now)).await.judgement {
+        Health::Worse { found, stays: None } => found,
+        unknown @ Health::Unreadable => return Err(PlanError::Unavailable(unknown.to_string())),
+        _ => return Ok(None),
     };
-    let Judgement::Worse { mut found, stays: None } =
-        prometheus.judge(&[watched], times, now).await?.judgement
-    else {
-        return Ok(None);
-    };
-    found
-        .figures
-        .retain(|figure| !matches!(figure.signal, ServiceSignal::Restarts | ServiceSignal::OomKills));
+    found.figures.retain(|figure| {
+        matches!(figure.signal, ServiceSignal::Errors | ServiceSignal::Objective(_) | ServiceSignal::Latency)
+    });
     Ok((!found.figures.is_empty()).then_some(found))
 }

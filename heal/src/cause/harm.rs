@@ -19,6 +19,7 @@ static HARM: LazyLock<Regex> = LazyLock::new(|| {
 pub fn reports_harm(event: &Event) -> bool {
     event.severity == Severity::CRITICAL
         || event.is_from_watcher()
+        || event.source.starts_with(crate::verdict::SOURCE)
         || event.origin == Origin::Log
         || HARM.is_match(&event.name)
 }

@@ -192,7 +192,9 @@ async fn watch(healer: &Healer, cluster: &Cluster, lease: &Lease, restarted: &La
     let mut checked: Option<Instant> = None;
     let mut has_lost_objects = false;
     loop {
-        let WatchUpdate { problems, inventory, releases, events } = watcher.next().await;
+        let WatchUpdate { problems, inventory, releases, crashing, changed_maps, events } =
+            watcher.next().await;
+        crate::verdict::notice_crashes(healer, &crashing).await;
         // Report problems of controllers last, because reporting them has to wait for answers from
         // the cluster.
         let (last, first): (Vec<_>, Vec<_>) = problems.into_iter().partition(|change| {
@@ -215,8 +217,15 @@ async fn watch(healer: &Healer, cluster: &Cluster, lease: &Lease, restarted: &La
             stored => has_lost_objects |= stored.is_err(),
         }
         for releases in releases.chunks(EVENTS) {
-            let store = || async { ledger.inventory().store_releases(name, releases).await };
+            let store = || async {
+                ledger.inventory().store_releases(name, releases, cluster.judges_releases()).await
+            };
             let _ = until_stored(name, "releases", store, LedgerError::is_transient).await;
+        }
+        if cluster.judges_releases() && !changed_maps.is_empty() {
+            let store =
+                || async { ledger.inventory().watch_readers(name, &changed_maps, Timestamp::now()).await };
+            let _ = until_stored(name, "changes of ConfigMaps", store, LedgerError::is_transient).await;
         }
         for events in events.chunks(EVENTS) {
             let store = || async { ledger.inventory().store_cluster_events(events, Timestamp::now()).await };

@@ -4,6 +4,7 @@
 use crate::healer::Healer;
 use crate::rules::{ConditionResult, Observation, Truth, fill_query, object_of};
 use crate::turns::Work;
+use actions::health::latest_watch;
 use actions::script;
 use cluster::lines::MatchCount;
 use cluster::readiness::{Readiness, health};
@@ -13,7 +14,8 @@ use jiff::Timestamp;
 use language::ast::{Pod, PodSelection, Probe, SubjectKind, Term};
 use language::pattern;
 use ledger::Result;
-use model::event::Event;
+use model::Target;
+use model::event::{Event, Subject};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -184,11 +186,25 @@ fn cluster(clusters: &Clusters, event: &Event) -> Result<Cluster, String> {
 }
 
 /// Checks whether the event's workload is completely rolled out and healthy, for `rollout healthy`.
-/// `began` is the start of the rule.
+/// A service that Petrel has seen get worse must also have recovered. `began` is the start of the rule.
 pub async fn rollout(healer: &Healer, event: &Event, began: Timestamp) -> ConditionResult {
     let Some(workload) = &event.subject.workload else {
         return ConditionResult { outcome: Truth::Unknown, why: "the event names no workload".into() };
     };
+    let Subject { cluster: place, namespace, .. } = &event.subject;
+    let target = Target::new(
+        place.as_deref().unwrap_or_default(),
+        namespace.as_deref(),
+        &workload.kind,
+        &workload.name,
+    );
+    match latest_watch(&healer.ledger, &target).await.map(|watch| watch?.progress.alarm) {
+        Ok(Some(alarm)) => {
+            return ConditionResult { outcome: Truth::No, why: format!("still worse: {}", alarm.found) };
+        }
+        Ok(None) => {}
+        Err(error) => return ConditionResult { outcome: Truth::Unknown, why: error.to_string() },
+    }
     let looked = match cluster(&healer.clusters, event) {
         Ok(cluster) => {
             let namespace = event.subject.namespace.as_deref();

@@ -211,8 +211,10 @@ fn follow_up(
             handling.note = Some(note.clone());
             (handling.unplanned, handling.plan_error) = (None, None);
             // The change of a request stays if somebody cancels it during its verification.
-            let has_stayed = matches!(view.request.state, RequestState::Cancelled | RequestState::Succeeded)
-                && view.steps.iter().any(|step| step.state == StepState::Done);
+            let has_stayed = matches!(
+                view.request.state,
+                RequestState::Cancelled | RequestState::Succeeded | RequestState::Unverified
+            ) && view.steps.iter().any(|step| step.state == StepState::Done);
             ending.acted |= *end == StepEnd::Done || has_stayed;
             if view.request.outcome.as_ref().and_then(|outcome| outcome.reason())
                 == Some(&model::outcome::Reason::ChangedInOutage)

@@ -276,7 +276,7 @@ async fn follow(
         // A cancellation can come too late for the request, but it still stops the rule.
         RequestState::Succeeded if request.cancel.is_some() => StepEnd::NotDone,
         RequestState::Succeeded if request.has_succeeded => StepEnd::Done,
-        RequestState::Succeeded => StepEnd::Failed,
+        RequestState::Succeeded | RequestState::Unverified => StepEnd::Failed,
         // Somebody has stopped the request, so it has not failed, even if its undo has a problem.
         RequestState::Failed | RequestState::RolledBack | RequestState::Unknown
             if request.cancel.is_some() && !request.failure.is_some_and(RunFailure::is_unverified) =>

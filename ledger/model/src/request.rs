@@ -313,7 +313,7 @@ impl Request {
         let has_succeeded = outcome.state() == RequestState::Succeeded;
         let may_end = match self.state {
             RequestState::Verifying => true,
-            RequestState::Running => !has_succeeded,
+            RequestState::Running => !outcome.state().is_carried_out(),
             _ => false,
         };
         if !may_end {

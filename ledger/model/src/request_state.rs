@@ -17,6 +17,8 @@ names! {
         Verifying = "verifying",
         /// The change is done, and has passed the checks of its plan.
         Succeeded = "succeeded",
+        /// The change is done and stays, but Petrel could not see its pods or its signals (G15).
+        Unverified = "unverified",
         Refused = "refused",
         Denied = "denied",
         /// Nobody approved the request in time, or it could not start in time.
@@ -38,6 +40,11 @@ impl RequestState {
 
     pub fn is_final(self) -> bool {
         !RequestState::OPEN.contains(&self)
+    }
+
+    /// Returns true if all steps are done and stay, whether or not Petrel could verify them.
+    pub fn is_carried_out(self) -> bool {
+        matches!(self, RequestState::Succeeded | RequestState::Unverified)
     }
 
     /// Returns the state as people read it. The API, metrics and the database use `as_str`.

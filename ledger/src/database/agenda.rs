@@ -73,6 +73,7 @@ queues! {
             and (select r.state is distinct from i.request_state from request r where r.id = i.request) limit 1))",
     /// Incidents for which people may have to be paged.
     Calls => "select min(due_at) - now() from incident_call",
+    WorkloadWatches => "select min(due_at) - $1 from workload_watch",
     Investigations => "select min(due_at) - now() from investigation",
     /// Silences and maintenance windows that are in force, announced, or have just ended.
     Silences => "select interval '0' from silence where until > $1 - interval '1 minute'",

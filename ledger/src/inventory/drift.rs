@@ -70,7 +70,7 @@ impl Inventory<'_> {
                  where v.cluster = n.cluster and v.kind = n.kind and v.namespace = n.namespace and v.name = n.name
                      and v.signature is not null
                      and exists (select from request where request.id = v.request
-                         and request.state in ('running', 'verifying', 'succeeded'))
+                         and request.state in ('running', 'verifying', 'succeeded', 'unverified'))
                  order by number desc limit 1) r on true
              -- The last version that a person accepted.
              left join lateral (

@@ -9,3 +9,4 @@ pub(crate) mod objects;
 pub(crate) mod release_history;
 pub(crate) mod version_author;
 pub(crate) mod version_row;
+mod workload_watch;

@@ -238,7 +238,7 @@ async fn insert_versions(tx: &mut DbConnection, rows: Vec<Value>) -> Result<()> 
            and stored.number <= inserted.number - greatest($2::int, least($3::int, $4::int / bytes))
            -- Keeps the versions that `drift` compares with, as `prune.rs` does.
            and (not exists (select from request r
-                   where r.id = stored.request and r.state in ('running', 'verifying', 'succeeded'))
+                   where r.id = stored.request and r.state in ('running', 'verifying', 'succeeded', 'unverified'))
                or exists (select from object_version n join request r on r.id = n.request
                    where (n.cluster, n.kind, n.namespace, n.name)
                        = (stored.cluster, stored.kind, stored.namespace, stored.name)

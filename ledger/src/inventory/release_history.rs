@@ -1,19 +1,27 @@
 //! The [`ReleaseHistory`] of each workload. It is not signed: it only chooses among the revisions
 //! that the cluster has, and people approve the plan that follows from it.
 
+use super::workload_watch::watch_releases;
 use crate::database::rows::without_nul;
 use crate::{Inventory, Result, sql};
-use model::{ReleaseHistory, SeenRelease, Target};
+use jiff::Timestamp;
+use model::{Occasion, ReleaseHistory, SeenRelease, Target};
 use serde_json::json;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
 impl Inventory<'_> {
-    /// Adds what a watcher has seen, oldest first. Repeating the call changes nothing.
-    pub async fn store_releases(self, cluster: &str, seen: &[SeenRelease]) -> Result<()> {
+    /// Adds what a watcher has seen, oldest first. With `is_judged`, each new pod template begins a
+    /// watch of its workload. Repeating the call changes nothing.
+    pub async fn store_releases(self, cluster: &str, seen: &[SeenRelease], is_judged: bool) -> Result<()> {
         let workloads = Vec::from_iter(seen.iter().map(|one| one.workload));
         let see = |uid: Uuid, history: &mut ReleaseHistory| {
-            seen.iter().filter(|one| one.workload == uid).for_each(|one| history.see(one));
+            let mut released = None;
+            for one in seen.iter().filter(|one| one.workload == uid) {
+                released = released.or(history.change_by(one).map(|occasion| (occasion, one.at)));
+                history.see(one);
+            }
+            released.filter(|_| is_judged)
         };
         self.change_release_histories(cluster, &workloads, see).await
     }
@@ -21,7 +29,11 @@ impl Inventory<'_> {
     /// Records that the signals of a workload's service got worse with its current release.
     pub async fn mark_release_worse(self, workload: &Target) -> Result<()> {
         let Some((uid, _)) = self.find_release_history(workload).await? else { return Ok(()) };
-        self.change_release_histories(&workload.cluster, &[uid], |_, history| history.mark_worse()).await
+        let mark = |_, history: &mut ReleaseHistory| {
+            history.mark_worse();
+            None
+        };
+        self.change_release_histories(&workload.cluster, &[uid], mark).await
     }
 
     /// Returns an empty history if no watcher has seen the workload.
@@ -43,11 +55,12 @@ impl Inventory<'_> {
         Ok(row.and_then(|row| Some((row.uid, self.parse_or_ignore("releases", &row.doc)?))))
     }
 
+    /// `change` returns a change that Petrel must judge, with its time.
     async fn change_release_histories(
         self,
         cluster: &str,
         workloads: &[Uuid],
-        change: impl Fn(Uuid, &mut ReleaseHistory),
+        change: impl Fn(Uuid, &mut ReleaseHistory) -> Option<(Occasion, Timestamp)>,
     ) -> Result<()> {
         let db_error = sql("store the releases of workloads");
         let mut tx = self.begin().await.map_err(db_error)?;
@@ -61,7 +74,12 @@ impl Inventory<'_> {
         for row in query.fetch_all(&mut *tx).await.map_err(db_error)? {
             all.insert(row.uid, self.parse_or_ignore("releases", &row.doc).unwrap_or_default());
         }
-        all.iter_mut().for_each(|(uid, history)| change(*uid, history));
+        let changes = all.iter_mut().filter_map(|(uid, history)| Some((*uid, change(*uid, history)?)));
+        let (released, times): (Vec<_>, Vec<_>) =
+            changes.map(|(uid, (occasion, at))| ((uid, occasion), at)).unzip();
+        if let Some(at) = times.into_iter().min() {
+            watch_releases(&mut tx, cluster, &released, at).await.map_err(db_error)?;
+        }
         let uids = Vec::from_iter(all.keys().copied());
         let docs = Vec::from_iter(all.values().map(|history| without_nul(&json!(history).to_string())));
         let query = sqlx::query!(

@@ -311,7 +311,7 @@ impl Runs<'_> {
         if request.plan.is_short_lived() {
             temporary::close(&mut tx, request.id, now).await?;
         }
-        let begins_plans = request.has_succeeded && !request.plan.flow.standing.is_empty();
+        let begins_plans = request.state.is_carried_out() && !request.plan.flow.standing.is_empty();
         if begins_plans {
             standing::begin(&mut tx, &self, &request).await?;
         }

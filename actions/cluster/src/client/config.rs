@@ -38,6 +38,9 @@ pub struct ClusterConfig {
     /// The inventory is filled even if this is false.
     #[serde(default)]
     pub watch: bool,
+    /// If false, Petrel judges only its own changes in a watched cluster, and what `verify` asks for.
+    #[serde(default = "yes")]
+    pub judge_releases: bool,
     /// If true, people's queries and requests use their own Kubernetes identity, through
     /// impersonation.
     /// The RBAC rules of each person apply, and the cluster's audit log names the person.
@@ -65,6 +68,10 @@ pub struct ClusterConfig {
     /// Comes from the tables `[[chart]]`, which all clusters share.
     #[serde(skip)]
     pub helm: HelmSettings,
+}
+
+fn yes() -> bool {
+    true
 }
 
 fn ten() -> u64 {

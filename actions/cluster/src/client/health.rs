@@ -11,7 +11,7 @@ use text::json::has_condition;
 const NODES_COUNTED: u32 = 10_000;
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Health {
+pub struct ClusterHealth {
     pub name: String,
     /// The version of the API server, for example `v1.36.1`.
     /// `None` if the cluster does not respond.
@@ -25,7 +25,7 @@ pub struct Health {
     pub labels: BTreeMap<String, String>,
 }
 
-impl Health {
+impl ClusterHealth {
     /// Returns true if Petrel can use the cluster. Nodes that are not ready do not prevent that.
     pub fn is_usable(&self) -> bool {
         self.version.is_some() && self.trouble == self.nodes.and_then(trouble_of_nodes)
@@ -38,7 +38,7 @@ fn trouble_of_nodes((ready, all): (u32, u32)) -> Option<String> {
 
 impl Clusters {
     /// Checks all clusters at the same time, each with its own timeout.
-    pub async fn health(&self) -> Vec<Health> {
+    pub async fn health(&self) -> Vec<ClusterHealth> {
         let all = self.all();
         futures::future::join_all(all.iter().map(Cluster::health)).await
     }
@@ -73,8 +73,8 @@ impl Cluster {
     }
 
     /// Reads the version, the nodes and the rights to watch, within one timeout.
-    pub async fn health(&self) -> Health {
-        let mut health = Health {
+    pub async fn health(&self) -> ClusterHealth {
+        let mut health = ClusterHealth {
             name: self.name().to_string(),
             version: None,
             latency_ms: None,
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn a_node_that_is_not_ready_does_not_make_a_cluster_unusable() {
-        let health = |trouble: Option<String>| Health {
+        let health = |trouble: Option<String>| ClusterHealth {
             name: "prod".into(),
             version: Some("v1.36.1".into()),
             latency_ms: None,

@@ -25,7 +25,7 @@ pub use capacity::CapacitySettings;
 pub use charts::{ChartSource, HelmSettings};
 pub use config::{ClusterConfig, is_production};
 pub use error::{ClusterError, Missing, Result};
-pub use health::Health;
+pub use health::ClusterHealth;
 pub use identity::access::*;
 pub use identity::user::{KubernetesUser, RESERVED_PREFIX, names_of};
 pub use kinds::discover::DiscoveredKind;

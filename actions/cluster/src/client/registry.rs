@@ -195,6 +195,10 @@ impl Cluster {
     pub fn is_watched(&self) -> bool {
         self.0.config.watch
     }
+    /// Returns true if each release gets a verdict, and a service that gets worse an incident.
+    pub fn judges_releases(&self) -> bool {
+        self.is_watched() && self.0.config.judge_releases
+    }
     pub fn log_folders(&self) -> &[String] {
         &self.0.config.log_folders
     }

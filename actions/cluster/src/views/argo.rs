@@ -22,6 +22,8 @@ const ANALYSES: [&str; 3] = [
     "/blueGreen/prePromotionAnalysisRunStatus/status",
     "/blueGreen/postPromotionAnalysisRunStatus/status",
 ];
+/// The field for an analysis that holds no step.
+const BACKGROUND_ANALYSIS: &str = "/canary/currentBackgroundAnalysisRunStatus/status";
 
 /// All fields are empty for other workloads.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +40,8 @@ pub struct ArgoRollout {
     pub has_holds: bool,
     /// True if the release waits at such a point now.
     pub is_held: bool,
+    /// True if an analysis of the release runs, also one in the background.
+    pub is_analysed: bool,
     /// True if the newest revision has not replaced the stable one yet.
     pub is_releasing: bool,
     /// The controller's message if it has aborted the release, or refuses the spec.
@@ -78,6 +82,7 @@ impl ArgoRollout {
             is_held: items(&status["pauseConditions"]).next().is_some()
                 || status["canary"]["currentExperiment"].is_string()
                 || ANALYSES.iter().any(is_running),
+            is_analysed: ANALYSES.iter().chain(&[BACKGROUND_ANALYSIS]).any(is_running),
             is_releasing: status["stableRS"] != status["currentPodHash"],
             failure: (status["abort"] == true || is_invalid).then(|| text(&status["message"])),
         }

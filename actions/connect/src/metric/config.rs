@@ -20,6 +20,9 @@ crate::table_with_login! {
         /// How many seconds Petrel watches a workload's signals after a change. 0 turns that off.
         #[serde(default = "three_minutes")]
         pub watch_s: u64,
+        /// For how many seconds after a watch Petrel tries again to read its pods and signals.
+        #[serde(default = "ten_minutes")]
+        pub retry_s: u64,
         /// Labels that select this cluster if the server has several: `{ cluster = "prod-eu" }`.
         #[serde(default)]
         pub labels: BTreeMap<String, String>,
@@ -46,6 +49,10 @@ pub struct QueryConfig {
 
 fn twenty() -> u64 {
     20
+}
+
+fn ten_minutes() -> u64 {
+    600
 }
 
 fn three_minutes() -> u64 {

@@ -319,7 +319,7 @@ impl Run<'_> {
     fn stop(&self, stop: Stop) -> Command {
         let (plan, records, seen) = (self.plan, self.records, self.seen);
         let keeps_changes = matches!(&stop, Stop::End(outcome)
-            if matches!(outcome.state(), RequestState::Cancelled | RequestState::Succeeded));
+            if outcome.state() == RequestState::Cancelled || outcome.state().is_carried_out());
         let stop = match seen.cancelled_by.clone().filter(|_| seen.wants_undo && !seen.has_undone) {
             Some(by) if keeps_changes && !plan.undoable(records).is_empty() => {
                 Stop::Undo(Reason::Cancelled { by })
@@ -331,7 +331,7 @@ impl Run<'_> {
             Stop::Undo(why) => {
                 *why == Reason::TimeIsOver && plan.is_temporary() && self.history().has_acted()
             }
-            Stop::End(outcome) => outcome.state() == RequestState::Succeeded,
+            Stop::End(outcome) => outcome.state().is_carried_out(),
         };
         let must_give_back = plan.is_short_lived()
             && !has_reached_goal

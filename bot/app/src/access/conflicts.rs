@@ -5,14 +5,14 @@ use crate::App;
 use actions::policy::Principal;
 use jiff::Timestamp;
 use ledger::{LedgerError, RequestFilter};
-use model::{Request, RequestId, RequestState};
+use model::{Request, RequestId};
 use std::collections::HashMap;
 
 /// Returns true if people can still do something about two requests for the same fields: one of them
 /// can run, and the other can too, or has succeeded.
 pub fn is_open_conflict(one: &Request, other: &Request, now: Timestamp) -> bool {
     let is_open = |one: &Request| !one.state.is_final() && one.expires_at.is_none_or(|at| at > now);
-    let counts = |one: &Request| is_open(one) || one.state == RequestState::Succeeded;
+    let counts = |one: &Request| is_open(one) || one.state.is_carried_out();
     counts(one) && counts(other) && (is_open(one) || is_open(other))
 }
 

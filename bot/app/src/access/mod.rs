@@ -19,7 +19,7 @@ pub use page::Page;
 
 use crate::App;
 use actions::policy::{Access, IncidentAction, Policy, Principal, Scope};
-use cluster::{Cluster, Health};
+use cluster::{Cluster, ClusterHealth};
 use engine::identity;
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -139,7 +139,7 @@ impl App {
 
     /// Returns the health of the clusters that `who` sees in lists. Does not call hidden clusters,
     /// because the response time would reveal that they exist.
-    pub async fn health_for(&self, who: &Principal, now: Timestamp) -> Vec<Health> {
+    pub async fn health_for(&self, who: &Principal, now: Timestamp) -> Vec<ClusterHealth> {
         let names = self.clusters_for(who, now).listed;
         let clusters: Vec<Cluster> = names.iter().filter_map(|name| self.clusters.get(name).ok()).collect();
         join_all(clusters.iter().map(Cluster::health)).await

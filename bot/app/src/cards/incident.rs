@@ -83,7 +83,8 @@ async fn resolved_by_hand(app: &App, incident: &Incident) -> Result<Option<Reque
     if matches!(incident.end, None | Some(End::Healed { .. })) {
         return Ok(None);
     }
-    let in_effect = [RequestState::Running, RequestState::Verifying, RequestState::Succeeded];
+    let in_effect =
+        [RequestState::Running, RequestState::Verifying, RequestState::Succeeded, RequestState::Unverified];
     let fixes = timeline::manual_fixes(&app.ledger, incident).await?;
     Ok(fixes.iter().find(|fix| in_effect.contains(&fix.state)).map(|fix| fix.id))
 }

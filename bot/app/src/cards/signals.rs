@@ -1,5 +1,6 @@
 //! What the card of a request says about the watch of the service's signals.
 
+use super::button::Button;
 use super::card::{Card, Picture, Tone};
 use super::field::CardField;
 use super::picture::store_sketch;
@@ -8,8 +9,10 @@ use crate::App;
 use crate::access::Guard;
 use jiff::tz::TimeZone;
 use ledger::RequestView;
-use model::{MaskedPlan, Phase, PictureId, RequestState};
+use model::{MaskedPlan, ObjectRef, Phase, PictureId, RequestState, Target};
 use std::time::Duration;
+
+const MAX_BUTTONS: usize = 3;
 
 /// Announces the watch to approvers, shows it while it lasts, and marks its warning.
 pub(super) fn describe(app: &App, view: &RequestView, card: &mut Card) {
@@ -29,8 +32,24 @@ pub(super) fn describe(app: &App, view: &RequestView, card: &mut Card) {
             (card.tone, card.finished) = (Tone::Bad, false);
             card.status = Some("Done, but worse".into());
         }
+        RequestState::Unverified => {
+            let watched = view.run.iter().flat_map(|run| &run.signals).flat_map(|watch| &watch.workloads);
+            let buttons = check_again(&request.plan, Vec::from_iter(watched.map(|one| &one.object)));
+            card.buttons.splice(0..0, buttons);
+        }
         _ => {}
     }
+}
+
+/// Returns a button for each of the first workloads, which asks for its verdict.
+fn check_again(plan: &MaskedPlan, workloads: Vec<&ObjectRef>) -> Vec<Button> {
+    let button = |(index, one): (usize, &&ObjectRef)| {
+        let label =
+            if workloads.len() > 1 { format!("Check {} again", one.name) } else { "Check again".into() };
+        let target = Target::new(&plan.target.cluster, one.namespace.as_deref(), &one.kind, &one.name);
+        Button::command(&format!("verify-{index}"), &label, format!("verify {}", target.command_arguments()))
+    };
+    workloads.iter().enumerate().take(MAX_BUTTONS).map(button).collect()
 }
 
 fn announcement(app: &App, plan: &MaskedPlan) -> Option<String> {

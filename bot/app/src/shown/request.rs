@@ -6,8 +6,7 @@ use crate::cards::{Code, CodeLanguage};
 use actions::words;
 use ledger::RequestView;
 use model::{
-    EffectVerb, MaskedEffect, MaskedPlan, QuestionKind, RequestState, Secrecy, Step, StepRecord, StepState,
-    Timing,
+    EffectVerb, MaskedEffect, MaskedPlan, QuestionKind, Secrecy, Step, StepRecord, StepState, Timing,
 };
 use serde_json::Value;
 use text::harmless::is_harmless;
@@ -37,7 +36,7 @@ pub fn state_in_room(view: &RequestView) -> InRoom {
     };
     let is_quoted = match view.asks() {
         Some(asked) => matches!(asked.asks, QuestionKind::Failure { .. }),
-        None => view.request.state != RequestState::Succeeded,
+        None => !view.request.state.is_carried_out(),
     };
     match view.steps.iter().rfind(has_failed).filter(|_| is_quoted) {
         Some(record) => InRoom::Withheld(format!("A step did not succeed: {}.", step(plan, record))),

@@ -6,7 +6,7 @@ pub use capacity::{CapacityForecast, ExpectedShortage};
 
 use crate::cache::Cache;
 use cluster::schema::{Schemas, SchemasByVersion, api_versions};
-use cluster::{Cluster, Health, KubernetesUser};
+use cluster::{Cluster, ClusterHealth, KubernetesUser};
 use futures::future::join_all;
 use helm::Revision;
 use std::{sync::Arc, time::Duration};
@@ -29,7 +29,7 @@ type SnapshotKey = (String, Option<KubernetesUser>);
 /// `None` if there is no answer yet.
 #[derive(Clone, Default)]
 pub struct Snapshots {
-    health: Cache<SnapshotKey, Health>,
+    health: Cache<SnapshotKey, ClusterHealth>,
     /// Whether the user may list objects, by kind and namespace.
     rights: Cache<(SnapshotKey, String, Option<String>), bool>,
     capacity: Cache<SnapshotKey, Arc<CapacityForecast>>,
@@ -40,7 +40,7 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
-    pub async fn health(&self, cluster: &Cluster, patience: Duration) -> Option<Health> {
+    pub async fn health(&self, cluster: &Cluster, patience: Duration) -> Option<ClusterHealth> {
         let asked = cluster.clone();
         self.health.get(key(cluster), FRESH, patience, async move { asked.health().await }).await
     }

@@ -67,6 +67,7 @@ impl Story {
             add(run.as_ref().and_then(|run| run.started_at), Tone::Working, format!("Started: {title}"));
             let tone = match request.state {
                 RequestState::Succeeded => Tone::Good,
+                RequestState::Unverified => Tone::Waiting,
                 RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => Tone::Bad,
                 RequestState::Expired | RequestState::Cancelled => Tone::Neutral,
                 _ => continue,

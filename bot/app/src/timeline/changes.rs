@@ -28,6 +28,7 @@ pub(super) const SHOWN_STATES: &[RequestState] = &[
     RequestState::Running,
     RequestState::Verifying,
     RequestState::Succeeded,
+    RequestState::Unverified,
     RequestState::Failed,
     RequestState::RolledBack,
     RequestState::Unknown,

@@ -6,6 +6,7 @@ mod events;
 mod line;
 mod subject;
 mod symptoms;
+mod verdicts;
 
 pub use line::TimelineLine;
 pub use subject::{TimelineObject, TimelineSubject};
@@ -19,6 +20,7 @@ use ledger::{Ledger, LedgerError, RequestFilter};
 use model::incident::Incident;
 use model::{Request, RequestId, RequestState, Target};
 use symptoms::read_symptoms;
+use verdicts::read_verdicts;
 
 /// Maximum number of lines in a timeline.
 const MAX_LINES: usize = 50;
@@ -48,11 +50,12 @@ impl App {
             }
             _ => true,
         };
-        let (changes, symptoms) = futures::try_join!(
+        let (changes, symptoms, verdicts) = futures::try_join!(
             read_changes(&self.ledger, subject, with_dependencies, since, now),
-            read_symptoms(&self.ledger, subject, since)
+            read_symptoms(&self.ledger, subject, since),
+            read_verdicts(&self.ledger, subject, since)
         )?;
-        let mut all = [changes, symptoms].concat();
+        let mut all = [changes, symptoms, verdicts].concat();
         all.retain(|line| self.may_read(who, &line.guard, now));
         all.sort_by_key(|line| std::cmp::Reverse(line.at));
         if impersonates

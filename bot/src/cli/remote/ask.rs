@@ -2,8 +2,9 @@
 
 use super::api::PetrelClient;
 use crate::cli::output::print;
-use anyhow::{Context, Result, ensure};
-use app::cards::{Card, StepLineState, draw, visible};
+use anyhow::{Context, Result, bail, ensure};
+use app::cards::{Card, StepLineState, Tone, draw, visible};
+use app::commands::grammar::OwnCommand;
 use clap::Args;
 use serde_json::{Value, json};
 use std::{process::ExitCode, time::Duration};
@@ -26,7 +27,7 @@ pub struct CallArgs {
     /// Idempotency key: sending the same key again makes no second request [default: a new key]
     #[arg(long)]
     key: Option<String>,
-    /// Wait until the request has ended, and show its progress
+    /// Wait until the request has ended, or `verify` has a verdict, and show the progress
     #[arg(long)]
     wait: bool,
     /// Print the API's answer as JSON
@@ -35,6 +36,10 @@ pub struct CallArgs {
 }
 
 const POLL: Duration = Duration::from_millis(300);
+/// Each `verify` reads the cluster, and is an entry of the audit log.
+const VERDICT_POLL: Duration = Duration::from_secs(5);
+/// Petrel or the cluster can be away for a minute while a pipeline waits.
+const MAX_FAILED_POLLS: u32 = 12;
 
 const OPTIONS_FIRST: &str =
     "put the options of `petrel ask` before the command: petrel ask --wait \"COMMAND\"";
@@ -91,6 +96,11 @@ impl CallArgs {
             eprintln!("{}\n{}", text("title"), text("detail"));
             return Ok(ExitCode::from(if status.is_server_error() { 1 } else { 2 }));
         }
+        let first = body["line"].as_str().or(body["words"][0].as_str()).unwrap_or_default();
+        let command = first.split_whitespace().next();
+        if command == Some(OwnCommand::Verify.name()) {
+            return self.await_verdict(&api, body, answer).await;
+        }
         if answer["request"].is_null() {
             self.show(&answer, &answer["card"])?;
             return Ok(ExitCode::SUCCESS);
@@ -120,16 +130,41 @@ impl CallArgs {
                 visible::line(clusters)
             );
         }
-        let first = body["line"].as_str().or(body["words"][0].as_str()).unwrap_or_default();
-        let command = first.split_whitespace().next();
         Ok(match answer["request"]["state"].as_str() {
             Some("cancelled") if command == Some("cancel") => ExitCode::SUCCESS,
             Some("denied") if command == Some("deny") => ExitCode::SUCCESS,
-            Some("refused" | "denied" | "expired" | "cancelled" | "failed" | "rolled_back" | "unknown") => {
-                ExitCode::FAILURE
-            }
+            Some(
+                "refused" | "denied" | "expired" | "cancelled" | "failed" | "rolled_back" | "unknown"
+                | "unverified",
+            ) => ExitCode::FAILURE,
             _ => ExitCode::SUCCESS,
         })
+    }
+
+    /// Repeats `verify` until it has a verdict. Only a good one gives the exit code 0.
+    async fn await_verdict(&self, api: &PetrelClient, body: &Value, mut answer: Value) -> Result<ExitCode> {
+        let (mut shown, mut failures) = (String::new(), 0);
+        loop {
+            let card: Card =
+                serde_json::from_value(answer["card"].clone()).context("Petrel's response has no card")?;
+            if !self.wait || card.tone != Tone::Working {
+                self.show(&answer, &answer["card"])?;
+                return Ok(if card.tone == Tone::Good { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+            }
+            let line = progress(&card);
+            if line != shown && !self.json {
+                eprintln!("{}", visible::line(&line));
+                shown = line;
+            }
+            tokio::time::sleep(VERDICT_POLL).await;
+            match api.ask(&model::RequestId::new().to_string(), body).await {
+                Ok((status, next)) if status.is_success() => (answer, failures) = (next, 0),
+                _ if failures < MAX_FAILED_POLLS => failures += 1,
+                failed => {
+                    bail!("no verdict: {}", visible::block(failed?.1["detail"].as_str().unwrap_or_default()))
+                }
+            }
+        }
     }
 
     fn show(&self, answer: &Value, card: &Value) -> Result<()> {

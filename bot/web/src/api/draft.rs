@@ -73,7 +73,10 @@ async fn changes(
     let change = |request: &Request| {
         let succeeded = match request.state {
             RequestState::Succeeded => true,
-            RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => false,
+            RequestState::Failed
+            | RequestState::RolledBack
+            | RequestState::Unknown
+            | RequestState::Unverified => false,
             _ => return None,
         };
         let (at, ask) = (request.created_at.strftime("%H:%M UTC"), &request.ask);

@@ -3,7 +3,7 @@
 
 use super::action::ActionBody;
 use app::cards::{Card, draw};
-use cluster::Health;
+use cluster::ClusterHealth;
 use ledger::RequestView;
 use model::{Decision, RunChoice, Verdict};
 use serde::{Deserialize, Serialize};
@@ -190,7 +190,7 @@ pub struct ApiRequest {
     /// The last eight characters of the id, which cards show.
     pub short: String,
     /// The state: `planned`, `awaiting`, `approved`, `running`, `verifying`, `succeeded`,
-    /// `refused`, `denied`, `expired`, `cancelled`, `failed`, `rolled_back` or `unknown`.
+    /// `unverified`, `refused`, `denied`, `expired`, `cancelled`, `failed`, `rolled_back` or `unknown`.
     pub state: String,
     /// Whether the request has ended, so that its state is final.
     pub done: bool,
@@ -457,9 +457,9 @@ pub struct ApiCluster {
     pub labels: BTreeMap<String, String>,
 }
 
-impl From<Health> for ApiCluster {
-    fn from(health: Health) -> ApiCluster {
-        let Health { name, version, latency_ms, nodes, trouble, labels } = health;
+impl From<ClusterHealth> for ApiCluster {
+    fn from(health: ClusterHealth) -> ApiCluster {
+        let ClusterHealth { name, version, latency_ms, nodes, trouble, labels } = health;
         let (nodes_ready, nodes) = nodes.unzip();
         ApiCluster { name, version, latency_ms, nodes_ready, nodes, trouble, labels }
     }

@@ -313,6 +313,7 @@ fn is_own_event(name: &str) -> bool {
     ProblemKind::ALL.map(ProblemKind::name).contains(&name)
         || objective::EVENTS.contains(&name)
         || [crate::checks::CPU_AT_LIMIT, crate::checks::AGENT_STOPPED].contains(&name)
+        || crate::verdict::EVENTS.contains(&name)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod quantity;
 mod release;
 mod scheduling;
 mod target;
+mod verdict;
 
 pub use cluster_event::*;
 pub use image::*;
@@ -17,3 +18,4 @@ pub use quantity::*;
 pub use release::*;
 pub use scheduling::*;
 pub use target::*;
+pub use verdict::*;

@@ -1,7 +1,7 @@
 //! The releases that a workload has run, and whether they were healthy. A release is a pod template,
 //! apart from restarts.
 
-use crate::ImageRef;
+use crate::{ImageRef, Occasion};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -18,6 +18,8 @@ pub struct SeenRelease {
     pub at: Timestamp,
     /// A keyed digest of the pod template.
     pub digest: String,
+    /// Like `digest`, but a restart changes it too.
+    pub template: String,
     /// The number of the revision, if the workload shows it.
     pub number: Option<u64>,
     pub images: Vec<String>,
@@ -33,6 +35,8 @@ pub struct ReleaseHistory {
     /// Oldest first. The last one is the current release.
     releases: Vec<KnownRelease>,
     seen_at: Timestamp,
+    /// The last [`SeenRelease::template`].
+    template: String,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -61,12 +65,24 @@ impl KnownRelease {
 }
 
 impl ReleaseHistory {
+    /// Returns how an observation has changed the pod template. Digests of different keys say nothing.
+    pub fn change_by(&self, seen: &SeenRelease) -> Option<Occasion> {
+        let [old, new] = [&self.template, &seen.template].map(|digest| digest.rsplit_once(':'));
+        let (old, new) = old.zip(new).filter(|_| seen.at > self.seen_at)?;
+        let is_restart = self.releases.last()?.digest == seen.digest;
+        (old.0 == new.0 && old.1 != new.1).then_some(if is_restart {
+            Occasion::Restart
+        } else {
+            Occasion::Release
+        })
+    }
+
     /// Adds an observation. Ignores one that it already has.
     pub fn see(&mut self, seen: &SeenRelease) {
         if seen.at <= self.seen_at {
             return;
         }
-        self.seen_at = seen.at;
+        (self.seen_at, self.template) = (seen.at, seen.template.clone());
         if self.releases.last().is_none_or(|current| current.digest != seen.digest) {
             let returns = matches!(self.releases.as_slice(), [.., before, _] if before.digest == seen.digest);
             if seen.is_undo && returns {
@@ -163,6 +179,28 @@ mod tests {
             ("a+ b- a+", None),
         ] {
             assert_eq!(history(words).rollback_name().as_deref(), expected, "{words}");
+        }
+    }
+
+    #[test]
+    fn only_another_template_under_the_same_key_is_a_change() {
+        let seen = |second, digest: &str, template: &str| SeenRelease {
+            at: Timestamp::from_second(second).unwrap(),
+            digest: digest.into(),
+            template: template.into(),
+            ..SeenRelease::default()
+        };
+        let mut history = ReleaseHistory::default();
+        assert_eq!(history.change_by(&seen(1, "a", "k1:a")), None);
+        history.see(&seen(1, "a", "k1:a"));
+        for (next, expected) in [
+            (seen(2, "a", "k1:a"), None),
+            (seen(2, "a", "k1:restarted"), Some(Occasion::Restart)),
+            (seen(2, "b", "k1:b"), Some(Occasion::Release)),
+            (seen(2, "b", "k2:b"), None),
+            (seen(1, "b", "k1:b"), None),
+        ] {
+            assert_eq!(history.change_by(&next), expected, "{next:?}");
         }
     }
 

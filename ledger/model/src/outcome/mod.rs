@@ -128,7 +128,9 @@ pub enum Remark {
     /// An interrupted Helm step may have installed CustomResourceDefinitions.
     DefinitionsRemain,
     /// What the signals of the service say about a change that stays.
-    Signals(crate::Judgement),
+    Signals(crate::Health),
+    /// What Petrel could not see until the end of its patience.
+    Unverified(crate::Health),
 }
 
 /// Why the cleanup of a runbook (`on stop`) is incomplete.
@@ -183,7 +185,7 @@ impl Outcome {
 
     /// Returns true if the change stays, although its service is clearly worse since.
     pub fn got_worse(&self) -> bool {
-        self.remarks.iter().any(|remark| matches!(remark, Remark::Signals(crate::Judgement::Worse { .. })))
+        self.remarks.iter().any(|remark| matches!(remark, Remark::Signals(crate::Health::Worse { .. })))
     }
 
     pub fn has_done_nothing(&self) -> bool {
@@ -259,10 +261,11 @@ impl Ending {
 
 impl Remark {
     fn worsen(&self, grade @ (state, failure): Grade) -> Grade {
-        use RequestState::{Cancelled, Failed, RolledBack, Unknown};
+        use RequestState::{Cancelled, Failed, RolledBack, Succeeded, Unknown, Unverified};
         use RunFailure::{UndoneUnhealthy, UnverifiedUnhealthy};
         match (self, state) {
             (_, Unknown) => grade,
+            (Remark::Unverified(_), Succeeded) => (Unverified, None),
             (Remark::PodsKeepChange(_), _) => RunFailure::UndoFailed.grade(),
             (Remark::UnknownChange(_), _) | (Remark::UnfinishedHooks(_), RolledBack) => (Unknown, None),
             (Remark::CleanupFailed { needs_people: true, .. }, _) => RunFailure::CleanupFailed.grade(),

@@ -1,20 +1,46 @@
 //! Turns the result of a watch of signals into English.
 
 use super::plain;
-use crate::{Judgement, ServiceSignal, SignalFigure, SignalFigures, WhyKept};
+use crate::{Health, JudgedRelease, ServiceSignal, SignalFigure, SignalFigures, WhyKept};
 use std::fmt::{self, Display, Formatter};
 
-impl Display for Judgement {
+impl Display for Health {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Judgement::NotWorse(found) => write!(f, "Verified: {found}"),
-            Judgement::Worse { found, stays: None } => write!(f, "Worse since this change: {found}"),
-            Judgement::Worse { found, stays: Some(why) } => {
+            Health::NotWorse(found) => write!(f, "Verified: {found}"),
+            Health::Worse { found, stays: None } => write!(f, "Worse since this change: {found}"),
+            Health::Worse { found, stays: Some(why) } => {
                 write!(f, "Warning: worse since this change: {found}. Petrel did not undo it, because {why}")
             }
-            Judgement::TooLittleTraffic => Ok(()),
-            Judgement::Unreadable => f.write_str("Errors and latency are unknown, because Prometheus failed"),
-            Judgement::Followed => f.write_str("A later change ended the watch of errors and latency"),
+            Health::TooLittleTraffic => Ok(()),
+            Health::Unreadable => f.write_str("Errors and latency are unknown, because Prometheus failed"),
+            Health::PodsUnseen => f.write_str("Petrel sees no ready pod of this version"),
+            Health::Followed => f.write_str("A later change ended the watch of errors and latency"),
+        }
+    }
+}
+
+impl Health {
+    /// Returns the words for a release that no request of Petrel answers for.
+    pub fn as_verdict(&self) -> String {
+        match self {
+            Health::Worse { found, stays: None } => format!("Worse than before: {found}"),
+            Health::Worse { found, stays: Some(why) } => {
+                format!("Worse than before: {found}. However, {why}")
+            }
+            Health::TooLittleTraffic => "Pods ready. Petrel sees too few requests to compare".into(),
+            health if health.is_unknown() => format!("Not verified. {health}"),
+            health => health.to_string(),
+        }
+    }
+}
+
+impl Display for JudgedRelease {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let images = plain(&self.images.join(", "));
+        match self.number {
+            Some(number) => write!(f, "revision {number} ({images})"),
+            None => f.write_str(&images),
         }
     }
 }
@@ -50,7 +76,10 @@ impl ServiceSignal {
         match self {
             ServiceSignal::Errors | ServiceSignal::Objective(_) => "%",
             ServiceSignal::Latency => "ms",
-            ServiceSignal::Restarts | ServiceSignal::OomKills => "",
+            ServiceSignal::Restarts
+            | ServiceSignal::OomKills
+            | ServiceSignal::Crashes(_)
+            | ServiceSignal::ReadyPods => "",
         }
     }
 
@@ -60,7 +89,10 @@ impl ServiceSignal {
             / match self {
                 ServiceSignal::Errors | ServiceSignal::Objective(_) => 1e4,
                 ServiceSignal::Latency => 1e3,
-                ServiceSignal::Restarts | ServiceSignal::OomKills => 1e6,
+                ServiceSignal::Restarts
+                | ServiceSignal::OomKills
+                | ServiceSignal::Crashes(_)
+                | ServiceSignal::ReadyPods => 1e6,
             }
     }
 }
@@ -73,6 +105,10 @@ impl Display for ServiceSignal {
             ServiceSignal::Latency => "latency",
             ServiceSignal::Restarts => "restarts",
             ServiceSignal::OomKills => "OOM kills",
+            ServiceSignal::Crashes(container) => {
+                return write!(f, "crashes of container {}", plain(container));
+            }
+            ServiceSignal::ReadyPods => "ready pods",
         })
     }
 }

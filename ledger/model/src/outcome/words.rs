@@ -55,7 +55,9 @@ impl Outcome {
         let done = if plan.verify.conditions.is_empty() { "done" } else { "done and verified" };
         let done = success(if plan.awaits_ready_pods() { "pods ready" } else { done }, except);
         let note = match (plan.steps.is_empty(), is_cancelled) {
-            _ if matches!(self.remarks[..], [Remark::Signals(_)]) => then(&done, &self.remarks[0]),
+            _ if matches!(self.remarks[..], [Remark::Signals(_) | Remark::Unverified(_)]) => {
+                then(&done, &self.remarks[0])
+            }
             _ if !self.remarks.is_empty() => self.to_string(),
             (true, true) => "the request was cancelled, so the external change must not go ahead".into(),
             (true, false) => "the external change can go ahead".into(),
@@ -245,9 +247,7 @@ impl Display for Reason {
             Reason::Unverified { why, was_failing: true } => {
                 f.write_str(&then(why, "Pods were already failing before this change"))
             }
-            Reason::SignalsWorse(found) => {
-                crate::Judgement::Worse { found: found.clone(), stays: None }.fmt(f)
-            }
+            Reason::SignalsWorse(found) => crate::Health::Worse { found: found.clone(), stays: None }.fmt(f),
             Reason::ReleaseChanged(by) => {
                 write!(f, "request {} changed the release while this rollback waited", by.short())
             }
@@ -416,6 +416,7 @@ impl Display for Remark {
                 CleanupFailure::Step { step, why } => write!(f, "Cleanup failed at \"{step}\": {why}"),
             },
             Remark::Signals(judgement) => judgement.fmt(f),
+            Remark::Unverified(judgement) => write!(f, "{judgement}. The change stays, and is not verified"),
             Remark::UnknownChange(step) => write!(f, "However, {step}"),
             Remark::PodsKeepChange(obstacle) => write!(f, "Not undone: {obstacle}."),
             Remark::UnfinishedHooks(hooks) => write!(f, "Also, {}", hooks_in_words(hooks)),

@@ -4,6 +4,7 @@ use crate::{Condition, EffectVerb, MaskedEffect, ObjectRef, Plan, Step, Timing, 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 const KINDS: [&str; 4] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout"];
 /// Helm hooks at these events can migrate data, which the previous version may not understand.
@@ -19,7 +20,7 @@ pub struct SignalWatch {
     pub ready: Timestamp,
     pub workloads: Vec<WatchedWorkload>,
     /// `None` until the watch has ended.
-    pub judgement: Option<Judgement>,
+    pub judgement: Option<Health>,
     pub plot: Option<SignalPlot>,
     /// Whether a later request has ended the watch. The database sets this.
     #[serde(skip)]
@@ -37,6 +38,46 @@ pub struct WatchedWorkload {
     /// signals judge the change.
     #[serde(default)]
     pub canary: Option<String>,
+    #[serde(default)]
+    pub search: SignalSearch,
+    /// `None` until Petrel has read the pods.
+    #[serde(default)]
+    pub pods: Option<PodBaseline>,
+}
+
+impl WatchedWorkload {
+    /// Returns a workload about which Petrel has read nothing yet.
+    pub fn new(object: ObjectRef) -> WatchedWorkload {
+        WatchedWorkload {
+            object,
+            convention: None,
+            template: String::new(),
+            canary: None,
+            search: SignalSearch::Open,
+            pods: None,
+        }
+    }
+}
+
+/// Which signals Prometheus has about a workload.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SignalSearch {
+    /// Prometheus has not answered yet.
+    Open,
+    #[default]
+    Requests,
+    OnlyRestarts,
+    Nothing,
+}
+
+/// The pods of a workload at the start of a watch. Counts need no clock of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PodBaseline {
+    /// The containers that had crashed before, as `pod/container`, and how often.
+    pub crashes: BTreeMap<String, u64>,
+    /// Whether a container was in a crash loop, or could not start.
+    pub was_failing: bool,
 }
 
 /// One signal around the change. Times are Unix seconds, and values are as in [`SignalFigure`].
@@ -47,10 +88,10 @@ pub struct SignalPlot {
     pub points: Vec<(i64, u64)>,
 }
 
-/// How a watch has ended.
+/// How a workload is, by its pods and its signals, compared with the time before a change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Judgement {
+pub enum Health {
     /// No signal is clearly worse. The figures are those of the busiest workload.
     NotWorse(SignalFigures),
     /// `stays` says why Petrel does not undo the change.
@@ -61,8 +102,17 @@ pub enum Judgement {
     TooLittleTraffic,
     /// Prometheus gave no complete answer.
     Unreadable,
+    /// The cluster gave no answer, or has no ready pod of the present version.
+    PodsUnseen,
     /// A later request, or somebody else, has changed the workload.
     Followed,
+}
+
+impl Health {
+    /// Returns true if Petrel lacks evidence that should exist.
+    pub fn is_unknown(&self) -> bool {
+        matches!(self, Health::Unreadable | Health::PodsUnseen)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,6 +139,9 @@ pub enum ServiceSignal {
     Latency,
     Restarts,
     OomKills,
+    /// How often the container with this name has ended, according to its pods.
+    Crashes(String),
+    ReadyPods,
 }
 
 /// Why a change stays although its service got worse.

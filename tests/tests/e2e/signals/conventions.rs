@@ -2,7 +2,7 @@
 
 use connect::metric::{ObjectiveSignal, WatchTimes};
 use jiff::Timestamp;
-use model::{Judgement, ObjectRef, SignalFigure, Target, WatchedWorkload};
+use model::{Health, ObjectRef, SignalFigure, Target, WatchedWorkload};
 use std::fmt::Write;
 use std::ops::Range;
 use std::time::Duration;
@@ -204,30 +204,26 @@ pub fn just_watched() -> (i64, WatchTimes) {
     (first, WatchTimes::new(at(-10), at(10), Duration::from_secs(180)))
 }
 
-pub async fn judge(
-    prometheus: &connect::metric::Prometheus,
-    namespace: &str,
-    times: WatchTimes,
-) -> Judgement {
+pub async fn judge(prometheus: &connect::metric::Prometheus, namespace: &str, times: WatchTimes) -> Health {
     let canary = namespace.starts_with("canary").then(|| "5b6c7d8f9".to_string());
     let object = match canary {
         Some(_) => ObjectRef::new("argoproj.io/v1alpha1", "Rollout", Some(namespace), "web"),
         None => ObjectRef::new("apps/v1", "Deployment", Some(namespace), "web"),
     };
     let convention = prometheus.find_signals(&object, times).await.expect("signals").convention;
-    let workload = WatchedWorkload { object, convention, canary, template: String::new() };
+    let workload = WatchedWorkload { convention, canary, ..WatchedWorkload::new(object) };
     prometheus.judge(&[workload], times, times.end()).await.expect("a judgement").judgement
 }
 
 /// Returns the first worse signal with its figures, or else the kind of the judgement.
-pub fn summary(judgement: Judgement) -> String {
+pub fn summary(judgement: Health) -> String {
     match judgement {
-        Judgement::Worse { found, stays } => {
+        Health::Worse { found, stays } => {
             let SignalFigure { signal, before, after } = &found.figures[0];
             let stays = stays.map(|why| format!(", {why:?}")).unwrap_or_default();
             format!("{signal:?} {} -> {}{stays}", *before as f64 / 1e6, *after as f64 / 1e6)
         }
-        Judgement::NotWorse(_) => "NotWorse".into(),
+        Health::NotWorse(_) => "NotWorse".into(),
         other => format!("{other:?}"),
     }
 }
@@ -314,5 +310,5 @@ async fn victoria_metrics_does_not_turn_one_restart_into_two() {
     let server = Prometheus::victoria_metrics(&all.text).await.expect("a server");
     let ready = Timestamp::from_second(settled - 5 * step + 3).expect("a time");
     let times = WatchTimes::new(ready, ready, Duration::from_secs(180));
-    assert_eq!(judge(&client(&server), "shop", times).await, Judgement::TooLittleTraffic);
+    assert_eq!(judge(&client(&server), "shop", times).await, Health::TooLittleTraffic);
 }

@@ -2,6 +2,7 @@
 
 mod conventions;
 mod native;
+mod others;
 
 use axum::{Router, routing::get};
 use k8s_openapi::api::apps::v1::Deployment;

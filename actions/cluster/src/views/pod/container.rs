@@ -63,6 +63,13 @@ impl<'a> Container<'a> {
         self.waiting_reason().filter(|reason| STUCK.contains(reason))
     }
 
+    /// Returns true if the container waits for its next start after repeated crashes. A kubelet can
+    /// show the last end instead of `CrashLoopBackOff` for most of that time.
+    pub fn is_in_crash_loop(self) -> bool {
+        self.waiting_reason() == Some("CrashLoopBackOff")
+            || self.keeps_running() && self.end().is_some() && self.restarts() > 0
+    }
+
     /// Returns how the current run has ended.
     pub fn end(self) -> Option<&'a ContainerStateTerminated> {
         self.status.state.as_ref()?.terminated.as_ref()

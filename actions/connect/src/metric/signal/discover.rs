@@ -6,7 +6,7 @@ use super::read::{RESTARTS, WatchTimes, complete};
 use super::scope;
 use crate::metric::template::fill;
 use crate::metric::{CLUSTER, MetricError, MetricScope, Prometheus, Sample};
-use forecast::verdict::{LEAST_REQUESTS_BEFORE, STEPS_BEFORE};
+use forecast::verdict::{LEAST_REQUESTS_BEFORE, LEAST_REQUESTS_BEFORE_LONG, STEPS_BEFORE};
 use futures::future::try_join_all;
 use jiff::Timestamp;
 use model::ObjectRef;
@@ -66,7 +66,7 @@ impl Prometheus {
             ]
         });
         Ok(FoundSignals {
-            convention: choose(&Vec::from_iter(counts.flatten())).map(Convention::id),
+            convention: choose(&Vec::from_iter(counts.flatten()), times).map(Convention::id),
             has_queries: !self.own_queries(workload).is_empty(),
             has_restarts: has(RESTARTS),
         })
@@ -127,7 +127,9 @@ fn requests_of(samples: &[Sample], tag: usize) -> f64 {
 
 /// Returns the first convention that sees most of the traffic. A gRPC server, for example, also
 /// counts a few HTTP requests.
-fn choose(counts: &[(Convention, f64)]) -> Option<&Convention> {
-    let enough = counts.iter().fold(LEAST_REQUESTS_BEFORE, |enough, (_, count)| enough.max(count / 2.0));
+fn choose(counts: &[(Convention, f64)], times: WatchTimes) -> Option<&Convention> {
+    let least =
+        if times.patient_steps.is_some() { LEAST_REQUESTS_BEFORE_LONG } else { LEAST_REQUESTS_BEFORE };
+    let enough = counts.iter().fold(least, |enough, (_, count)| enough.max(count / 2.0));
     counts.iter().find(|(_, count)| *count >= enough).map(|(convention, _)| convention)
 }

@@ -8,7 +8,7 @@ use forecast::verdict::{Doubt, Periods, STEPS_BEFORE, Shift, Signal, Step};
 use futures::future::try_join_all;
 use jiff::Timestamp;
 use model::{
-    Judgement, ObjectRef, ServiceSignal, SignalFigure, SignalFigures, SignalPlot, WatchedWorkload, WhyKept,
+    Health, ObjectRef, ServiceSignal, SignalFigure, SignalFigures, SignalPlot, WatchedWorkload, WhyKept,
 };
 
 /// Number of steps before the change that a picture shows.
@@ -17,9 +17,17 @@ const DRAWN_BEFORE: usize = 20;
 /// The state of a watch at one time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SignalLook {
-    /// In [`Judgement::Worse`], `stays` has only the reasons that the metrics give.
-    pub judgement: Judgement,
+    /// In [`Health::Worse`], `stays` has only the reasons that the metrics give.
+    pub judgement: Health,
     pub plot: Option<SignalPlot>,
+    /// The number of steps that would show more, if this watch has seen too few requests.
+    pub longer: Option<usize>,
+}
+
+impl From<Health> for SignalLook {
+    fn from(judgement: Health) -> SignalLook {
+        SignalLook { judgement, plot: None, longer: None }
+    }
 }
 
 /// The steps of a workload according to one source.
@@ -56,8 +64,9 @@ impl Prometheus {
                 });
             let found = one.figures(is_named, |shift| shift.is_worse);
             return Ok(SignalLook {
-                judgement: Judgement::Worse { found, stays },
+                judgement: Health::Worse { found, stays },
                 plot: one.plot(worse, range),
+                longer: None,
             });
         }
         if let Some(stale) = all.iter().find(|one| one.evidence.is_stale) {
@@ -65,17 +74,19 @@ impl Prometheus {
                 workload = stale.workload.object.name,
                 "Prometheus has no recent samples of requests"
             );
-            return Ok(SignalLook { judgement: Judgement::Unreadable, plot: None });
+            return Ok(Health::Unreadable.into());
         }
+        let busiest = all.iter().max_by_key(|one| one.requests());
+        let longer = busiest.and_then(|one| times.periods(&one.evidence.steps).longer_watch());
         let with_errors = all
             .iter()
             .filter(|one| !one.evidence.is_diluted)
             .filter_map(|one| Some((one, one.shift(Signal::Errors)?)));
         let Some((one, errors)) = with_errors.rev().max_by_key(|(one, _)| one.requests()) else {
-            return Ok(SignalLook { judgement: Judgement::TooLittleTraffic, plot: None });
+            return Ok(SignalLook { judgement: Health::TooLittleTraffic, plot: None, longer });
         };
         let found = one.figures(is_named, |shift| shift.signal == Signal::Errors || shift.after > 0.0);
-        Ok(SignalLook { judgement: Judgement::NotWorse(found), plot: one.plot(errors, range) })
+        Ok(SignalLook { judgement: Health::NotWorse(found), plot: one.plot(errors, range), longer })
     }
 
     async fn measure<'a>(

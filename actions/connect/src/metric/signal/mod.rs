@@ -8,6 +8,7 @@ mod judge;
 mod labels;
 mod read;
 mod source;
+mod survey;
 mod traffic;
 
 pub use discover::FoundSignals;

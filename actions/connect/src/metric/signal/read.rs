@@ -5,7 +5,7 @@ use super::labels::{TAG, is_failure, is_probe, sum_requests};
 use super::scope;
 use crate::metric::template::{fill, for_revision};
 use crate::metric::{Measurement, MetricError, Prometheus, Range, TimeSeries};
-use forecast::verdict::{Periods, STEPS, STEPS_BEFORE, Step};
+use forecast::verdict::{MOST_STEPS, Periods, STEPS, STEPS_BEFORE, Step};
 use futures::future::try_join_all;
 use jiff::Timestamp;
 use model::ObjectRef;
@@ -19,20 +19,27 @@ const CONTAINERS: [&str; 2] = ["kube_pod_container_status", "kube_pod_init_conta
 /// The times of a watch. Steps end at multiples of their length, as caches of queries require.
 #[derive(Clone, Copy, Debug)]
 pub struct WatchTimes {
-    pub(super) began: Timestamp,
+    pub began: Timestamp,
     ready: Timestamp,
     pub(super) step: Duration,
+    /// The number of steps of a watch that goes on while there is too little traffic.
+    pub(super) patient_steps: Option<usize>,
 }
 
 impl WatchTimes {
     /// The change `began`, and its pods were `ready`.
     pub fn new(began: Timestamp, ready: Timestamp, lasts: Duration) -> WatchTimes {
         let step = Duration::from_secs((lasts.as_secs() / STEPS as u64).max(1));
-        WatchTimes { began: began.min(ready), ready, step }
+        WatchTimes { began: began.min(ready), ready, step, patient_steps: None }
+    }
+
+    /// Returns the times of a watch that has this many steps so far, and can get more.
+    pub fn patient(self, steps: usize) -> WatchTimes {
+        WatchTimes { patient_steps: Some(steps.clamp(STEPS, MOST_STEPS)), ..self }
     }
 
     pub fn end(self) -> Timestamp {
-        self.end_of_step(STEPS)
+        self.end_of_step(self.patient_steps.unwrap_or(STEPS))
     }
 
     /// Returns the next time after `now` at which a verdict is possible.

@@ -111,8 +111,8 @@ fn is_clearly_later(one: (Option<Timestamp>, Timestamp), other: (Option<Timestam
 
 /// Returns a filter for the requests that may have changed something.
 fn started() -> RequestFilter {
-    use RequestState::{Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
-    let states = vec![Running, Verifying, Succeeded, Failed, Unknown, Cancelled];
+    use RequestState::{Cancelled, Failed, Running, Succeeded, Unknown, Unverified, Verifying};
+    let states = vec![Running, Verifying, Succeeded, Unverified, Failed, Unknown, Cancelled];
     RequestFilter { states, limit: MAX_COMPARED, ..RequestFilter::default() }
 }
 

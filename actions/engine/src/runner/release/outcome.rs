@@ -91,7 +91,7 @@ pub(crate) async fn with_helm_leftovers(attempt: &Attempt<'_>, outcome: Outcome)
             let left = Box::pin(check_deleted(attempt, Phase::Act)).await?;
             return Ok(left.map_or(outcome, |left| Outcome::stopped(Reason::Error(left), true)));
         }
-        RequestState::Succeeded => return Ok(outcome),
+        RequestState::Succeeded | RequestState::Unverified => return Ok(outcome),
         RequestState::RolledBack => Instant::now() + attempt.cluster_timeout(),
         // Do not retry, because the run may already have waited for a lost cluster.
         _ => Instant::now(),

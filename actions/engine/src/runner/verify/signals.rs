@@ -1,7 +1,8 @@
-//! Judges a change by the signals of its service, once the pods are ready.
+//! Judges a change by the health of its workloads, once their pods are ready.
 //!
-//! Between two looks at the metrics, the run waits without a worker and without its locks. Each look
-//! reads the whole time again, so another replica can continue from the stored times alone.
+//! Between two looks, the run waits without a worker and without its locks. Each look reads the whole
+//! time again, so another replica can continue from the stored watch alone. The cluster's watcher
+//! wakes the run when a container crashes.
 
 use crate::runner::attempt::Attempt;
 use crate::runner::confirm::{finish_verified, verify_again};
@@ -10,25 +11,21 @@ use crate::runner::driver::store_unwatched_versions;
 use crate::runner::next::Stop;
 use crate::runner::queue::lease::Result;
 use crate::runner::summary::target_of;
-use connect::metric::{MetricError, Prometheus, SignalLook, WatchTimes};
-use futures::future::try_join_all;
+use actions::health::{self, WatchLimits};
+use connect::metric::{SignalLook, WatchTimes};
 use jiff::Timestamp;
 use ledger::RunWait;
 use model::outcome::{Reason, Remark};
-use model::{
-    Digest, Judgement, ObjectRef, Outcome, Plan, RequestState, SignalWatch, WatchedWorkload, WhyKept,
-};
+use model::{Health, Outcome, Plan, RequestState, SignalSearch, SignalWatch, WatchedWorkload, WhyKept};
 use std::time::Duration;
 
-/// Maximum time for the queries of one look, during which the run has its locks.
-const PATIENCE: Duration = Duration::from_secs(20);
 /// A watch that should have ended longer ago only warns. People rely on the change by then.
 const LATE: Duration = Duration::from_secs(600);
 
 /// Ends a run whose conditions hold, unless it must wait for signals or for a GitOps sync.
 pub async fn conclude(attempt: &Attempt<'_>) -> Result<Stop> {
     let judgement = Box::pin(judge(attempt)).await?;
-    if let Some(Judgement::Worse { found, stays: None }) = &judgement {
+    if let Some(Health::Worse { found, stays: None }) = &judgement {
         return Ok(Stop::Undo(Reason::SignalsWorse(found.clone())));
     }
     if attempt.claim.run.verified && attempt.plan().blast.reverted_in_s.is_some() {
@@ -37,117 +34,99 @@ pub async fn conclude(attempt: &Attempt<'_>) -> Result<Stop> {
             return Ok(Stop::end(outcome));
         }
     }
-    let remark = judgement.filter(|found| *found != Judgement::TooLittleTraffic).map(Remark::Signals);
+    let remark =
+        judgement.filter(|found| *found != Health::TooLittleTraffic).map(|found| match found.is_unknown() {
+            true => Remark::Unverified(found),
+            false => Remark::Signals(found),
+        });
     Ok(Stop::end(Box::pin(finish_verified(attempt)).await?.with(remark)))
 }
 
 /// Starts or continues the watch. Returns `None` if there is nothing to watch, or if somebody has
 /// cancelled the run.
-async fn judge(attempt: &Attempt<'_>) -> Result<Option<Judgement>> {
-    let Ok(prometheus) = attempt.cluster.prometheus() else { return Ok(None) };
-    let (lasts, now) = (Duration::from_secs(prometheus.config().watch_s), Timestamp::now());
-    let Some(mut watch) = attempt.claim.run.signals.clone() else {
+async fn judge(attempt: &Attempt<'_>) -> Result<Option<Health>> {
+    let (limits, now) = (WatchLimits::of(&attempt.cluster), Timestamp::now());
+    let Some(stored) = &attempt.claim.run.signals else {
         // A run that waits for a sync has looked for signals before.
-        if lasts.is_zero() || attempt.claim.run.verified {
+        if attempt.cluster.prometheus().is_err() || limits.lasts.is_zero() || attempt.claim.run.verified {
             return Ok(None);
         }
-        return Box::pin(start(attempt, prometheus, lasts, now)).await;
+        return Box::pin(start(attempt, limits, now)).await;
     };
-    if watch.judgement.is_some() || attempt.lease.read_cancellation().await?.is_some() {
-        return Ok(watch.judgement);
+    if stored.judgement.is_some() || attempt.lease.read_cancellation().await?.is_some() {
+        return Ok(stored.judgement.clone());
     }
     // The stored watch is not signed, so it must not add workloads to the queries.
-    let planned = attempt.plan().watched_workloads();
+    let (planned, mut watch) = (attempt.plan().watched_workloads(), stored.clone());
     watch.workloads.retain(|one| planned.contains(&&one.object));
-    let times = WatchTimes::new(first_change(attempt).unwrap_or(now), watch.ready.min(now), lasts);
-    let unmeasured = |judgement| SignalLook { judgement, plot: None };
-    let look = match watch.is_followed {
-        true => unmeasured(Judgement::Followed),
-        false => in_time(Box::pin(prometheus.judge(&watch.workloads, times, now)))
-            .await
-            .unwrap_or(unmeasured(Judgement::Unreadable)),
+    let times = WatchTimes::new(first_change(attempt).unwrap_or(now), watch.ready.min(now), limits.lasts);
+    let SignalLook { mut judgement, plot, .. } = match watch.is_followed {
+        true => Health::Followed.into(),
+        false => Box::pin(health::look(&attempt.cluster, &mut watch.workloads, times, now)).await,
     };
-    let look = match look.judgement {
-        Judgement::Followed => look,
-        Judgement::Worse { .. } | Judgement::NotWorse(_) if is_changed_since(attempt, &watch).await => {
-            unmeasured(Judgement::Followed)
+    if let Some(until) = limits.next_look(&judgement, times, now) {
+        if watch != *stored {
+            store_open(attempt, &watch, times).await?;
         }
-        Judgement::Worse { found, stays } => {
-            let late = (now > times.end() + LATE).then_some(WhyKept::Late);
-            let stays = stays.or(attempt.plan().why_kept_if_worse()).or(late);
-            SignalLook { judgement: Judgement::Worse { found, stays }, plot: look.plot }
-        }
-        _ if now < times.end() => return wait(attempt, &watch, times, now).await,
-        _ => look,
-    };
-    if matches!(look.judgement, Judgement::Worse { .. }) {
+        return wait(attempt, &watch, Some(judgement), until).await;
+    }
+    if let Health::Worse { stays, .. } = &mut judgement {
+        let late = (now > times.end() + LATE).then_some(WhyKept::Late);
+        *stays = stays.or(attempt.plan().why_kept_if_worse()).or(late);
         Box::pin(super::worse::mark_releases(attempt)).await?;
     }
-    let watch = SignalWatch { judgement: Some(look.judgement), plot: look.plot, ..watch };
+    let watch = SignalWatch { judgement: Some(judgement), plot, ..watch };
     let (ledger, fence) = (&attempt.runner.ledger, attempt.lease.fence());
     attempt.lease.write(|| ledger.runs().store_signals(fence, &watch, None, now)).await?;
     Ok(watch.judgement)
 }
 
-async fn start(
-    attempt: &Attempt<'_>,
-    prometheus: &Prometheus,
-    lasts: Duration,
-    now: Timestamp,
-) -> Result<Option<Judgement>> {
+async fn start(attempt: &Attempt<'_>, limits: WatchLimits, now: Timestamp) -> Result<Option<Health>> {
     let (plan, Some(began)) = (attempt.plan(), first_change(attempt)) else { return Ok(None) };
-    let (times, objects) = (WatchTimes::new(began, now, lasts), plan.watched_workloads());
-    let mut searches = Vec::new();
-    for object in &objects {
-        searches.push(prometheus.find_signals(object, times));
-    }
-    let Some(found) = in_time(try_join_all(searches)).await else { return Ok(Some(Judgement::Unreadable)) };
-    let mut workloads = Vec::new();
-    for (object, found) in objects.into_iter().zip(found) {
+    let times = WatchTimes::new(began, now, limits.lasts);
+    let mut workloads =
+        Vec::from_iter(plan.watched_workloads().into_iter().cloned().map(WatchedWorkload::new));
+    health::find_signals(&attempt.cluster, &mut workloads, times).await;
+    workloads.retain(|one| match one.search {
+        SignalSearch::Open | SignalSearch::Requests => true,
         // Restarts alone say something only about a new version.
-        if found.convention.is_some() || found.has_queries || found.has_restarts && plan.changes_version() {
-            let template = template_digest(attempt, object).await.unwrap_or_default();
-            workloads.push(WatchedWorkload {
-                object: object.clone(),
-                convention: found.convention,
-                template,
-                canary: canary_of(attempt, object).await,
-            });
-        }
-    }
+        SignalSearch::OnlyRestarts => plan.changes_version(),
+        SignalSearch::Nothing => false,
+    });
     if workloads.is_empty() {
         return Ok(None);
     }
+    Box::pin(health::note_pods(&attempt.cluster, &mut workloads, now)).await;
+    // Only a new version is judged by its canary. `scale` concerns all pods.
+    workloads.iter_mut().filter(|_| !plan.changes_version()).for_each(|one| one.canary = None);
     // Other tools can change the objects during the watch, and must not meet conflicts.
     Box::pin(store_unwatched_versions(attempt)).await;
     Box::pin(disown(attempt, &Outcome::SUCCEEDED)).await?;
-    let keys = keys_of_objects(plan, &workloads);
     let watch = SignalWatch { began, ready: now, workloads, judgement: None, plot: None, is_followed: false };
+    store_open(attempt, &watch, times).await?;
+    wait(attempt, &watch, None, times.next_look(now)).await
+}
+
+async fn store_open(attempt: &Attempt<'_>, watch: &SignalWatch, times: WatchTimes) -> Result<()> {
+    let keys = keys_of_objects(attempt.plan(), &watch.workloads);
     let (ledger, fence) = (&attempt.runner.ledger, attempt.lease.fence());
-    attempt.lease.write(|| ledger.runs().store_signals(fence, &watch, Some(&keys), times.end())).await?;
-    wait(attempt, &watch, times, now).await
+    attempt.lease.write(|| ledger.runs().store_signals(fence, watch, Some(&keys), times.end())).await
 }
 
 /// Pauses the run until its next look. Returns only if somebody has cancelled the run.
 async fn wait(
     attempt: &Attempt<'_>,
     watch: &SignalWatch,
-    times: WatchTimes,
-    now: Timestamp,
-) -> Result<Option<Judgement>> {
-    let wait = RunWait::new("the metrics show how the service is doing", watch.ready, times.next_look(now));
-    let progress = Some("Petrel is watching errors, latency and restarts.".into());
+    so_far: Option<Health>,
+    until: Timestamp,
+) -> Result<Option<Health>> {
+    let wait = RunWait::new("the metrics show how the service is doing", watch.ready, until);
+    let progress = Some(match so_far.filter(Health::is_unknown) {
+        Some(unknown) => format!("{unknown}. Petrel tries again."),
+        None => "Petrel is watching errors, latency and restarts.".into(),
+    });
     attempt.pause(RunWait { progress, frees_target: true, is_verified: true, ..wait }).await?;
     Ok(None)
-}
-
-async fn in_time<T>(queries: impl Future<Output = std::result::Result<T, MetricError>>) -> Option<T> {
-    match tokio::time::timeout(PATIENCE, queries).await {
-        Ok(Ok(answer)) => return Some(answer),
-        Ok(Err(error)) => tracing::warn!(%error, "cannot read the signals of a changed workload"),
-        Err(_) => tracing::warn!("reading the signals of a changed workload took too long"),
-    }
-    None
 }
 
 fn first_change(attempt: &Attempt<'_>) -> Option<Timestamp> {
@@ -164,29 +143,4 @@ fn keys_of_objects(plan: &Plan, workloads: &[WatchedWorkload]) -> Vec<String> {
     }
     keys.extend(workloads.iter().map(|one| target_of(plan, &one.object).key()));
     keys.into_iter().collect()
-}
-
-/// Returns true if somebody has given a workload another pod template, so that the signals are no
-/// longer about this run's change.
-async fn is_changed_since(attempt: &Attempt<'_>, watch: &SignalWatch) -> bool {
-    for one in watch.workloads.iter().filter(|one| !one.template.is_empty()) {
-        if template_digest(attempt, &one.object).await.is_some_and(|now| now != one.template) {
-            return true;
-        }
-    }
-    false
-}
-
-/// Returns the hash of a new version that an Argo Rollout runs beside its stable one.
-async fn canary_of(attempt: &Attempt<'_>, workload: &ObjectRef) -> Option<String> {
-    if workload.kind != "Rollout" || !attempt.plan().changes_version() {
-        return None;
-    }
-    Box::pin(attempt.cluster.workload(workload)).await.ok()?.argo.canary().map(String::from)
-}
-
-/// Returns `None` if the cluster does not answer.
-async fn template_digest(attempt: &Attempt<'_>, workload: &ObjectRef) -> Option<String> {
-    let live = attempt.cluster.find(workload).await.ok()?.unwrap_or_default();
-    Some(Digest::of(cluster::objects::template(&live)).short())
 }

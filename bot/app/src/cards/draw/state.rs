@@ -100,7 +100,7 @@ pub fn request_tone(request: &Request) -> Tone {
         RequestState::Unknown => Tone::Urgent,
         RequestState::Cancelled if was_stopped(request) => Tone::Waiting,
         RequestState::Planned | RequestState::Expired | RequestState::Cancelled => Tone::Neutral,
-        RequestState::Awaiting => Tone::Waiting,
+        RequestState::Awaiting | RequestState::Unverified => Tone::Waiting,
         RequestState::Approved | RequestState::Running | RequestState::Verifying => Tone::Working,
         // Nobody approved a break-glass change, so a person should review it afterwards.
         RequestState::Succeeded if request.ask.break_glass => Tone::Waiting,
@@ -115,6 +115,7 @@ pub fn request_tone(request: &Request) -> Tone {
 pub fn state_words(state: RequestState) -> String {
     match state {
         RequestState::Unknown => "Result unknown".into(),
+        RequestState::Unverified => "Done, not verified".into(),
         state => upper(state.word()),
     }
 }
@@ -231,6 +232,7 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
             };
             approved_by(view).map_or(done.clone(), |names| format!("{done}Approved by {names}."))
         }
+        RequestState::Unverified => note,
         RequestState::Cancelled => after_cancellation(view, note),
         RequestState::Failed | RequestState::RolledBack if is_unhealthy(request) => {
             format!("{note}Check {} now.", request.plan.target)

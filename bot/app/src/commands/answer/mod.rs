@@ -9,7 +9,9 @@ use super::grammar::{
     ignored_options_note, parse,
 };
 use super::healing::{incidents, inspect, objectives, on_call, patterns, stats, why};
-use super::inventory::{capacity, clusters, cost, drift, find, releases, timeline, versions, volumes};
+use super::inventory::{
+    capacity, clusters, cost, drift, find, releases, timeline, verify, versions, volumes,
+};
 use super::line::{command_in, context, refusal_in_room};
 use super::people;
 use super::reply::{Caller, Reply, Stop};
@@ -238,6 +240,7 @@ async fn dispatch(app: &App, caller: &Caller, command: &OwnLine) -> Result<Reply
         OwnCommand::Inspect => inspect::inspect(app, caller, command).await,
         OwnCommand::InspectAccept => inspect::accept_finding(app, caller, command).await,
         OwnCommand::Timeline => timeline::show(app, caller, command).await,
+        OwnCommand::Verify => Box::pin(verify::show(app, caller, command)).await,
         OwnCommand::Calendar => calendar::show(app, caller, command).await,
         OwnCommand::Versions => versions::show(app, caller, command).await,
         OwnCommand::Drift => drift::list(app, caller, command).await,

@@ -178,6 +178,17 @@ pub(super) const TIMELINE: OwnDefinition = OwnDefinition {
     ..READ_ONLY
 };
 
+pub(super) const VERIFY: OwnDefinition = OwnDefinition {
+    name: "verify",
+    about: "Give the verdict about the present release of a workload, whoever has made it",
+    arguments: || {
+        vec![target(), option("image", "IMAGE", "Wait for the release with this image, or this tag")]
+    },
+    example: "verify deploy/checkout --image shop/checkout:1.42 -n shop -c prod-eu",
+    wants_target: true,
+    ..READ_ONLY
+};
+
 pub(super) const CALENDAR: OwnDefinition = OwnDefinition {
     name: "calendar",
     about: "List planned and temporary changes, schedules, freezes and maintenance",

@@ -31,6 +31,7 @@ commands! {
     Request => REQUEST,
     History => HISTORY,
     Timeline => TIMELINE,
+    Verify => VERIFY,
     Calendar => CALENDAR,
     Versions => VERSIONS,
     Drift => DRIFT,

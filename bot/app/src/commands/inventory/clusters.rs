@@ -4,13 +4,13 @@ use crate::App;
 use crate::access::guard::{self, Guard};
 use crate::cards::{Card, Table, Tone};
 use crate::commands::reply::{Caller, CommandResult, Reply};
-use cluster::Health;
+use cluster::ClusterHealth;
 
 pub async fn list(app: &App, caller: &Caller) -> CommandResult {
     Ok(Reply::public(draw(&app.health_for(&caller.who, caller.now).await)))
 }
 
-fn draw(health: &[Health]) -> Card {
+fn draw(health: &[ClusterHealth]) -> Card {
     let healthy = health.iter().filter(|cluster| cluster.trouble.is_none()).count();
     let tone = if healthy == health.len() { Tone::Neutral } else { Tone::Bad };
     let title = match health.len() {
@@ -20,7 +20,7 @@ fn draw(health: &[Health]) -> Card {
         }
         all => format!("{healthy} of {all} clusters are healthy"),
     };
-    let row = |cluster: &Health| {
+    let row = |cluster: &ClusterHealth| {
         let labels = cluster.labels.iter().map(|(name, value)| format!("{name}={value}"));
         vec![
             cluster.name.clone(),

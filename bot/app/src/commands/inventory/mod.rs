@@ -8,5 +8,6 @@ pub mod edit;
 pub mod find;
 pub mod releases;
 pub mod timeline;
+pub mod verify;
 pub mod versions;
 pub(crate) mod volumes;

@@ -24,9 +24,9 @@ const STOPPED: &str = "then.stopped";
 /// How many requests Petrel reads at a time when it searches for a newer change.
 const PAGE_SIZE: u32 = 100;
 /// The states of requests that may have changed something, or will do so.
-const MAY_CHANGE: [RequestState; 7] = {
-    use RequestState::{Approved, Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
-    [Approved, Running, Verifying, Succeeded, Unknown, Cancelled, Failed]
+const MAY_CHANGE: [RequestState; 8] = {
+    use RequestState::{Approved, Cancelled, Failed, Running, Succeeded, Unknown, Unverified, Verifying};
+    [Approved, Running, Verifying, Succeeded, Unverified, Unknown, Cancelled, Failed]
 };
 
 pub async fn work(app: App) {

@@ -8,7 +8,7 @@ use app::access::incidents::IncidentList;
 use app::address;
 use app::cards::{ListedRequest, visible};
 use app::snapshots::ExpectedShortage;
-use cluster::Health;
+use cluster::ClusterHealth;
 use maud::{Html, html};
 use model::RequestId;
 use model::incident::{Incident, Silence};
@@ -29,7 +29,7 @@ pub struct HomePage<'a> {
     pub approved: &'a [ListedRequest],
     pub changes: &'a [ListedRequest],
     /// All clusters. `None` stands for a cluster that has not responded yet.
-    pub clusters: &'a [(String, Option<Health>)],
+    pub clusters: &'a [(String, Option<ClusterHealth>)],
     pub capacity: &'a Capacity,
     pub is_production: &'a dyn Fn(&str) -> bool,
 }

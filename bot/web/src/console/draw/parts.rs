@@ -1,7 +1,7 @@
 //! HTML elements that several pages share.
 
 use app::cards::{CodeLanguage, ListedRequest, Tone, draw, visible};
-use cluster::Health;
+use cluster::ClusterHealth;
 use jiff::Timestamp;
 use maud::{Html, html};
 use model::event::Severity;
@@ -48,17 +48,17 @@ pub fn cluster_badge(name: &str, production: bool) -> Html {
     }
 }
 
-pub fn health_tone(health: Option<&Health>) -> &'static str {
+pub fn health_tone(health: Option<&ClusterHealth>) -> &'static str {
     match health {
         None => "neutral",
-        Some(Health { trouble: None, version: Some(_), .. }) => "good",
-        Some(Health { version: Some(_), .. }) => "waiting",
+        Some(ClusterHealth { trouble: None, version: Some(_), .. }) => "good",
+        Some(ClusterHealth { version: Some(_), .. }) => "waiting",
         Some(_) => "bad",
     }
 }
 
 /// Draws the health of a cluster. `None` stands for a cluster that has not responded yet.
-pub fn health_pill(health: Option<&Health>) -> Html {
+pub fn health_pill(health: Option<&ClusterHealth>) -> Html {
     let tone = health_tone(health);
     let words = match tone {
         "neutral" => "Checking",

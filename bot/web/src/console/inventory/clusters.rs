@@ -6,7 +6,7 @@ use crate::console::draw::{cluster_badge, health_pill, health_tone};
 use app::cards::visible;
 use app::{App, address};
 use axum::extract::State;
-use cluster::{Cluster, Health, is_production};
+use cluster::{Cluster, ClusterHealth, is_production};
 use futures::future::join_all;
 use jiff::Timestamp;
 use maud::{Html, html};
@@ -21,9 +21,9 @@ pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Html {
     draw(&viewer, &join_all(known.map(|cluster| health(&app, cluster))).await)
 }
 
-pub(crate) async fn health(app: &App, cluster: Cluster) -> Health {
+pub(crate) async fn health(app: &App, cluster: Cluster) -> ClusterHealth {
     let asked = app.snapshots.health(&cluster, PATIENCE).await;
-    asked.unwrap_or_else(|| Health {
+    asked.unwrap_or_else(|| ClusterHealth {
         name: cluster.name().to_string(),
         version: None,
         latency_ms: None,
@@ -33,7 +33,7 @@ pub(crate) async fn health(app: &App, cluster: Cluster) -> Health {
     })
 }
 
-pub(crate) fn draw(viewer: &Viewer, all: &[Health]) -> Html {
+pub(crate) fn draw(viewer: &Viewer, all: &[ClusterHealth]) -> Html {
     page(
         "Clusters",
         CurrentPage::Clusters,
@@ -47,7 +47,7 @@ pub(crate) fn draw(viewer: &Viewer, all: &[Health]) -> Html {
 }
 
 /// Draws the state of one cluster.
-pub(crate) fn card(health: &Health) -> Html {
+pub(crate) fn card(health: &ClusterHealth) -> Html {
     let production = is_production(&health.labels);
     html! {
         article class={ "card tone-" (health_tone(Some(health))) @if production { " on-production" } } data-cluster=(health.name) {

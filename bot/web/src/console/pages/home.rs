@@ -24,10 +24,11 @@ const COUNTED: u32 = 200;
 /// How long the page waits for clusters. It reloads itself later.
 const PATIENCE: Duration = Duration::from_millis(60);
 /// States of requests that have started.
-const CHANGES: [RequestState; 6] = [
+const CHANGES: [RequestState; 7] = [
     RequestState::Running,
     RequestState::Verifying,
     RequestState::Succeeded,
+    RequestState::Unverified,
     RequestState::Failed,
     RequestState::RolledBack,
     RequestState::Unknown,

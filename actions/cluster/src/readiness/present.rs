@@ -1,0 +1,55 @@
+//! The release that a workload has now, with its pods.
+
+use super::containers::of_newest_revision;
+use super::rollout::by_status;
+use super::{Facts, Readiness, Unready};
+use crate::Cluster;
+use crate::objects::{revision_number, template};
+use crate::views::{Pod, Workload};
+use model::{Digest, JudgedRelease, ObjectRef};
+use text::mask::redact_image;
+
+#[derive(Clone, Debug)]
+pub struct PresentRelease {
+    pub workload: Workload,
+    pub release: JudgedRelease,
+    pub rollout: Readiness,
+    /// The pods that have the present template, and are not being deleted.
+    pub pods: Vec<Pod>,
+}
+
+impl PresentRelease {
+    /// Returns `None` if the workload does not exist.
+    pub async fn read(cluster: &Cluster, workload: &ObjectRef) -> Result<Option<PresentRelease>, Unready> {
+        let read = |facts: &Facts| {
+            let Some(object) = facts.object()? else { return Ok(None) };
+            let (workload, pods) = (facts.workload()?, of_newest_revision(facts)?);
+            let images = workload.pod_spec.containers.iter().filter_map(|one| one.image.as_deref());
+            Ok(Some(PresentRelease {
+                release: JudgedRelease {
+                    template: Digest::of(template(object)).short(),
+                    number: revision_number(object).filter(|_| workload.is_observed()),
+                    images: images.map(redact_image).collect(),
+                },
+                rollout: by_status(workload, None),
+                pods: pods.into_iter().cloned().collect(),
+                workload: workload.clone(),
+            }))
+        };
+        Facts::about(workload.clone()).decide(cluster, read).await
+    }
+
+    /// Returns true if the release has come as far as it can without people, and its pods serve.
+    pub fn is_rolled_out(&self) -> bool {
+        self.rollout == Readiness::Current || self.workload.is_mostly_ready()
+    }
+}
+
+impl Workload {
+    /// Returns true if all pods have the present template, and are ready. One in ten may be missing,
+    /// because nodes come and go.
+    pub fn is_mostly_ready(&self) -> bool {
+        let (status, wanted) = (&self.status, self.replicas());
+        self.is_observed() && status.updated >= status.replicas && status.ready >= wanted - wanted / 10
+    }
+}
