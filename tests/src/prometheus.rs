@@ -54,6 +54,19 @@ impl Prometheus {
         Prometheus::start("prometheus", &arguments, port, folder).await
     }
 
+    /// Starts an empty Prometheus with these `scrape_configs`.
+    pub async fn with_scrapes(scrapes: serde_json::Value) -> Result<Prometheus> {
+        let (folder, port) = (tempfile::tempdir()?, simulator::free_port()?);
+        let config = serde_json::json!({"global": {"scrape_interval": "1s"}, "scrape_configs": scrapes});
+        std::fs::write(folder.path().join("prometheus.yml"), config.to_string())?;
+        let arguments = [
+            format!("--config.file={}", folder.path().join("prometheus.yml").display()),
+            format!("--storage.tsdb.path={}", folder.path().join("tsdb").display()),
+            format!("--web.listen-address=127.0.0.1:{port}"),
+        ];
+        Prometheus::start("prometheus", &arguments, port, folder).await
+    }
+
     /// Starts an empty Prometheus that accepts remote writes, also of native histograms.
     pub async fn receiving() -> Result<Prometheus> {
         let (folder, port) = (tempfile::tempdir()?, simulator::free_port()?);

@@ -33,6 +33,7 @@ mod nodes;
 mod operations;
 mod patrol;
 mod platforms;
+mod pods;
 mod releases;
 mod restore;
 mod rooms;

@@ -1,0 +1,93 @@
+//! Petrel says "verified" only about pods that work, whoever has released them.
+
+use super::{IMAGES, Shop, container, service};
+use model::incident::Cause;
+use serde_json::{Value, json};
+use standins::wait;
+use std::sync::atomic::Ordering::Relaxed;
+
+fn text(request: &Value) -> &str {
+    request["card"]["text"].as_str().unwrap_or_default()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_with_errors_is_undone_although_prometheus_fails_at_first() {
+    let Some(shop) = Shop::open(&[service("web", &[])], 36).await else { return };
+    shop.warm_up("web", 20).await;
+    shop.monitoring.is_down.store(true, Relaxed);
+    let id = shop.change(&format!("set-image deploy/web app={IMAGES}:errors")).await;
+    let has_failed = async || {
+        let request = shop.env.api("ann").request(&id).await.ok()?;
+        assert_eq!(request["done"], false, "{request:#}");
+        text(&request).contains("Prometheus failed").then_some(())
+    };
+    wait::until("a look without an answer", has_failed).await;
+    shop.monitoring.is_down.store(false, Relaxed);
+    let request = shop.end(&id).await;
+    assert!(request["state"] == "rolled_back" && text(&request).contains("errors 0"), "{request:#}");
+    assert_eq!(shop.container("web").await["image"], format!("{IMAGES}:1.0"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_or_a_sidecar_that_dies_again_and_again_is_undone_long_before_the_watch_ends() {
+    let mut meshed = service("meshed", &[]);
+    let variables = json!([{"name": "PORT", "value": "8081"}]);
+    meshed["spec"]["template"]["spec"]["initContainers"] = json!([{"name": "proxy", "image": format!("{IMAGES}:1.0"), "restartPolicy": "Always", "env": variables}]);
+    // One neighbour stays well, so that the crashes are not those of the whole namespace.
+    let Some(shop) = Shop::open(&[service("web", &[]), meshed, service("calm", &[])], 1800).await else {
+        return;
+    };
+    for name in ["web", "meshed"] {
+        shop.warm_up(name, 1).await;
+    }
+    // Without an answer, the watch does not depend on how much Prometheus has seen.
+    shop.monitoring.is_down.store(true, Relaxed);
+    let mut requests = Vec::new();
+    for (name, container) in [("web", "app"), ("meshed", "proxy")] {
+        requests.push((
+            container,
+            shop.change(&format!("set-image deploy/{name} {container}={IMAGES}:dies")).await,
+        ));
+    }
+    for (container, id) in requests {
+        let request = shop.end(&id).await;
+        assert!(request["state"] == "rolled_back" && text(&request).contains(container), "{request:#}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_with_errors_by_others_gets_an_incident_whose_proposal_heals_it() {
+    let Some(shop) = Shop::open(&[service("web", &[])], 36).await else { return };
+    shop.warm_up("web", 20).await;
+    shop.release("web", "errors").await;
+    let (_, handling) = shop.incident("web", |incident| !incident.healings.is_empty()).await;
+    assert!(matches!(handling.cause(), Some(Cause::Release { revision: 2, .. })), "{:?}", handling.cause());
+    let fix = shop.accept_proposal("web").await;
+    assert_eq!((&fix["action"], &fix["state"]), (&json!("rollback"), &json!("succeeded")), "{fix:#}");
+    shop.incident("web", |incident| incident.active == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_whose_dependency_is_gone_gets_an_incident_without_a_release() {
+    let mut workloads = [
+        service("web", &[("NEEDS", "db")]),
+        service("cart", &[("NEEDS", "cache")]),
+        service("db", &[]),
+        service("cache", &[]),
+    ];
+    // The callers start when their dependencies answer.
+    for caller in &mut workloads[..2] {
+        container(caller)["readinessProbe"]["initialDelaySeconds"] = 5.into();
+    }
+    let Some(shop) = Shop::open(&workloads, 24).await else { return };
+    // A survey compares with the time 40 s earlier.
+    let cluster = &shop.env.cluster;
+    let answered = format!(r#"http_requests_total{{namespace="{}",code="200"}}"#, cluster.namespace);
+    shop.monitoring.until(&format!("count({answered} offset 55s > 0) == 4")).await;
+    let (no_pods, wrong) = (json!({"spec": {"replicas": 0}}), json!({"spec": {"selector": {"app": "cash"}}}));
+    cluster.patch_as_someone_else("apps/v1", "Deployment", "db", no_pods).await.expect("a change");
+    cluster.patch_as_someone_else("v1", "Service", "cache", wrong).await.expect("a change");
+    for name in ["web", "cart"] {
+        assert_eq!(shop.incident(name, |_| true).await.0.alert_names(), "FailingRequests");
+    }
+}
