@@ -540,7 +540,7 @@ spec:
                         minimum: 1
                         type: integer
                       metric:
-                        description: "For set: the metric that gets the target; by default the only one, or cpu"
+                        description: "For set: the name, type or number of the metric that gets the target; by default the only one, or cpu"
                         type: string
                       min:
                         description: Minimum number of replicas; propose takes at least 2 in production

@@ -41,7 +41,11 @@ async fn the_example_configuration_leads_to_an_approved_change() {
         fs::set_permissions(folder.join(secret), fs::Permissions::from_mode(0o600)).expect("permissions");
     }
     let (checked, text) = petrel(folder, "check").await;
-    assert!(checked && text.lines().all(|line| line.starts_with("ok ")), "{text}");
+    let others = text.lines().filter(|line| !line.starts_with("ok "));
+    let warnings: Vec<&str> = others.filter_map(|line| line.split(',').next()).collect();
+    let expected =
+        ["warn  cluster main: it has no Prometheus", "warn  cluster main: it has no source of alerts"];
+    assert!(checked && warnings == expected, "{text}");
 
     let file = folder.join("petrel.toml");
     let complete = fs::read_to_string(&file).expect("the config");
