@@ -21,6 +21,7 @@ pub use drift::UNAPPROVED;
 pub use facts::rights;
 pub use finding::{Advice, InspectionFinding};
 
+use cluster::views::WorkloadKind;
 use cluster::{Cluster, ClusterError, ListMemory};
 use facts::{API_SERVER, ClusterFacts, DRIFT, ENDPOINTS, ETCD_SPACE, OLD_APIS, read};
 use futures::future::join_all;
@@ -40,6 +41,18 @@ pub struct Check {
     find: fn(&ClusterFacts) -> Vec<InspectionFinding>,
 }
 
+/// Stands in `needs` for all kinds that have a pod template.
+const WORKLOADS: &str = "workloads";
+
+impl Check {
+    fn needs(&self) -> impl Iterator<Item = &'static str> {
+        let has_workloads = self.needs.contains(&WORKLOADS);
+        let kinds = facts::KINDS.into_iter().map(|(kind, ..)| kind);
+        let workloads = kinds.filter(move |kind| has_workloads && WorkloadKind::of("", kind).is_some());
+        self.needs.iter().copied().filter(|need| *need != WORKLOADS).chain(workloads)
+    }
+}
+
 #[rustfmt::skip]
 pub static CHECKS: &[Check] = &[
     Check { name: "nodes", about: "nodes that are not ready, or that report a problem", needs: &["Node"], find: node::nodes },
@@ -50,14 +63,14 @@ pub static CHECKS: &[Check] = &[
     Check { name: "addresses", about: "address ranges that are nearly used up", needs: &["Node", "Pod", "Service", "ServiceCIDR"], find: capacity::addresses },
     Check { name: "apis", about: "programs that use APIs which the next Kubernetes version removes", needs: &[OLD_APIS], find: control_plane::apis },
     Check { name: "drift", about: "objects that differ from what people approved", needs: &[DRIFT], find: drift::drift },
-    Check { name: "images", about: "images that cannot be pulled, or have no fixed version", needs: &["Pod", "Deployment", "Rollout", "StatefulSet", "DaemonSet", "CronJob"], find: workload::images },
-    Check { name: "services", about: "services without a ready pod", needs: &["Service", "Pod", "Deployment", "Rollout", "StatefulSet", "DaemonSet", "CronJob"], find: service::services },
+    Check { name: "images", about: "images that cannot be pulled, or have no fixed version", needs: &["Pod", WORKLOADS], find: workload::images },
+    Check { name: "services", about: "services without a ready pod", needs: &["Service", "Pod", WORKLOADS], find: service::services },
     Check { name: "autoscalers", about: "autoscalers that do not work", needs: &["HorizontalPodAutoscaler"], find: workload::autoscalers },
     Check { name: "replicas", about: "services with a single pod, and missing or wrong disruption budgets", needs: &["Service", "PodDisruptionBudget", "Deployment", "Rollout", "StatefulSet"], find: workload::replicas },
-    Check { name: "limits", about: "containers without requests, or without a memory limit", needs: &["LimitRange", "Pod", "Deployment", "Rollout", "StatefulSet", "DaemonSet", "CronJob"], find: limits::limits },
+    Check { name: "limits", about: "containers without requests, or without a memory limit", needs: &["LimitRange", "Pod", WORKLOADS], find: limits::limits },
     Check { name: "probes", about: "containers behind a service without a readiness probe", needs: &["Service", "Deployment", "Rollout", "StatefulSet", "DaemonSet"], find: workload::probes },
     Check { name: "access", about: "accounts that may do everything", needs: &["ClusterRole", "ClusterRoleBinding"], find: access::access },
-    Check { name: "privileges", about: "pods with access to their node", needs: &["Namespace", "Deployment", "Rollout", "StatefulSet", "DaemonSet", "CronJob"], find: access::privileges },
+    Check { name: "privileges", about: "pods with access to their node", needs: &["Namespace", WORKLOADS], find: access::privileges },
 ];
 
 pub fn check(name: &str) -> Option<&'static Check> {
@@ -81,7 +94,7 @@ pub async fn inspect(
     now: Timestamp,
 ) -> Result<Vec<CheckOutcome>, ClusterError> {
     let mut facts = ClusterFacts { now, version: cluster.version().await?, ..ClusterFacts::default() };
-    let needs: BTreeSet<&'static str> = checks.iter().flat_map(|check| check.needs).copied().collect();
+    let needs: BTreeSet<&'static str> = checks.iter().flat_map(|check| check.needs()).collect();
     let reading = needs.into_iter().map(|kind| async move {
         let (began, memory) = (Instant::now(), ListMemory::default());
         let objects = read(cluster, ledger, kind, now, &memory).await;
@@ -99,7 +112,7 @@ pub async fn inspect(
     }
     let outcome = |check: &&'static Check| {
         let began = Instant::now();
-        let needed = || check.needs.iter().filter_map(|kind| read.get(kind));
+        let needed = || check.needs().filter_map(|kind| read.get(kind));
         let found = match needed().find_map(|(error, _)| error.clone()) {
             Some(error) => Err(hide(&error)),
             None => Ok((check.find)(&facts)),

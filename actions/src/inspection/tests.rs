@@ -440,7 +440,7 @@ fn similar_objects_do_not_mislead_the_checks() {
 #[test]
 fn everything_that_a_check_needs_can_be_read() {
     let elsewhere = [API_SERVER, DRIFT, ENDPOINTS, OLD_APIS, ETCD_SPACE];
-    for need in CHECKS.iter().flat_map(|check| check.needs) {
-        assert!(elsewhere.contains(need) || facts::KINDS.iter().any(|(kind, ..)| kind == need), "{need}");
+    for need in CHECKS.iter().flat_map(Check::needs) {
+        assert!(elsewhere.contains(&need) || facts::KINDS.iter().any(|(kind, ..)| *kind == need), "{need}");
     }
 }
