@@ -185,8 +185,9 @@ async fn the_history_has_the_kills_and_the_requests_of_native_sidecars() {
     let cluster = cluster::Clusters::new(vec![config.expect("a configuration")]).get("measured").expect("it");
     let db = model::ObjectRef::new("apps/v1", "StatefulSet", Some("shop"), "db");
     let summary = LoadSource { cluster: &cluster, ledger: None }.summary(&db, now).await.expect("a summary");
-    let query = format!("sum({})", connect::metric::declared_amounts("requests", "cpu", ""));
-    let prometheus = cluster.prometheus().expect("a client");
+    let (prometheus, scope) =
+        (cluster.prometheus().expect("a client"), connect::metric::MetricScope::of(&db));
+    let query = prometheus.metric("cpu-requests", scope, Duration::from_mins(1)).expect("a query").promql;
     let requested = prometheus.instant(&query, now).await.expect("an answer").data[0].value;
     assert_eq!((summary.containers["proxy"].killed_at, requested), (Some(64.0 * MIB), 1.25));
 }

@@ -1,5 +1,6 @@
 //! Templates for PromQL queries. All inserted values are escaped.
 
+use super::load::declared_amounts;
 use std::time::Duration;
 
 /// Metrics with a built-in query. `cpu` is in cores, `memory` in bytes.
@@ -64,8 +65,8 @@ pub(super) fn fill(template: &str, scope: MetricScope<'_>, window: Duration, lab
 ///
 /// A container often has several series. VictoriaMetrics scrapes it from two paths of the kubelet,
 /// and Prometheus from each Service of the kubelet. So `max` picks one series before each `sum`.
-pub(super) fn usual(metric: &str, kind: &str) -> Option<&'static str> {
-    Some(match (metric, kind) {
+pub(super) fn usual(metric: &str, kind: &str) -> Option<String> {
+    let query = match (metric, kind) {
         ("cpu", CLUSTER) => {
             r#"sum(max by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{$labels container!="",container!="POD"}[$window])))"#
         }
@@ -104,20 +105,15 @@ pub(super) fn usual(metric: &str, kind: &str) -> Option<&'static str> {
         ("ready", "StatefulSet") => {
             r#"max(kube_statefulset_status_replicas_ready{$labels namespace="$namespace",statefulset="$name"})"#
         }
-        ("cpu-requests", _) => {
-            r#"sum(max by (namespace, pod, container) (kube_pod_container_resource_requests{$labels namespace="$namespace",pod=~"$pods",resource="cpu"}))"#
-        }
-        ("cpu-limits", _) => {
-            r#"sum(max by (namespace, pod, container) (kube_pod_container_resource_limits{$labels namespace="$namespace",pod=~"$pods",resource="cpu"}))"#
-        }
-        ("memory-requests", _) => {
-            r#"sum(max by (namespace, pod, container) (kube_pod_container_resource_requests{$labels namespace="$namespace",pod=~"$pods",resource="memory"}))"#
-        }
-        ("memory-limits", _) => {
-            r#"sum(max by (namespace, pod, container) (kube_pod_container_resource_limits{$labels namespace="$namespace",pod=~"$pods",resource="memory"}))"#
+        ("cpu-requests" | "cpu-limits" | "memory-requests" | "memory-limits", _) => {
+            let (resource, bound) = metric.split_once('-')?;
+            let amounts =
+                declared_amounts(bound, resource, r#"$labels namespace="$namespace",pod=~"$pods","#);
+            return Some(format!("sum(max by (namespace, pod, container) ({amounts}))"));
         }
         _ => return None,
-    })
+    };
+    Some(query.into())
 }
 
 /// Returns a regular expression for a workload's pods, including pods of earlier revisions.

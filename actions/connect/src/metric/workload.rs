@@ -24,13 +24,14 @@ const LEAST_WINDOW: Duration = Duration::from_secs(300);
 impl Prometheus {
     /// Returns the query for a metric of a workload. `step` is the time between samples.
     pub fn metric(&self, name: &str, scope: MetricScope<'_>, step: Duration) -> Result<Metric, MetricError> {
-        let template = self.configured(name, scope.kind).or_else(|| usual(name, scope.kind));
+        let template =
+            self.configured(name, scope.kind).map(String::from).or_else(|| usual(name, scope.kind));
         let template = template.ok_or_else(|| MetricError::NoQuery {
             metric: name.to_string(),
             kind: scope.kind.to_string(),
             known: self.metrics(scope.kind).join(", "),
         })?;
-        Ok(Metric { name: name.to_string(), promql: self.query(template, scope, step) })
+        Ok(Metric { name: name.to_string(), promql: self.query(&template, scope, step) })
     }
 
     /// Returns the template that the configuration has for a metric of this kind.
@@ -99,7 +100,7 @@ mod tests {
         for query in
             [usual("replicas", "DaemonSet"), usual("replicas", "StatefulSet"), usual("replicas", "Job")]
         {
-            check("x", query.unwrap()).unwrap();
+            check("x", &query.unwrap()).unwrap();
         }
     }
 
