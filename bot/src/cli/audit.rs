@@ -55,7 +55,7 @@ pub struct Export {
     /// Only entries up to the end of this day, in UTC
     #[arg(long, value_name = "DAY")]
     until: Option<Date>,
-    /// Only entries about requests that change the workload with this name
+    /// Only entries about requests that change a workload with this in its name, or exactly deploy/NAME
     #[arg(long, value_name = "NAME")]
     workload: Option<String>,
     /// Only entries about requests that this person has approved

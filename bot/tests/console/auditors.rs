@@ -19,6 +19,10 @@ async fn an_auditor_finds_a_request_with_its_reason_and_approver_and_downloads_i
     let link = format!("/requests/{id}");
     for (filter, is_found) in [
         ("workload=deploy/checkout", true),
+        ("workload=Checkout", true),
+        ("workload=check", true),
+        ("workload=deploy/check", false),
+        ("workload=%25", false),
         ("workload=cart", false),
         ("approver=bob", true),
         ("approver=cat", false),
@@ -55,6 +59,33 @@ async fn an_auditor_finds_a_request_with_its_reason_and_approver_and_downloads_i
     let (full, short) = (id.to_string(), id.short());
     for typed in [full.as_str(), &full[..13], &short[..5]] {
         assert!(ann.get(&format!("/search?q={typed}")).await.text.contains(&link), "{typed}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_file_of_the_audit_log_says_where_something_happened() {
+    let people = "[[console.person]]\nperson = \"ann\"\ntoken_env = \"ann\"\n";
+    let env = Environment::with("auditors_columns", &format!("{ROOM}{people}")).await;
+    env.said("ann", "scale deploy/cart 4").await;
+    env.incident().await;
+    let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
+    for (kind, workload) in [("request.", "Deployment/cart"), ("incident.", "Deployment/checkout")] {
+        let file = ann.get(&format!("/audit?kind={kind}&format=json")).await.text;
+        let row = serde_json::from_str::<Value>(&file).unwrap()[0].take();
+        let place = json!([row["cluster"], row["namespace"], row["workload"]]);
+        assert_eq!(place, json!(["prod-eu", "shop", workload]), "{file}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wrong_value_in_an_address_gives_a_page_of_the_console() {
+    let people = "[[console.person]]\nperson = \"ann\"\ntoken_env = \"ann\"\n";
+    let env = Environment::with("auditors_addresses", &format!("{ROOM}{people}")).await;
+    let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
+    for path in ["/incidents?page=x", "/audit?format=xls", "/audit?before=x", "/requests/%FF"] {
+        let page = ann.get(path).await;
+        assert_eq!(page.status, StatusCode::BAD_REQUEST, "{path}");
+        assert!(page.text.contains("Go to the home page"), "{path}: {}", page.text);
     }
 }
 

@@ -45,13 +45,16 @@ pub(crate) fn push_parties(
     approver: Option<&Person>,
 ) {
     if let Some(workload) = workload {
-        let name = workload.rsplit('/').next().unwrap_or_default();
-        query.push(" and (r.name = ").push_bind(name.to_string());
+        // `deploy/checkout` names one object. A plain word can be any part of a name.
+        let name = workload.rsplit('/').next().unwrap_or_default().to_lowercase();
+        let escaped = name.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_");
+        let pattern = if workload.contains('/') { escaped } else { format!("%{escaped}%") };
+        query.push(" and (lower(r.name) like ").push_bind(pattern.clone());
         query.push(
             " or exists (select from run u, unnest(u.targets || u.objects) as changed
-                 where u.request = r.id and split_part(changed, '/', 4) = ",
+                 where u.request = r.id and lower(split_part(changed, '/', 4)) like ",
         );
-        query.push_bind(name.to_string()).push("))");
+        query.push_bind(pattern).push("))");
     }
     if let Some(approver) = approver {
         query.push(

@@ -49,7 +49,7 @@ pub struct RequestFilter {
     pub only_temporary: bool,
     /// Selects only break-glass requests that are running, or were updated at or after this time.
     pub break_glass_since: Option<Timestamp>,
-    /// The name of an object that the request changes. A kind before a slash does not count.
+    /// A part of the name of an object that the request changes, or its whole name after a slash.
     pub workload: Option<String>,
     /// A person who has approved the current plan.
     pub approver: Option<Person>,

@@ -86,5 +86,6 @@ pub fn router() -> Router<App> {
         .layer(Extension(Arc::new(auth::sign_in::Failures::default())))
         .layer(Extension(auth::oidc::ProviderCache::default()))
         .layer(Extension(Arc::new(live::Streams::default())))
+        .layer(middleware::map_response(problem::instead_of_rejection))
         .layer(middleware::from_fn(auth::guard::headers))
 }

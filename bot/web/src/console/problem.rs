@@ -39,6 +39,17 @@ impl From<LedgerError> for ErrorPage {
     }
 }
 
+/// Replaces the plain text with which axum refuses a path or a query string.
+pub async fn instead_of_rejection(response: Response) -> Response {
+    let kind = response.headers().get(header::CONTENT_TYPE);
+    let is_plain = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/plain"));
+    if response.status() == StatusCode::BAD_REQUEST && is_plain {
+        let why = "This URL lacks a value, or has one that the page cannot read. Check the link.";
+        return ErrorPage::Bad(why.into()).into_response();
+    }
+    response
+}
+
 impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
         let (status, title, text) = match self {

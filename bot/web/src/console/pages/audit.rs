@@ -16,11 +16,12 @@ use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
-use ledger::{EntryFilter, RequestFilter};
+use ledger::{Entry, EntryFilter, RequestFilter};
 use maud::html;
-use model::{Person, RequestId};
+use model::incident::{Group, Incident};
+use model::{Person, Request, RequestId, Target};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// Number of entries per page.
@@ -92,15 +93,8 @@ pub(crate) async fn list(
     let is_search = request.is_none()
         && fields(&asked).iter().any(|(name, text)| *name != "steps" && given(text).is_some());
     let found = app.entries_for(&who, filter, now).await?;
-    let ids = Some(found.rows.iter().filter_map(|entry| entry.request).collect());
-    let about = RequestFilter { ids, limit: PAGE, ..RequestFilter::default() };
-    let requests = app.requests_for(&who, about, now).await?.rows;
+    let (requests, incidents) = subjects(&app, &who, &found.rows, now).await?;
     let replaced = app.ledger.audit().replaced_plans(&found.rows).await?;
-    let incident_ids: BTreeSet<_> = found.rows.iter().filter_map(incident_of_entry).collect();
-    let mut incidents = Vec::new();
-    for id in incident_ids {
-        incidents.extend(app.incident_for(&who, id, now).await?.map(|(incident, _)| incident));
-    }
     // The number of the newest entry reveals activity in all clusters, so show it only to people
     // who may read all clusters.
     let head = if app.may_read_everything(&who, now) { app.ledger.audit().head().await? } else { None };
@@ -151,19 +145,70 @@ pub(crate) async fn list(
     ).into_response())
 }
 
+/// Returns the requests and the incidents that entries are about, as far as `who` may see them.
+async fn subjects(
+    app: &App,
+    who: &Principal,
+    entries: &[Entry],
+    now: Timestamp,
+) -> Result<(Vec<Request>, Vec<Incident>), ErrorPage> {
+    let ids = Some(entries.iter().filter_map(|entry| entry.request).collect());
+    let about = RequestFilter { ids, limit: download::BATCH, ..RequestFilter::default() };
+    let requests = app.requests_for(who, about, now).await?.rows;
+    let mut incidents = Vec::new();
+    let incident_ids: BTreeSet<_> = entries.iter().filter_map(incident_of_entry).collect();
+    for id in incident_ids {
+        incidents.extend(app.incident_for(who, id, now).await?.map(|(incident, _)| incident));
+    }
+    Ok((requests, incidents))
+}
+
+/// Returns the cluster, the namespace and the object that an entry is about.
+fn place(entry: &Entry, requests: &[Request], incidents: &[Incident]) -> [Value; 3] {
+    if let Some(request) = requests.iter().find(|request| Some(request.id) == entry.request) {
+        let Target { cluster, namespace, kind, name, .. } = &request.plan.target;
+        return [json!(cluster), json!(namespace), json!(format!("{kind}/{name}"))];
+    }
+    let id = incident_of_entry(entry);
+    let Some(Incident { group, .. }) = incidents.iter().find(|incident| Some(incident.id) == id) else {
+        return [const { Value::Null }; 3];
+    };
+    let object = match group {
+        Group::Workload { workload, .. } => Some(format!("{}/{}", workload.kind, workload.name)),
+        Group::Object { object, .. } => Some(format!("{}/{}", object.kind, object.name)),
+        Group::Node { node, .. } => Some(format!("Node/{node}")),
+        Group::Name { .. } => None,
+    };
+    [json!(group.cluster()), json!(group.namespace()), json!(object)]
+}
+
 async fn file(
     app: &App,
     who: &Principal,
     mut filter: EntryFilter,
     format: FileFormat,
 ) -> Result<Response, ErrorPage> {
-    let columns = ["number", "time", "event", "identity", "request", "description", "reason", "details"];
+    let columns = [
+        "number",
+        "time",
+        "event",
+        "identity",
+        "request",
+        "description",
+        "reason",
+        "details",
+        "cluster",
+        "namespace",
+        "workload",
+    ];
     let (mut file, now) = (Download::new("audit", columns), Timestamp::now());
     filter.limit = download::BATCH;
     loop {
         let found = app.entries_for(who, filter.clone(), now).await?;
+        let (requests, incidents) = subjects(app, who, &found.rows, now).await?;
         for entry in &found.rows {
             let said = sentence(entry, entry.body["summary"].as_str());
+            let [cluster, namespace, workload] = place(entry, &requests, &incidents);
             file.push([
                 json!(entry.seq),
                 json!(entry.at),
@@ -173,6 +218,9 @@ async fn file(
                 json!(said),
                 json!(reason(entry)),
                 entry.body.clone(),
+                cluster,
+                namespace,
+                workload,
             ])?;
         }
         filter.before = found.older;
