@@ -22,7 +22,7 @@ pub struct RuleFile {
 
 /// The errors in the rule files. If there is at least one, no file is loaded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{} errors in the rules", reports.len())]
+#[error("{} error{} in the rules", reports.len(), if reports.len() == 1 { "" } else { "s" })]
 pub struct RuleErrors {
     /// One text per error, as printed by [`Problem::render`].
     pub reports: Vec<String>,
@@ -195,5 +195,16 @@ impl Rules {
     /// Returns a hash of the names and contents of the rule files. It is stored with each decision.
     pub fn version(&self) -> &str {
         &self.version
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_error_is_singular() {
+        let said = [1, 2].map(|count| RuleErrors { reports: vec![String::new(); count] }.to_string());
+        assert_eq!(said, ["1 error in the rules", "2 errors in the rules"]);
     }
 }

@@ -390,6 +390,7 @@ impl Request {
             RequestState::Succeeded => format!("it succeeded {when}"),
             RequestState::Awaiting => format!("it still needs approval (last change {when})"),
             RequestState::Approved | RequestState::Denied => format!("already {note}, {when}"),
+            RequestState::Cancelled => format!("it ended {when}: {note}"),
             state => format!("it is {}: {note}, {when}", state.word()),
         };
         Refusal::TooLate { state: self.state, because }

@@ -96,7 +96,7 @@ fn raised(
         Some(peak) => {
             (peak * RESERVE, format!("it has used {} in the last week", asked.resource.quantity(peak)))
         }
-        None => (grown, format!("{} % more", asked.by.percent)),
+        None => (grown, format!("{} % more, rounded up", asked.by.percent)),
     };
     let wanted = json!({ resource: asked.resource.quantity(wanted) });
     let mut parameters = json!({ "container": name, "limits": wanted });
@@ -110,6 +110,15 @@ fn raised(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_basis_of_a_small_limit_mentions_the_rounding() {
+        let container =
+            cluster::views::typed(&json!({"name": "app", "resources": {"limits": {"memory": "12Mi"}}}));
+        let asked = serde_json::from_value(json!({"resource": "memory", "by": {"percent": 50}})).unwrap();
+        let (found, basis) = raised(&container, &asked, None).unwrap();
+        assert_eq!((&found["limits"]["memory"], &*basis), (&json!("32Mi"), "50 % more, rounded up"));
+    }
 
     #[test]
     fn a_limit_grows_by_its_share_or_to_the_peak_and_an_equal_request_follows() {

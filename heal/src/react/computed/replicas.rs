@@ -30,7 +30,7 @@ pub(super) async fn raise(
     let (more, basis) = match Box::pin(room(healer, at, &workload, more)).await? {
         0 => return Err(PlanError::Invalid("the nodes have no room for another pod".into())),
         room if room < more => (room, format!("the nodes have room for {room} more")),
-        _ => (more, format!("{} % more, and the nodes have room", asked.by.percent)),
+        _ => (more, format!("{} % more, rounded up, and the nodes have room", asked.by.percent)),
     };
     Ok(ComputedStep::new("hpa", &at.target, json!({ "do": "set", "max": max.saturating_add(more) }), basis))
 }

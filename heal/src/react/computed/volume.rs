@@ -37,7 +37,7 @@ fn grown(size: f64, by: Growth, expected: Option<VolumeOutlook>) -> (String, Str
         Some((wanted, per_day)) if per_day > 0.0 && wanted > least => {
             (sizes::disk(wanted), format!("it grows by {:.1} GiB a day", per_day / sizes::GIB))
         }
-        _ => (sizes::disk(least), format!("{} % more", by.percent)),
+        _ => (sizes::disk(least), format!("{} % more, rounded up", by.percent)),
     }
 }
 

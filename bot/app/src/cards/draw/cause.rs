@@ -45,7 +45,7 @@ pub fn cause(cause: &Cause, own: &Group, began: Timestamp) -> String {
         }
         Cause::Quota { quota, resource } => {
             format!(
-                "Kubernetes refuses new pods, because ResourceQuota {quota} has too little {resource} left"
+                "Kubernetes refuses new pods, because they would exceed the limit for {resource} in ResourceQuota {quota}"
             )
         }
         Cause::NoRoom { pods } => format!("no node has room for {}", count(*pods, "pending pod")),
@@ -73,6 +73,16 @@ pub fn cause(cause: &Cause, own: &Group, began: Timestamp) -> String {
 mod tests {
     use super::*;
     use model::examples::{NOW, at};
+
+    #[test]
+    fn a_full_quota_names_its_limit() {
+        let full = Cause::Quota { quota: "team".into(), resource: "pods".into() };
+        let sentence = cause(&full, &Group::Node { cluster: None, node: "n1".into() }, NOW);
+        assert!(
+            sentence.ends_with("they would exceed the limit for pods in ResourceQuota team."),
+            "{sentence}"
+        );
+    }
 
     #[test]
     fn a_release_that_fails_at_once_has_come_before_its_alert() {
