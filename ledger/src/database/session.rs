@@ -10,33 +10,34 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings of each session of a replica. They are statements, because poolers drop or refuse
 /// startup parameters.
-pub(super) const SETTINGS: &str = "
-    -- Ignore other schemas, in which an attacker could imitate tables.
-    set search_path = public;
-    -- A statement after a lock must see all earlier commits, whatever the role's settings say.
-    set default_transaction_isolation = 'read committed';
-    -- Write floats without rounding them.
-    set extra_float_digits = 2;
-    -- Release the locks of a replica that has disappeared.
-    set idle_in_transaction_session_timeout = '30s';
-    -- End sessions that a proxy keeps open after this process has given up on them. The pool
-    -- replaces a connection that was idle for this long before it uses it.
-    set idle_session_timeout = '2min';
-    -- End the sessions of a replica whose machine has disappeared.
-    set tcp_keepalives_idle = 15;
-    set tcp_keepalives_interval = 5;
-    set tcp_keepalives_count = 3;
-    -- Also end a session whose sent data stays unacknowledged, which keepalives do not detect.
-    set tcp_user_timeout = '30s';
-    -- Statements find rows by key, so planning each call would take longer than running it. The
-    -- generic plan assumes that a bound LIMIT selects 10 % of a table, so some long lists write
-    -- their limit into the text of the statement.
-    set plan_cache_mode = force_generic_plan;
-    -- Generic plans are cached, so a scan that was chosen for a small table would stay in use
-    -- after the table has grown.
-    set enable_seqscan = off;
-    -- JIT compilation would take longer than running these queries.
-    set jit = off";
+pub(super) const SETTINGS: &str = concat!(
+    // Ignore other schemas, in which an attacker could imitate tables.
+    "set search_path = public;",
+    // A statement after a lock must see all earlier commits, whatever the role's settings say.
+    "set default_transaction_isolation = 'read committed';",
+    // Write floats without rounding them.
+    "set extra_float_digits = 2;",
+    // Release the locks of a replica that has disappeared.
+    "set idle_in_transaction_session_timeout = '30s';",
+    // End sessions that a proxy keeps open after this process has given up on them. The pool
+    // replaces a connection that was idle for this long before it uses it.
+    "set idle_session_timeout = '2min';",
+    // End the sessions of a replica whose machine has disappeared.
+    "set tcp_keepalives_idle = 15;",
+    "set tcp_keepalives_interval = 5;",
+    "set tcp_keepalives_count = 3;",
+    // Also end a session whose sent data stays unacknowledged, which keepalives do not detect.
+    "set tcp_user_timeout = '30s';",
+    // Statements find rows by key, so planning each call would take longer than running it. The
+    // generic plan assumes that a bound LIMIT selects 10 % of a table, so some long lists write
+    // their limit into the text of the statement.
+    "set plan_cache_mode = force_generic_plan;",
+    // Generic plans are cached, so a scan that was chosen for a small table would stay in use
+    // after the table has grown.
+    "set enable_seqscan = off;",
+    // JIT compilation would take longer than running these queries.
+    "set jit = off;",
+);
 
 /// Opens a connection with the [`SETTINGS`].
 pub(super) async fn open(options: &PgConnectOptions) -> sqlx::Result<PgConnection> {
