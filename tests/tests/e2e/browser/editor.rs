@@ -33,6 +33,8 @@ async fn a_conflict_is_shown_before_the_request_and_the_typed_text_stays() {
     newest("team: pay").await;
     ann.click_on("Only show the plan").await;
     ann.wait_for_text("[data-notice]", "spec.replicas").await;
+    let theirs = ann.text_of("[data-notice]").await;
+    assert!(theirs.contains("replicas: 3"), "their value is visible without a click: {theirs}");
     assert_eq!(ann.value_of(EDITOR).await, typed);
     ann.assert_accessible("a conflict").await;
     ann.screenshot("conflict.png").await;

@@ -144,7 +144,7 @@ pub fn notice(card: &Card) -> Html {
         div class={ "notice tone-" (tone(card.tone)) } data-notice {
             p { strong { (without_code(&quoted(&card.title))) } " " span.only { "Only visible to you" } }
             (paragraphs_of(card)) (fields(&card.fields)) (evidence(card))
-            @if let Some(listing) = &card.code { (code(listing.language, &listing.text)) }
+            @if let Some(listing) = &card.code { (block(listing.language, &listing.text)) }
             @if !card.steps.is_empty() { (steps(&card.steps)) }
         }
     }
