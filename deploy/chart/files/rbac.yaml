@@ -136,13 +136,13 @@ metadata: {name: petrel-change}
 rules:
   # apply, config-set, restore
   - {apiGroups: [""], resources: [configmaps], verbs: [create, patch, delete]}
-  # drain
+  # drain, prepare, scale-nodes
   - {apiGroups: [""], resources: [nodes], verbs: [patch]}
   # apply
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [create, patch, delete]}
   # apply, config-set, delete-pod, drill, resize, restart, restore, rollback, set-image, set-resources
   - {apiGroups: [""], resources: [pods], verbs: [delete]}
-  # delete-pod, drain
+  # delete-pod, drain, prepare, scale-nodes
   - {apiGroups: [""], resources: [pods/eviction], verbs: [create]}
   # rotate-logs
   - {apiGroups: [""], resources: [pods/exec], verbs: [get, create]}
@@ -168,6 +168,8 @@ rules:
   - {apiGroups: [batch], resources: [jobs], verbs: [create, patch, delete]}
   # prepare, scale-nodes
   - {apiGroups: [cluster.x-k8s.io], resources: [machinedeployments], verbs: [patch]}
+  # prepare, scale-nodes
+  - {apiGroups: [cluster.x-k8s.io], resources: [machines], verbs: [patch]}
   # warnings that GitOps reverts a change
   - {apiGroups: [helm.toolkit.fluxcd.io], resources: [helmreleases], verbs: [patch]}
   # prepare, scale-nodes
