@@ -15,6 +15,8 @@ pub enum Veto {
     NewerBreakGlass,
     /// The change could overwrite the requester's own correction.
     LaterCommand,
+    /// Another rebuild in the namespace has stopped halfway since the approval.
+    UnfinishedRebuild,
     /// The identity that made the request no longer belongs to this person.
     RequesterLost(Person),
     MissingVote,

@@ -436,6 +436,9 @@ impl Display for Veto {
             Veto::LaterCommand => {
                 f.write_str("it could overwrite a command that the requester has sent later")
             }
+            Veto::UnfinishedRebuild => {
+                f.write_str("the rebuild before it has not finished, and its member may still lose its disk")
+            }
             Veto::RequesterLost(person) => {
                 write!(f, "the identity that made this request no longer belongs to {person}")
             }

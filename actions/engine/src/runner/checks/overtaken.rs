@@ -1,14 +1,15 @@
 //! Stops a request that would overwrite a newer change (G3): an emergency change that its approvers
-//! have not seen, or the requester's own correction.
+//! have not seen, or the requester's own correction. Also stops a rebuild whose turn has come only
+//! because the rebuild before it was stopped.
 
 use crate::runner::attempt::Attempt;
 use crate::runner::queue::lease::{Exit, Result};
 use actions::catalogue::write_the_same;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{RequestFilter, RequestView};
+use ledger::{Ledger, LedgerError, RequestFilter, RequestView};
 use model::outcome::Veto;
 use model::outcome::{Advice, Reason};
-use model::{Decision, Outcome, PatchKind, Phase, Plan, Request, RequestState, Step, StepState};
+use model::{Decision, Outcome, PatchKind, Phase, Plan, Request, RequestState, Step, StepState, action_name};
 use serde_json::json;
 
 /// Maximum number of requests of each kind that Petrel compares with a plan.
@@ -28,9 +29,40 @@ pub(crate) async fn newer_change(attempt: &Attempt<'_>, plan: &Plan) -> Result<O
         Some(Veto::NewerBreakGlass)
     } else if may_overwrite_any(attempt, plan, later_commands(attempt, plan).await?).await? {
         Some(Veto::LaterCommand)
+    } else if action_name::is_rebuild(&plan.action) && !attempt.request().ask.break_glass {
+        let (ledger, since) = (&attempt.runner.ledger, approved_at(attempt).await?);
+        let is_unsafe =
+            attempt.lease.write(|| has_unfinished_rebuild(ledger, attempt.request(), since)).await?;
+        is_unsafe.then_some(Veto::UnfinishedRebuild)
     } else {
         None
     })
+}
+
+/// Returns true if another rebuild in the namespace is paused, or has ended without success after
+/// `since`. Its member can still lose its disk, and no health check shows that yet.
+async fn has_unfinished_rebuild(
+    ledger: &Ledger,
+    request: &Request,
+    since: Timestamp,
+) -> std::result::Result<bool, LedgerError> {
+    use RequestState::{Cancelled, Failed, RolledBack, Running, Unknown};
+    let target = &request.plan.target;
+    for (states, updated_after) in
+        [(vec![Running], None), (vec![Cancelled, Failed, RolledBack, Unknown], Some(since))]
+    {
+        let (cluster, namespace) = (Some(target.cluster.clone()), target.namespace.clone());
+        let filter = RequestFilter { states, cluster, namespace, updated_after, ..started() };
+        for other in ledger.requests().list(&filter).await? {
+            if other.id != request.id
+                && action_name::is_rebuild(&other.plan.action)
+                && ledger.requests().view(other.id).await?.and_then(|view| view.run?.started_at).is_some()
+            {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 async fn break_glass_requests(attempt: &Attempt<'_>, plan: &Plan) -> Result<Vec<Request>> {
