@@ -18,6 +18,7 @@ pub mod script;
 pub mod secret_files;
 pub mod secrets;
 pub mod standing;
+pub mod volumes;
 pub mod watcher;
 pub mod words;
 

@@ -1,6 +1,7 @@
 //! Kubernetes: the client, views of objects, and readiness. Only this crate imports `kube`.
 
 pub mod argument;
+pub mod claims;
 mod client;
 mod endpoints;
 pub mod evidence;

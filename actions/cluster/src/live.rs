@@ -1,6 +1,7 @@
 //! Reads the live state of clusters and services for the formulas of runbooks.
 
 use crate::Cluster;
+use crate::claims::ClaimUsers;
 use crate::endpoints::Endpoints;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
@@ -51,6 +52,10 @@ pub async fn read_one(cluster: &Cluster, read: &Read) -> Result<Value, String> {
                 return Err(failed(format!("the answer is incomplete: {warning}")));
             }
             answer.data.value().map(Value::from).ok_or_else(|| failed("the query returned no number".into()))
+        }
+        Read::Users(claim) => {
+            let users = Box::pin(ClaimUsers::read(cluster, claim.namespace.as_deref())).await;
+            Ok(users.map_err(|error| failed(error.to_string()))?.of(&claim.name).into())
         }
         Read::Get(address) => {
             let answer = timeout(SERVICE, cluster.read_service(address)).await;

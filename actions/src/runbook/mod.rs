@@ -27,6 +27,7 @@ mod scope;
 mod secret;
 mod selector;
 mod set;
+mod settings;
 mod snapshot;
 pub mod template;
 mod value;

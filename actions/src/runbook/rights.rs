@@ -3,6 +3,7 @@
 use super::{Precondition, Runbook, Statement};
 use crate::catalogue::built_in;
 use cluster::Verb::{Create, Delete, Get, List, Patch};
+use cluster::claims;
 use cluster::objects::{WORKLOADS, can_adopt};
 use cluster::{
     AUTOSCALERS, BuiltInKind, CONTROLLER_REVISIONS, DISRUPTION_BUDGETS, KINDS, LIMIT_RANGES, POD_EXEC, PODS,
@@ -109,6 +110,8 @@ impl RunbookRights {
                 match (name.as_str(), self.kind_of(formula)) {
                     ("object", Some(kind)) => self.add(&kind, &[Get]),
                     ("pods", _) => self.add("Pod", &[List]),
+                    ("users", _) => self.list(claims::USERS.into_iter().chain([claims::CLAIMS])),
+                    ("settings", _) => self.add("ConfigMap", &[Get]),
                     ("endpoints", _) => {
                         self.add("Endpoints", &[Get]);
                         self.add("Pod", &[List]);

@@ -1,12 +1,17 @@
 //! Stores the variables of a runbook during planning, and evaluates formulas.
 
 use super::secret::{MaskedValue, has_text, marked};
-use super::{snapshot, template};
+use super::{settings, snapshot, template};
 use crate::catalogue::{PlanContext, PlanError, Result};
-use crate::policy;
+use crate::watcher::facts::config_maps_of;
+use crate::{policy, volumes};
+use cluster::claims::ClaimUsers;
 use cluster::live;
 use cluster::objects::{pods_of, pods_with, text};
+use cluster::views::core::{ConfigMap, PersistentVolumeClaim};
+use cluster::views::{OfKind, Pod, View, Workload, typed};
 use futures::future::BoxFuture;
+use jiff::Timestamp;
 use model::{Formula, FormulaOperation, LiveValues, ObjectRef, Read, ResolvedName, no_value};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,11 +36,21 @@ pub struct VariableScope<'a> {
     pub reads: BTreeSet<ObjectRef>,
     /// `None` until a formula needs them.
     snapshot_classes: Option<Vec<Value>>,
+    idle_disks: Option<BTreeMap<String, Timestamp>>,
+    /// By namespace.
+    claim_users: BTreeMap<Option<String>, ClaimUsers>,
 }
 
 impl<'a> VariableScope<'a> {
     pub fn new(context: PlanContext<'a>) -> VariableScope<'a> {
-        VariableScope { context, names: BTreeMap::new(), reads: BTreeSet::new(), snapshot_classes: None }
+        VariableScope {
+            context,
+            names: BTreeMap::new(),
+            reads: BTreeSet::new(),
+            snapshot_classes: None,
+            idle_disks: None,
+            claim_users: BTreeMap::new(),
+        }
     }
 
     pub fn bind(&mut self, name: &str, to: Binding) {
@@ -62,6 +77,7 @@ impl<'a> VariableScope<'a> {
         for read in reads {
             let value = match &read {
                 Read::Object(object) => self.context.cluster.find(object).await?.unwrap_or_default(),
+                Read::Users(claim) => Box::pin(self.users(claim)).await?.into(),
                 other => live::read_one(self.context.cluster, other).await.map_err(PlanError::Invalid)?,
             };
             live.insert(read, value);
@@ -230,6 +246,14 @@ impl<'a> VariableScope<'a> {
                 }
                 Formula::Name(key)
             }
+            ("users", [argument]) => match self.object(argument).await? {
+                (_, claim) if claim.kind == PersistentVolumeClaim::KIND => {
+                    Formula::Read(Read::Users(ObjectRef { uid: None, ..claim }))
+                }
+                _ => return Err(PlanError::Invalid(format!("{argument} is not a PersistentVolumeClaim"))),
+            },
+            ("idle_time", [volume]) => Formula::Value(Box::pin(self.idle_seconds(volume)).await?.into()),
+            ("settings", [pod]) => Formula::Name(Box::pin(self.bind_settings(pod)).await?),
             ("pods", [workload]) => {
                 let (value, object) = self.object(workload).await?;
                 let key = format!("pods({})", described(&object));
@@ -266,6 +290,46 @@ impl<'a> VariableScope<'a> {
             }
             (_, arguments) => Formula::Call(name.to_string(), self.all(arguments).await?),
         })
+    }
+
+    /// Reads the users of each namespace only once, because a plan can have hundreds of claims.
+    async fn users(&mut self, claim: &ObjectRef) -> Result<Vec<String>> {
+        if !self.claim_users.contains_key(&claim.namespace) {
+            let users = ClaimUsers::read(self.context.cluster, claim.namespace.as_deref()).await?;
+            self.claim_users.insert(claim.namespace.clone(), users);
+        }
+        Ok(self.claim_users[&claim.namespace].of(&claim.name))
+    }
+
+    /// Returns for how long nothing has used a volume, or 0 if Petrel does not know that.
+    async fn idle_seconds(&mut self, volume: &Formula) -> Result<i64> {
+        let ((volume, object), context) = (self.object(volume).await?, self.context);
+        if let Some(ledger) = context.ledger.filter(|_| self.idle_disks.is_none()) {
+            self.idle_disks = Some(volumes::idle_disks(ledger, context.cluster.name(), context.at).await?);
+        }
+        let since =
+            volumes::released_at(&volume).or_else(|| self.idle_disks.as_ref()?.get(&object.name).copied());
+        Ok(since.map_or(0, |since| volumes::idle_time(since, context.at).as_secs()))
+    }
+
+    /// Binds the settings of a pod or a workload as a secret, and returns the name of the variable.
+    async fn bind_settings(&mut self, pod: &Formula) -> Result<String> {
+        let (value, object) = self.object(pod).await?;
+        let key = format!("settings({})", described(&object));
+        if self.names.contains_key(&key) {
+            return Ok(key);
+        }
+        let spec =
+            Workload::read(&value).map_or_else(|_| Pod::from(&value).spec, |workload| workload.pod_spec);
+        let mut maps = settings::ConfigMaps::new();
+        for name in config_maps_of(&spec) {
+            let map = self.named(ConfigMap::KIND, name.clone(), object.namespace.clone()).await?;
+            let found = self.context.cluster.find(&map).await?.unwrap_or_default();
+            maps.insert(map.name, typed::<ConfigMap>(&found).data.unwrap_or_default());
+        }
+        let value = settings::text(&spec, &maps).into();
+        self.bind(&key, Binding::Value(MaskedValue { value, redacted: HIDDEN.into() }));
+        Ok(key)
     }
 
     async fn all(&mut self, formulas: &[Formula]) -> Result<Vec<Formula>> {

@@ -3,10 +3,11 @@
 use super::object::LONGEST_NAME;
 use crate::admission::{limit_range, quota};
 use crate::load::{autoscaling, pod_size};
+use crate::volumes::released_at;
 use cluster::views::core::{Container, PersistentVolume, PersistentVolumeClaim, PodSpec};
 use cluster::views::{Amounts, Budget, Hpa, Node, Pod, View, Workload, WorkloadKind, requests, typed, units};
 use cluster::views::{pod_rules, volume_rules};
-use cluster::{gitops::Owner, owner};
+use cluster::{claims, gitops::Owner, owner};
 use jiff::Timestamp;
 use model::{ContainerSize, KnownObject, ObjectDetails};
 use serde_json::Value;
@@ -113,6 +114,7 @@ fn entry(
     mut details: ObjectDetails,
 ) -> Option<KnownObject> {
     add_pod_spec(&pod.spec, &mut details);
+    details.claims = storable(claims::named_by(object, &pod.spec).iter().collect());
     add_state(kind, object, &mut details);
     let annotations = pod.metadata.annotations.iter().flatten();
     let contacts =
@@ -159,6 +161,10 @@ fn digest(facts: impl serde::Serialize) -> String {
 
 /// Returns the topmost owner of an object, such as the Deployment or the CronJob of a pod.
 fn owner_of(kind: &str, object: &Pod) -> Option<String> {
+    if kind == "PersistentVolumeClaim" {
+        return claims::keeper(&object.metadata)
+            .map(|keeper| keeper.chars().take(2 * LONGEST_NAME).collect());
+    }
     let workload = if kind == "Pod" { owner::placement(object).workload } else { None };
     let (kind, name) =
         workload.or_else(|| object.controller().map(|one| (one.kind.clone(), one.name.clone())))?;
@@ -180,7 +186,7 @@ fn counts(workload: &Workload) -> (Option<u32>, Option<u32>) {
     }
 }
 
-/// Adds the resources of a pod, and the PersistentVolumeClaims and ConfigMaps that it refers to.
+/// Adds the resources of a pod, and the ConfigMaps that it refers to.
 fn add_pod_spec(pod: &PodSpec, details: &mut ObjectDetails) {
     details.requests =
         requests(pod).into_iter().map(|(name, millis)| (name, millis as f64 / 1000.0)).collect();
@@ -191,9 +197,17 @@ fn add_pod_spec(pod: &PodSpec, details: &mut ObjectDetails) {
     for (resource, limit) in all_resources.flat_map(|resources| amounts(&resources.limits)) {
         *details.limits.entry(resource).or_default() += limit;
     }
-    let (mut claims, mut maps) = (BTreeSet::new(), BTreeSet::new());
+    details.config_maps = storable(config_maps_of(pod));
+}
+
+fn storable(names: BTreeSet<&String>) -> Vec<String> {
+    names.into_iter().filter(|name| (1..=LONGEST_NAME).contains(&name.len())).cloned().collect()
+}
+
+/// Returns the names of the ConfigMaps that a pod reads.
+pub(crate) fn config_maps_of(pod: &PodSpec) -> BTreeSet<&String> {
+    let mut maps = BTreeSet::new();
     for volume in pod.volumes.iter().flatten() {
-        claims.extend(volume.persistent_volume_claim.iter().map(|claim| &claim.claim_name));
         maps.extend(volume.config_map.iter().map(|map| &map.name));
         let sources = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
         maps.extend(sources.filter_map(|source| Some(&source.config_map.as_ref()?.name)));
@@ -205,9 +219,7 @@ fn add_pod_spec(pod: &PodSpec, details: &mut ObjectDetails) {
         maps.extend(single.filter_map(|source| Some(&source.config_map_key_ref.as_ref()?.name)));
     }
     maps.retain(|name| *name != OF_EVERY_POD);
-    [details.claims, details.config_maps] = [claims, maps].map(|names| {
-        names.into_iter().filter(|name| (1..=LONGEST_NAME).contains(&name.len())).cloned().collect()
-    });
+    maps
 }
 
 /// Adds the details that only some kinds have.
@@ -240,6 +252,7 @@ fn add_state(kind: &str, object: &Value, details: &mut ObjectDetails) {
             let spec = typed::<PersistentVolume>(object).spec.unwrap_or_default();
             details.capacity = amounts(&spec.capacity);
             details.rules = volume_rules(&spec);
+            details.released_at = released_at(object);
             details.storage_class = spec.storage_class_name;
             let claim = spec.claim_ref.and_then(|claim| claim.namespace.zip(claim.name));
             details.bound_to = claim.map(|(namespace, name)| format!("{namespace}/{name}"));

@@ -8,7 +8,7 @@
 mod add_on;
 mod backoff;
 mod detect;
-mod facts;
+pub(crate) mod facts;
 mod feed;
 mod health;
 mod idle;

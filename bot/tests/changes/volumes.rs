@@ -80,7 +80,7 @@ async fn a_disk_that_nothing_uses_is_found_saved_and_deleted() {
     let found = env.answer("ann", "volumes --orphaned", &["Pod/batch"]).await;
     assert_eq!(found.title, "1 volume that nothing uses, 10 USD per month");
     let line = &found.fields[0].value;
-    assert_eq!(line, "release-volumes pv/pv-1 -c prod-eu");
+    assert_eq!(line, "release-volumes pv/pv-1 -c prod-eu --why \"unused volumes\"");
 
     let card = env.ask(line).await;
     assert_eq!(warnings(&card)[0], "Deletes the disk of shop/data (100Gi, pv-1) after a snapshot");
@@ -150,13 +150,13 @@ async fn a_claim_is_deleted_only_if_no_pod_uses_it() {
     env.apply(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": spec,
         "metadata": {"name": "data", "namespace": "shop", "finalizers": ["example.org/slow"]}}));
     env.settled().await;
-    for (option, says) in [("", "still has a claim"), ("--claims", "A pod uses the claim")] {
+    for (option, says) in [("", "still has a claim"), ("--claims", "can still use the claim")] {
         let refusal = format!("{:?}", env.reply("ann", &format!("release-volumes pv/pv-1 {option}")).await);
         assert!(refusal.contains(says) && refusal.contains("pv-1"), "{refusal}");
     }
 
     env.delete("v1", "Pod", Some("shop"), "batch");
-    let card = env.ask("release-volumes pv/pv-1 --claims").await;
+    let card = env.ask("release-volumes pv/pv-1 --claims --idle 0s").await;
     assert!(card.code.as_ref().unwrap().text.contains("delete PersistentVolumeClaim shop/data"), "{card:#?}");
 
     // Once the claim is gone, an undo must not restore the policy that deletes the disk.
@@ -170,7 +170,7 @@ async fn a_claim_is_deleted_only_if_no_pod_uses_it() {
         .unwrap();
     volume["spec"]["persistentVolumeReclaimPolicy"] = "Delete".into();
     env.apply(volume);
-    env.post("ann", "release-volumes pv/pv-1 --claims --snapshot").await;
+    env.post("ann", "release-volumes pv/pv-1 --claims --snapshot --idle 0s").await;
     let newest = ledger::RequestFilter { limit: 1, whole_plans: true, ..Default::default() };
     let model::Request { id, plan, .. } = env.app.ledger.requests().list(&newest).await.unwrap().remove(0);
     let undo: Vec<String> = plan.undo.iter().map(|step| json!(step.for_display()).to_string()).collect();
@@ -203,7 +203,7 @@ async fn a_saving_in_one_namespace_leads_to_a_command_for_its_disks_only() {
     let line = lines.find(|line| line.starts_with("volumes")).expect("a button");
     let found = env.answer("ann", line, &["To delete them"]).await;
     let commands: Vec<&str> = found.fields.iter().map(|field| field.value.as_str()).collect();
-    assert_eq!(commands, ["release-volumes pv/pv-1 -c prod-eu"]);
+    assert_eq!(commands, ["release-volumes pv/pv-1 -c prod-eu --why \"unused volumes\""]);
 
     // This cluster has no kinds for snapshots.
     let card = env.ask(commands[0]).await;
@@ -236,4 +236,109 @@ async fn people_can_do_without_a_snapshot() {
     assert_eq!(env.click("bob", "approve", &card).await, None);
     assert!(!storage(&env, true).await);
     env.card("ops", "Succeeded").await;
+}
+
+/// Creates a claim in the namespace `shop`, and returns the name of its volume.
+async fn claim(env: &Environment, name: &str, mut metadata: Value) -> String {
+    (metadata["name"], metadata["namespace"]) = (name.into(), "shop".into());
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    env.apply(
+        json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": spec}),
+    );
+    env.settled().await;
+    env.object("v1", "PersistentVolumeClaim", name)["spec"]["volumeName"].as_str().unwrap().into()
+}
+
+/// Returns a workload without pods whose template mounts a claim.
+fn stopped(api_version: &str, kind: &str, claim: &str) -> Value {
+    let (labels, mut pod) = (json!({"app": claim}), pod()["spec"].take());
+    pod["volumes"][0]["persistentVolumeClaim"]["claimName"] = claim.into();
+    if kind.ends_with("Job") {
+        pod["restartPolicy"] = "Never".into();
+    }
+    let template = json!({"metadata": {"labels": labels}, "spec": pod});
+    let spec = match kind {
+        "CronJob" => json!({"schedule": "0 0 1 1 *", "jobTemplate": {"spec": {"template": template}}}),
+        "Job" => json!({"suspend": true, "template": template}),
+        _ => json!({"replicas": 0, "selector": {"matchLabels": labels}, "template": template}),
+    };
+    json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": claim, "namespace": "shop"}, "spec": spec})
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_claim_that_a_stopped_workload_can_want_again_is_neither_listed_nor_deleted() {
+    let env = Environment::new("volumes_wanted").await;
+    let mut set = stopped("apps/v1", "StatefulSet", "night");
+    set["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "disk"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}]);
+    env.apply(set);
+    let mut wanted = vec![claim(&env, "disk-night-2", json!({})).await];
+    for (api_version, kind, name) in [
+        ("apps/v1", "Deployment", "uploads"),
+        ("batch/v1", "CronJob", "yearly"),
+        ("batch/v1", "Job", "queued"),
+    ] {
+        env.apply(stopped(api_version, kind, name));
+        wanted.push(claim(&env, name, json!({})).await);
+    }
+    let uid = env.object("apps/v1", "Deployment", "uploads")["metadata"]["uid"].clone();
+    let owner = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "uploads", "uid": uid});
+    wanted.push(claim(&env, "owned", json!({"ownerReferences": [owner]})).await);
+    let labels = json!({"app.kubernetes.io/managed-by": "strimzi-cluster-operator"});
+    wanted.push(claim(&env, "operated", json!({"labels": labels})).await);
+    let left = claim(&env, "disk-night-old", json!({})).await;
+
+    eventually("the list", async || {
+        let said = env.said("ann", "volumes --orphaned --idle 0s -n shop").await;
+        let is_right = said.contains(&left) && !wanted.iter().any(|name| said.contains(name));
+        if is_right && env.said("ann", "volumes -n shop").await.contains(&wanted[5]) {
+            Ok(())
+        } else {
+            Err(said)
+        }
+    })
+    .await;
+    for name in wanted {
+        let refusal = env.said("ann", &format!("release-volumes pv/{name} --claims --idle 0s")).await;
+        assert!(refusal.contains("can still use the claim"), "{refusal}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_volume_is_unused_after_a_week_or_when_people_ask_for_less() {
+    let env = Environment::new("volumes_week").await;
+    let name = claim(&env, "export", json!({})).await;
+    env.answer("ann", "volumes -n shop", &[&name]).await;
+    let found = env.answer("ann", "volumes --orphaned -n shop", &[]).await;
+    assert_eq!(found.title, "There are no volumes that nothing uses");
+    assert!(found.footer.unwrap().contains("--idle"));
+    let refusal = env.said("ann", &format!("release-volumes pv/{name} --claims")).await;
+    assert!(refusal.contains("has not been idle for long enough"), "{refusal}");
+
+    let found = env.answer("ann", "volumes --orphaned --idle 0s -n shop", &[&name]).await;
+    let card = env.ask(&found.fields[0].value).await;
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    env.card("ops", "Succeeded").await;
+    let volume = ObjectRef::new("v1", "PersistentVolume", None, name);
+    assert_eq!(env.app.clusters.get("prod-eu").unwrap().find(&volume).await.unwrap(), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_claim_stays_if_a_workload_begins_to_want_it_during_the_run() {
+    let env = Environment::new("volumes_late_user").await;
+    let name = claim(&env, "export", json!({})).await;
+    let card = env.ask(&format!("release-volumes pv/{name} --claims --idle 0s")).await;
+    // The cluster does not answer the deletion, so the runner tries again.
+    env.faults().spare_reads(true);
+    env.faults().fail_only("/persistentvolumeclaims/export");
+    env.faults().fail_share(1.0, 429);
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    let id = card.subject.unwrap().as_request();
+    let view = async || env.app.ledger.requests().view(id).await.unwrap().unwrap();
+    eventually("the deletion", async || view().await.steps.len() == 3).await;
+    env.apply(stopped("apps/v1", "Deployment", "export"));
+    eventually("the refusal", async || {
+        format!("{:?}", view().await.steps).contains("can still use the claim")
+    })
+    .await;
 }

@@ -778,8 +778,11 @@ spec:
                     description: Delete volumes that nothing uses, with all data on their disks
                     properties:
                       claims:
-                        description: Also volumes that still have a claim, if no pod uses it
+                        description: Also volumes that still have a claim, if nothing can use it again
                         type: boolean
+                      idle:
+                        description: How long nothing must have used each volume
+                        type: string
                       no_snapshot:
                         description: Take no snapshots, even where the cluster can
                         type: boolean

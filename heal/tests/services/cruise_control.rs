@@ -1,7 +1,7 @@
 //! Tests the runbooks for Cruise Control with a simulated Cruise Control 2.5.
 //! A POST request starts a task, and a header of the answer contains its id.
 
-use super::{Answer, Copies, Environment, practice, serve};
+use super::{Answer, Copies, Environment, practice_with, serve};
 use axum::http::{HeaderMap, Method, StatusCode};
 use ledger::testing;
 use model::{RequestState, RunChoice};
@@ -98,7 +98,16 @@ impl CruiseControl {
 }
 
 async fn environment(name: &str, states: &[&'static str]) -> (Environment, Arc<Mutex<CruiseControl>>) {
-    let practice = practice("kafka").await;
+    with_roles(name, states, "broker").await
+}
+
+async fn with_roles(
+    name: &str,
+    states: &[&'static str],
+    roles: &str,
+) -> (Environment, Arc<Mutex<CruiseControl>>) {
+    let variables = json!([{"name": "KAFKA_PROCESS_ROLES", "value": roles}]);
+    let practice = practice_with("kafka", json!({"name": "app", "image": "x:1", "env": variables})).await;
     let shared = Arc::new(Mutex::new(CruiseControl { states: states.to_vec(), ..CruiseControl::default() }));
     let (own, cluster) = (shared.clone(), practice.clone());
     let answer = move |method: Method, address: &str, _| {
@@ -339,4 +348,65 @@ async fn a_retry_does_not_remove_a_broker_that_has_received_data() {
     env.fails_with(id, "The broker still has partitions.").await;
     assert!(!env.answer(id, RunChoice::Skip).await);
     assert_eq!(env.get("StatefulSet", "kafka")["spec"]["replicas"], 3);
+}
+
+#[tokio::test]
+async fn a_kraft_controller_is_neither_rebuilt_nor_removed() {
+    let (env, _) = with_roles("cc_controller", &["Completed"], "broker,controller").await;
+    for line in ["cruise-control-rebuild-broker pod/kafka-1", "cruise-control-remove-broker sts/kafka"] {
+        let refused = env.ask(line).await.unwrap_err();
+        assert!(refused.contains("KRaft controller"), "{line}: {refused}");
+    }
+}
+
+#[tokio::test]
+async fn a_pod_is_rebuilt_only_if_its_settings_show_that_it_is_no_controller() {
+    let (env, _) = environment("cc_roles", &[]).await;
+    let label = json!({"petrel.dev/kafka-roles": "broker"});
+    let cases = [
+        ("node.id=1\nprocess.roles = controller\n", json!({}), Some("is a KRaft controller")),
+        ("process.roles=broker, controller", json!({}), Some("is a KRaft controller")),
+        ("process.roles=${ROLES}", json!({}), Some("cannot tell")),
+        ("#process.roles=broker", json!({}), Some("cannot tell")),
+        ("process.roles=${ROLES}", label, None),
+        ("process.roles=broker\ncontroller.listener.names=CONTROLLER", json!({}), None),
+        ("zookeeper.connect=zk:2181", json!({}), None),
+    ];
+    for (index, (settings, labels, why)) in cases.into_iter().enumerate() {
+        let name = format!("other-{index}");
+        let metadata = json!({"name": name, "namespace": "default", "labels": labels});
+        let object = |kind: &str, key: &str, content: Value| {
+            env.practice.apply(json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, key: content}));
+        };
+        object("ConfigMap", "data", json!({"server.properties": settings}));
+        let disk = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+        object("PersistentVolumeClaim", "spec", disk);
+        let volumes = json!([{"name": "data", "persistentVolumeClaim": {"claimName": name}},
+            {"name": "config", "configMap": {"name": name}}]);
+        object("Pod", "spec", json!({"containers": [{"name": "app", "image": "x:1"}], "volumes": volumes}));
+        env.practice.settled().await;
+        let refused = env.ask(&format!("cruise-control-rebuild-broker pod/{name}")).await.err();
+        assert_eq!(refused.is_some(), why.is_some(), "{settings}: {refused:?}");
+        assert!(refused.zip(why).is_none_or(|(refused, why)| refused.contains(why)), "{settings}");
+    }
+}
+
+#[tokio::test]
+async fn stopping_a_rebuild_ends_those_that_wait_behind_it() {
+    let (env, _) = environment("cc_queue", &[]).await;
+    let faults = env.practice.faults();
+    faults.spare_reads(true);
+    faults.fail_only("/pods/kafka-1");
+    faults.fail_share(1.0, 422);
+    let first = env.ask("cruise-control-rebuild-broker pod/kafka-1").await.unwrap();
+    env.fails_with(first, "invalid").await;
+    let disk = env.uid("PersistentVolumeClaim", "data-kafka-2");
+    let second = env.ask("cruise-control-rebuild-broker pod/kafka-2").await.unwrap();
+    let ann = "console:ann".parse().unwrap();
+    env.ledger.requests().cancel(first, &ann, None, None, jiff::Timestamp::now()).await.unwrap();
+    let (_, note) = env.end(second).await;
+    assert_eq!(env.uid("PersistentVolumeClaim", "data-kafka-2"), disk, "{note}");
+    assert!(note.contains("the rebuild before it"), "{note}");
+    // People who approve a rebuild after the stop know about it.
+    env.succeeds("cruise-control-rebuild-broker pod/kafka-2").await;
 }

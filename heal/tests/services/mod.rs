@@ -293,6 +293,10 @@ impl Copies {
 
 /// Creates a cluster that contains a StatefulSet with three pods. Each pod has a disk.
 async fn practice(name: &str) -> Practice {
+    practice_with(name, json!({"name": "app", "image": "x:1"})).await
+}
+
+async fn practice_with(name: &str, container: Value) -> Practice {
     install_tls();
     let practice = Practice::start(PracticeConfig { name: "prod".into(), ..PracticeConfig::default() });
     let practice = practice.await.expect("a practice cluster");
@@ -301,7 +305,7 @@ async fn practice(name: &str) -> Practice {
     practice.apply(json!({
         "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": name, "namespace": "default"},
         "spec": {"replicas": 3, "serviceName": name, "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "app", "image": "x:1"}]}},
+            "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
             "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": disk}]},
     }));
     practice.settled().await;

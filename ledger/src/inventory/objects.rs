@@ -234,8 +234,8 @@ impl Inventory<'_> {
         Ok(rows.into_iter().filter_map(|row| row.object(&self)).collect())
     }
 
-    /// Lists the workloads that use the volume claims of these clusters, or used them last.
-    /// Finished pods do not count. A CronJob uses its claims also between its runs.
+    /// Lists the pods and workloads that name the volume claims of these clusters, even if they do
+    /// not run, and the workloads that used the claims last.
     pub async fn claim_users(self, clusters: &[String]) -> Result<Vec<ClaimUser>> {
         let query = sqlx::query!(
             r#"/* inventory.claims */
@@ -244,8 +244,7 @@ impl Inventory<'_> {
                    coalesce(owner, kind || '/' || name) as "owner!", null::timestamptz as until
                from known_object
                cross join jsonb_path_query(details, '$.claims[*] ? (@.type() == "string")') as claim
-               where cluster = any ($1) and gone_at is null and kind <> 'Job'
-                 and coalesce(details ->> 'phase', '') not in ('Succeeded', 'Failed')
+               where cluster = any ($1) and gone_at is null
                union all
                -- The owners of deleted pods.
                select cluster, namespace, claim, owner, until from claim_user where cluster = any ($1)"#,

@@ -56,6 +56,8 @@ pub enum Read {
     Endpoints(ObjectRef),
     /// The result of a PromQL query that returns one number.
     Promql(String),
+    /// The objects that can use this PersistentVolumeClaim, such as `StatefulSet/db`.
+    Users(ObjectRef),
     /// The answer of a configured service, such as `elasticsearch/_cluster/health`.
     Get(String),
     /// The answer of an earlier step, by its name.

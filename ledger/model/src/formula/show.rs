@@ -17,6 +17,7 @@ impl fmt::Display for Read {
             Read::Object(object) => write!(f, "now({} {})", object.kind, object.name),
             Read::Endpoints(service) => write!(f, "endpoints({} {})", service.kind, service.name),
             Read::Promql(query) => write!(f, "promql({})", Value::from(query.as_str())),
+            Read::Users(claim) => write!(f, "users({} {})", claim.kind, claim.name),
             Read::Get(path) => write!(f, "get({})", Value::from(path.as_str())),
             Read::Answer(name) => f.write_str(name),
             Read::Header(name, header) => write!(f, "header({name}, {})", Value::from(header.as_str())),

@@ -61,7 +61,10 @@ pub struct ObjectDetails {
     /// The volume of a volume claim, or the claim of a volume, such as `shop/data-0`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bound_to: Option<String>,
-    /// Volume claims that a pod or workload mounts.
+    /// When a volume lost its claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub released_at: Option<Timestamp>,
+    /// Volume claims that a pod or workload mounts. `data-db-*` stands for those of a StatefulSet.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<String>,
     /// ConfigMaps that a pod or workload reads.

@@ -237,7 +237,7 @@ impl<S: AsRef<Step>> Plan<S> {
         }
         self.flow.requirements.iter().for_each(|requirement| requirement.condition.reads(&mut reads));
         objects.extend(reads.into_iter().filter_map(|read| match read {
-            Read::Object(object) => Some(object),
+            Read::Object(object) | Read::Users(object) => Some(object),
             _ => None,
         }));
         objects

@@ -79,8 +79,9 @@ pub(super) const VOLUMES: OwnDefinition = OwnDefinition {
     name: "volumes",
     about: "List volumes, their costs and the workloads that use them",
     arguments: || {
-        let orphaned = flag("orphaned", "Only volumes that nothing uses");
-        once(orphaned).chain(anywhere()).collect()
+        let orphaned = flag("orphaned", "Only volumes that nothing can use again, after a week without use");
+        let idle = option("idle", "DURATION", "Like --orphaned, with this time instead of a week");
+        [orphaned, idle.value_parser(text::duration::parse_signed)].into_iter().chain(anywhere()).collect()
     },
     example: "volumes --orphaned -c prod-eu",
     ..READ_ONLY

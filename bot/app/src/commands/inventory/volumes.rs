@@ -10,31 +10,31 @@ use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply};
 use crate::settings::Prices;
 use actions::policy::{Access, Scope};
+use actions::volumes::{Disk, MAX_OBJECTS, USERS, USUAL_IDLE_TIME, disks, filter};
 use connect::metric::amount;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{ClaimUser, InventoryFilter, LedgerError};
 use model::KnownObject;
 use std::collections::{BTreeMap, BTreeSet};
+use text::duration::show;
 
 const MAX_ROWS: usize = 50;
-/// Maximum number of objects to read from the inventory.
-pub const MAX_OBJECTS: u32 = 100_000;
-/// The resources whose objects can use a claim.
-const CLAIM_USERS: [&str; 6] = ["pods", "deployments", "statefulsets", "daemonsets", "rollouts", "cronjobs"];
 
-/// The disk of a PersistentVolumeClaim, or a released disk whose claim was deleted.
+/// A disk with its cost per month.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Volume<'a> {
-    /// The claim, or the PersistentVolume if its claim was deleted.
-    pub object: &'a KnownObject,
-    name: &'a str,
-    /// The claim, such as `shop/data-0`. If the disk is released, the claim no longer exists.
-    claim: String,
-    /// The current or last user of the disk, such as `StatefulSet/db`.
-    pub user: Option<&'a str>,
-    /// The end of the last use. `None` if a workload uses the disk.
-    pub idle_since: Option<Timestamp>,
+    disk: Disk<'a>,
+    /// True if the disk has been idle for long enough.
+    pub is_unused: bool,
     pub cost: f64,
+}
+
+impl<'a> std::ops::Deref for Volume<'a> {
+    type Target = Disk<'a>;
+
+    fn deref(&self) -> &Disk<'a> {
+        &self.disk
+    }
 }
 
 impl Volume<'_> {
@@ -55,22 +55,17 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     if clusters.is_empty() {
         return Ok(Reply::public(no_cluster_card(&notes, guard)));
     }
-    let filter = InventoryFilter {
-        clusters: clusters.clone(),
-        kinds: ["PersistentVolume", "PersistentVolumeClaim"].map(String::from).to_vec(),
-        limit: MAX_OBJECTS,
-        ..InventoryFilter::default()
-    };
-    let objects = objects(app, caller, filter, &mut notes).await?;
+    let objects = objects(app, caller, filter(&clusters), &mut notes).await?;
     let users = app.ledger.inventory().claim_users(&clusters).await?;
-    let mut all = volumes(&objects, &users, &app.config.prices);
+    let asked = command.matches.get_one::<SignedDuration>("idle").copied();
+    let idle = asked.unwrap_or(USUAL_IDLE_TIME);
+    let mut all = volumes(&objects, &users, &app.config.prices, idle, caller.now);
     all.retain(|one| app.may_query(&caller.who, &one.access(), caller.now).is_ok());
     if let Some(namespace) = command.text(NAMESPACE) {
         all.retain(|one| one.namespace() == namespace);
     }
-    let is_orphaned = command.matches.get_flag("orphaned");
-    all.retain(|one| one.idle_since.is_some() || !is_orphaned);
-    let card = card(all, is_orphaned, notes, &app.config.prices);
+    let is_orphaned = command.matches.get_flag("orphaned") || asked.is_some();
+    let card = card(all, is_orphaned.then_some(idle), notes, &app.config.prices);
     Ok(Reply::public(Card { guard: Guard::all([guard, card.guard.clone()]), ..card }))
 }
 
@@ -87,7 +82,7 @@ pub async fn clusters(
     let mut notes = app.inventory_notes(&clusters, caller.now).await?;
     let guard = Guard::all(clusters.iter().map(|name| guard::cluster(name).into()));
     let watched = app.ledger.inventory().watched_clusters().await?;
-    let can_use_claims = |resource: &String| CLAIM_USERS.contains(&resource.as_str());
+    let can_use_claims = |resource: &String| USERS.iter().any(|user| user.1 == resource.as_str());
     clusters.retain(|name| {
         let Some(one) = watched.iter().find(|one| one.cluster == *name) else { return false };
         let lacks_users = one.missing.iter().any(can_use_claims);
@@ -119,55 +114,45 @@ pub async fn objects(
     Ok(objects)
 }
 
-/// Lists each disk once, most expensive first.
+/// Lists each disk once, most expensive first. A disk is unused after the time `idle`.
 pub(crate) fn volumes<'a>(
     objects: &'a [KnownObject],
     users: &'a [ClaimUser],
     prices: &Prices,
+    idle: SignedDuration,
+    now: Timestamp,
 ) -> Vec<Volume<'a>> {
-    let mut known: BTreeMap<(&str, String), &ClaimUser> = BTreeMap::new();
-    for user in users {
-        let claim = format!("{}/{}", user.namespace, user.claim);
-        let newest = known.entry((user.cluster.as_str(), claim)).or_insert(user);
-        if user.until.is_none() {
-            *newest = user;
-        }
-    }
-    let mut all: Vec<Volume<'a>> = Vec::new();
-    for object in objects {
-        let details = &object.details;
-        let (Some(other), is_claim) = (&details.bound_to, object.kind == "PersistentVolumeClaim") else {
-            continue;
-        };
-        // A bound volume is listed through its claim. A pending claim can name any volume.
-        if details.phase.as_deref() != Some(if is_claim { "Bound" } else { "Released" }) {
-            continue;
-        }
-        let own = format!("{}/{}", object.namespace.as_deref().unwrap_or_default(), object.name);
-        let (name, claim) = if is_claim { (other, own) } else { (&object.name, other.clone()) };
-        let user = known.get(&(object.cluster.as_str(), claim.clone())).copied();
-        // The claim of an ephemeral volume belongs to the pod that uses it.
-        let is_used = is_claim
-            && (user.is_some_and(|user| user.until.is_none())
-                || object.owner.as_ref().is_some_and(|owner| owner.starts_with("Pod/")));
-        let idle_since = user.and_then(|user| user.until).unwrap_or(object.changed_at);
+    let priced = |disk: Disk<'a>| {
+        let details = &disk.object.details;
         let size = details.capacity.get("storage").copied().unwrap_or_default();
-        all.push(Volume {
-            object,
-            name,
-            claim,
-            user: user.map(|user| user.owner.as_str()),
-            idle_since: (!is_used).then_some(idle_since),
-            cost: prices.disk(details.storage_class.as_deref(), size),
-        });
-    }
+        let cost = prices.disk(details.storage_class.as_deref(), size);
+        Volume { is_unused: disk.is_idle_for(idle, now), cost, disk }
+    };
+    let mut all: Vec<Volume<'a>> = disks(objects, users).into_iter().map(priced).collect();
     all.sort_by(|a, b| b.cost.total_cmp(&a.cost).then_with(|| a.claim.cmp(&b.claim)));
     all
 }
 
-fn card(all: Vec<Volume<'_>>, is_orphaned: bool, mut notes: Vec<String>, prices: &Prices) -> Card {
+/// With `idle`, shows only the unused volumes, and the commands that delete them.
+fn card(
+    mut all: Vec<Volume<'_>>,
+    idle: Option<SignedDuration>,
+    mut notes: Vec<String>,
+    prices: &Prices,
+) -> Card {
+    all.retain(|one| one.idle_since.is_some() || idle.is_none());
+    let needs: BTreeSet<Access> = all.iter().flat_map(|one| [access(one.object), one.access()]).collect();
+    if let Some(idle) = idle {
+        let recent = all.extract_if(.., |one| !one.is_unused).count();
+        if recent > 0 {
+            let idle = show(idle.unsigned_abs());
+            notes.push(format!(
+                "Volumes that have been idle for less than {idle}: {recent}; `--idle 0s` includes them"
+            ));
+        }
+    }
     let cost = prices.words(all.iter().map(|one| one.cost).sum());
-    let what = if is_orphaned { " that nothing uses" } else { "" };
+    let what = if idle.is_some() { " that nothing uses" } else { "" };
     let title = match all.len() {
         0 => format!("There are no volumes{what}"),
         1 => format!("1 volume{what}, {cost} per month"),
@@ -177,7 +162,6 @@ fn card(all: Vec<Volume<'_>>, is_orphaned: bool, mut notes: Vec<String>, prices:
         notes.insert(0, format!("Showing the {MAX_ROWS} most expensive volumes"));
     }
     let shown = &all[..all.len().min(MAX_ROWS)];
-    let needs: BTreeSet<Access> = all.iter().flat_map(|one| [access(one.object), one.access()]).collect();
     let header = ["volume", "claim", "cluster", "size", "class", "used by", "idle since", "per month"];
     let row = |one: &Volume<'_>| {
         let details = &one.object.details;
@@ -194,7 +178,7 @@ fn card(all: Vec<Volume<'_>>, is_orphaned: bool, mut notes: Vec<String>, prices:
         ]
     };
     let links = shown.iter().map(|one| link(one.object).unwrap_or_default());
-    let commands = if is_orphaned { deletion_commands(shown) } else { Vec::new() };
+    let commands = idle.map(|idle| deletion_commands(shown, idle)).unwrap_or_default();
     Card {
         fields: commands.into_iter().map(|line| CardField::new("To delete them", line)).collect(),
         table: Table::new(&header, shown.iter().map(row), links),
@@ -205,16 +189,20 @@ fn card(all: Vec<Volume<'_>>, is_orphaned: bool, mut notes: Vec<String>, prices:
 }
 
 /// Returns commands that delete the unused volumes of each cluster, separately for volumes with and
-/// without a claim.
-fn deletion_commands(all: &[Volume<'_>]) -> Vec<String> {
+/// without a claim. They have a reason, because policies for production usually demand one.
+fn deletion_commands(all: &[Volume<'_>], idle: SignedDuration) -> Vec<String> {
     let mut groups: BTreeMap<(&str, bool), Vec<&str>> = BTreeMap::new();
     for one in all {
-        let has_claim = one.object.kind == "PersistentVolumeClaim";
-        groups.entry((one.object.cluster.as_str(), has_claim)).or_default().push(one.name);
+        groups.entry((one.object.cluster.as_str(), one.has_claim())).or_default().push(one.name);
     }
+    let sooner =
+        if idle < USUAL_IDLE_TIME { format!(" --idle {}", show(idle.unsigned_abs())) } else { String::new() };
     let command = |((cluster, has_claim), names): ((&str, bool), Vec<&str>)| {
         let claims = if has_claim { " --claims" } else { "" };
-        format!("release-volumes pv/{}{claims} -c {cluster}", names.join(","))
+        format!(
+            "release-volumes pv/{}{claims}{sooner} -c {cluster} --why \"unused volumes\"",
+            names.join(",")
+        )
     };
     groups.into_iter().map(command).collect()
 }
@@ -253,6 +241,8 @@ pub mod tests {
             known("PersistentVolumeClaim", "used", None, disk("pv-used", "Bound")),
             known("PersistentVolumeClaim", "scratch", Some("Pod/build-1"), disk("pv-scratch", "Bound")),
             known("PersistentVolumeClaim", "left", None, disk("pv-left", "Bound")),
+            known("PersistentVolumeClaim", "data-night-1", None, disk("pv-night", "Bound")),
+            known("PersistentVolumeClaim", "recent", None, disk("pv-recent", "Bound")),
             known("PersistentVolumeClaim", "new", None, json!({"phase": "Pending"})),
             known("PersistentVolumeClaim", "copy", None, disk("pv-used", "Pending")),
             known("PersistentVolume", "pv-old", None, disk("shop/old", "Released")),
@@ -260,24 +250,31 @@ pub mod tests {
         let users = [
             user("used", "StatefulSet/db", None),
             user("used", "StatefulSet/db", Some("2026-02-01T00:00:00Z")),
-            user("left", "StatefulSet/search", Some("2026-02-01T00:00:00Z")),
+            user("left", "StatefulSet/search", Some("2026-03-03T00:00:00Z")),
+            user("data-night-1", "StatefulSet/night", Some("2026-02-01T00:00:00Z")),
+            user("data-night-*", "StatefulSet/night", None),
+            user("recent", "Job/export", Some("2026-03-03T00:00:01Z")),
         ];
         let prices = Prices::default();
-        let mut all = volumes(&objects, &users, &prices);
-        assert_eq!(all.len(), 4);
-        all.retain(|one| one.idle_since.is_some());
-        let card = card(all, true, Vec::new(), &prices);
+        let all =
+            volumes(&objects, &users, &prices, USUAL_IDLE_TIME, "2026-03-10T00:00:00Z".parse().unwrap());
+        assert_eq!(all.len(), 6);
+        let card = card(all, Some(USUAL_IDLE_TIME), Vec::new(), &prices);
+        assert!(card.footer.as_ref().unwrap().contains("idle for less than 7d: 1;"));
         assert_eq!(card.title, "2 volumes that nothing uses, 20 USD per month");
         let rows = card.table.unwrap().rows;
         assert_eq!(
             rows[0],
-            ["pv-left", "shop/left", "prod-eu", "100 GiB", "", "StatefulSet/search", "2026-02-01", "10 USD"]
+            ["pv-left", "shop/left", "prod-eu", "100 GiB", "", "StatefulSet/search", "2026-03-03", "10 USD"]
         );
         assert_eq!((rows[1][0].as_str(), rows[1][5].as_str()), ("pv-old", "unknown"));
         let commands: Vec<&str> = card.fields.iter().map(|field| field.value.as_str()).collect();
         assert_eq!(
             commands,
-            ["release-volumes pv/pv-old -c prod-eu", "release-volumes pv/pv-left --claims -c prod-eu"]
+            [
+                "release-volumes pv/pv-old -c prod-eu --why \"unused volumes\"",
+                "release-volumes pv/pv-left --claims -c prod-eu --why \"unused volumes\""
+            ]
         );
     }
 }

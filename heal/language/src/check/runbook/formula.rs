@@ -10,12 +10,15 @@ use crate::{Span, WithSpan, suggest};
 use std::{ops::RangeInclusive, time::Duration};
 
 /// All functions, with the number of their arguments.
-static FUNCTIONS: [(&str, RangeInclusive<usize>); 16] = [
+static FUNCTIONS: [(&str, RangeInclusive<usize>); 19] = [
     ("now", 1..=1),
     ("object", 2..=3),
     ("pods", 1..=1),
     ("endpoints", 1..=1),
     ("snapshot_class", 1..=1),
+    ("users", 1..=1),
+    ("idle_time", 1..=1),
+    ("settings", 1..=1),
     ("promql", 1..=1),
     ("get", 1..=1),
     ("header", 2..=2),
@@ -48,7 +51,7 @@ const INTERPRETERS: [(&str, &str); 13] = [
 
 /// Functions that read the current state. A `wait` condition must call one of them, because
 /// otherwise the condition could never change.
-const LIVE: [&str; 4] = ["now", "endpoints", "promql", "get"];
+const LIVE: [&str; 5] = ["now", "users", "endpoints", "promql", "get"];
 
 impl Leaves for Checker<'_> {
     fn problems(&mut self) -> &mut Problems {
@@ -107,7 +110,7 @@ impl Checker<'_> {
                 template::query(self.problems, query, &known.map(String::as_str).collect::<Vec<_>>());
             }
             ("get", [address]) => self.address(address),
-            ("now" | "endpoints", [object]) => self.known_before_the_run(object),
+            ("now" | "users" | "endpoints", [object]) => self.known_before_the_run(object),
             ("header", [answer, header]) => {
                 let is_answer =
                     matches!(&answer.value, Part::Name(name) if self.answers.get(name) == Some(&true));

@@ -3,7 +3,7 @@
 
 mod report;
 
-use super::volumes::{MAX_OBJECTS, Volume, clusters, no_cluster_card, objects, volumes};
+use super::volumes::{Volume, clusters, no_cluster_card, objects, volumes};
 use crate::App;
 use crate::access::Guard;
 use crate::access::inventory::access;
@@ -11,6 +11,7 @@ use crate::cards::{Card, Tone};
 use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply};
 use actions::policy::{Access, Scope};
+use actions::volumes::{MAX_OBJECTS, USUAL_IDLE_TIME};
 use futures::{FutureExt, future::join_all};
 use jiff::Timestamp;
 use ledger::InventoryFilter;
@@ -45,7 +46,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let fleet = app.fleet_of(&caller.who, &clusters, namespace, caller.now).await?;
     notes.extend(fleet.notes);
     let mut needs: BTreeSet<Access> = objects.iter().map(access).collect();
-    let mut disks = volumes(&objects, &users, &app.config.prices);
+    let mut disks = volumes(&objects, &users, &app.config.prices, USUAL_IDLE_TIME, caller.now);
     disks.retain(|disk| app.may_query(&caller.who, &disk.access(), caller.now).is_ok());
     needs.extend(disks.iter().map(Volume::access));
     let mut pods: Vec<&KnownObject> = objects.iter().filter(|one| is_running(one)).collect();

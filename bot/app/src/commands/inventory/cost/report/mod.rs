@@ -116,7 +116,7 @@ impl GroupSum {
     fn add_disk(&mut self, disk: &Volume<'_>) {
         self.disk_bytes += amount_of(&disk.object.details.capacity, "storage");
         self.cost += Cents::of(disk.cost);
-        if disk.idle_since.is_some() {
+        if disk.is_unused {
             self.saving += Cents::of(disk.cost);
         }
     }
@@ -240,7 +240,7 @@ impl Costs<'_> {
 
     fn idle_disks(&self) -> Vec<Saving> {
         let mut costs: BTreeMap<&str, Cents> = BTreeMap::new();
-        for disk in self.disks.iter().filter(|disk| disk.idle_since.is_some()) {
+        for disk in self.disks.iter().filter(|disk| disk.is_unused) {
             *costs.entry(&disk.object.cluster).or_default() += Cents::of(disk.cost);
         }
         let (place, option) = match self.namespace {

@@ -2,6 +2,7 @@ use super::*;
 use crate::commands::inventory::volumes::tests::known;
 use crate::commands::inventory::volumes::volumes;
 use actions::load::SizeFinding;
+use actions::volumes::USUAL_IDLE_TIME;
 use serde_json::{Value, json};
 
 const GIB: f64 = (1_u64 << 30) as f64;
@@ -15,7 +16,7 @@ fn card(by: GroupBy, workloads: &[FleetRow], objects: &[KnownObject], prices: &P
         namespace: None,
         workloads,
         pods: objects.iter().filter(|one| is_running(one)).collect(),
-        disks: volumes(objects, &[], prices),
+        disks: volumes(objects, &[], prices, USUAL_IDLE_TIME, "2026-04-01T00:00:00Z".parse().unwrap()),
         nodes: objects.iter().filter(|one| one.kind == "Node").collect(),
         removable: objects.iter().filter(|one| one.name == "n2").collect(),
         prices,
