@@ -13,6 +13,8 @@ pub(super) const KEDA: (&str, &str) = ("keda.sh/v1alpha1", "ScaledObject");
 const HPA_RANGE: [&str; 2] = ["minReplicas", "maxReplicas"];
 const KEDA_RANGE: [&str; 2] = ["minReplicaCount", "maxReplicaCount"];
 const PAUSED: &str = "autoscaling.keda.sh/paused";
+const PAUSED_SCALE_OUT: &str = "autoscaling.keda.sh/paused-scale-out";
+const PAUSED_SCALE_IN: &str = "autoscaling.keda.sh/paused-scale-in";
 /// KEDA holds the workload of a ScaledObject at this number of replicas.
 const PAUSED_REPLICAS: &str = "autoscaling.keda.sh/paused-replicas";
 /// The default of `maxReplicaCount`.
@@ -119,6 +121,21 @@ impl Scaler {
     pub fn reference(&self) -> ObjectRef {
         let (api_version, kind) = if self.is_keda { KEDA } else { (Hpa::API_VERSION, Hpa::KIND) };
         super::reference(self, api_version, kind)
+    }
+
+    /// Returns true if a pause keeps the load from adding pods. The HPA still applies its bounds.
+    pub fn pauses_scale_out(&self) -> bool {
+        self.is_keda && keda::is_on(self.annotation(PAUSED_SCALE_OUT))
+    }
+
+    /// Like [`Scaler::pauses_scale_out`], for removing pods.
+    pub fn pauses_scale_in(&self) -> bool {
+        self.is_keda && keda::is_on(self.annotation(PAUSED_SCALE_IN))
+    }
+
+    /// Returns true if the autoscaler brings a workload without replicas to its minimum.
+    pub fn starts_stopped_workload(&self) -> bool {
+        self.is_keda && !self.pauses_scale_out()
     }
 
     /// Returns a text such as `HPA checkout`.

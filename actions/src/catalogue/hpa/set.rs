@@ -80,7 +80,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         changes.push(format!("to the target {target} for {metric}"));
     }
     let now = subject.replicas();
-    let is_active = !scaler.is_paused && (now > 0 || scaler.is_keda);
+    let is_active = !scaler.is_paused && (now > 0 || scaler.starts_stopped_workload());
     let then = if is_active { range.apply(now) } else { now };
     let (blast, risk) = scale::impact(&subject, now, then, jiff::Timestamp::now()).await?;
     let allows_fewer_pods = range.max < scaler.range.max || range.min < scaler.range.min;

@@ -67,7 +67,7 @@ impl ScalerChange<'_> {
             }
         } else if scaler.is_paused {
             blast.notes.push(format!("{title} is paused, so the change has no effect until it is resumed"));
-        } else if subject.replicas() == 0 && !scaler.is_keda {
+        } else if subject.replicas() == 0 && !scaler.starts_stopped_workload() {
             blast.notes.push(format!("{title} is inactive while there are 0 replicas"));
         } else if !blast.was_failing {
             conditions.push(Condition::ReplicasWithin {
@@ -78,7 +78,25 @@ impl ScalerChange<'_> {
             conditions.push(Condition::NotCrashLooping { object });
         }
         let within_s = subject.rollout_within_s(blast.pods);
-        Draft { summary, blast, risk: Some(risk), conditions, within_s, ..draft }.plan(context, &changed)
+        let draft = Draft { summary, blast, risk: Some(risk), conditions, within_s, ..draft };
+        let mut plan = draft.plan(context, &changed)?;
+        warn_of_one_way_pause(scaler, &mut plan);
+        Ok(plan)
+    }
+}
+
+/// Warns once if somebody has paused the scaling in one direction, which new bounds overrule.
+pub fn warn_of_one_way_pause(scaler: &Scaler, plan: &mut Plan) {
+    let pauses = [(scaler.pauses_scale_out(), "out", "adds"), (scaler.pauses_scale_in(), "in", "removes")];
+    for (_, direction, verb) in pauses.into_iter().filter(|(is_on, ..)| *is_on && !scaler.is_paused) {
+        let title = scaler.title();
+        let note = format!(
+            "{title} has paused scaling {direction}: the load {verb} no pods, but its minimum and maximum apply"
+        );
+        if !plan.blast.notes.contains(&note) {
+            plan.blast.notes.push(note);
+        }
+        plan.risk = plan.risk.max(Risk::Medium);
     }
 }
 

@@ -1,7 +1,9 @@
 //! `scale` sets or changes the number of replicas. If an autoscaler owns them, it changes the bounds
 //! of that autoscaler, or the number at which a pause of KEDA holds the workload.
 
-use super::bounds::{ScalerChange, before_correction, range_in_words, takes_over_later};
+use super::bounds::{
+    ScalerChange, before_correction, range_in_words, takes_over_later, warn_of_one_way_pause,
+};
 use crate::catalogue::effect;
 use crate::catalogue::pod_impact::waits_for_deletion;
 use crate::catalogue::prelude::*;
@@ -164,6 +166,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             plan
         }
     };
+    if let Some(scaler) = &scaler {
+        warn_of_one_way_pause(scaler, &mut plan);
+    }
     if wanted < now && for_s.is_some() {
         quota::warn_of_return(&subject.cluster, &subject.workload, &mut plan.blast).await;
     }
@@ -210,10 +215,10 @@ async fn plan_bounds(
     let bounds = format!("{title}: {}, before {}", range_in_words(range), range_in_words(scaler.range));
     blast.facts.push(("Autoscaler".into(), bounds));
     let patch = scaler.range_patch(range);
-    if now > 0 || scaler.is_keda {
+    if now > 0 || scaler.starts_stopped_workload() {
         return ScalerChange { subject, scaler, patch, summary, blast, risk }.plan(context).await;
     }
-    // An HPA does not start a workload that has no replicas.
+    // The autoscaler leaves a workload without replicas stopped.
     let bounds = ScalerChange { subject, scaler, patch, summary, blast: BlastRadius::default(), risk };
     let (bounds, start) = try_join(bounds.plan(context), plan_replicas(context, subject, wanted)).await?;
     let mut plan = Plan {

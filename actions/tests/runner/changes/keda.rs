@@ -118,3 +118,22 @@ async fn scale_says_that_a_paused_scaled_object_takes_over_again() {
         assert_eq!(notes.contains(expected), is_paused, "{value}: {notes}");
     }
 }
+
+#[tokio::test]
+async fn a_plan_names_a_pause_in_one_direction_and_starts_what_keda_leaves_stopped() {
+    let env = environment("keda_one_way", KEDA, 3).await;
+    for direction in ["in", "out"] {
+        let pause = json!({format!("{PAUSED}-scale-{direction}"): "True"});
+        configure(&env, pause, json!([kafka()]), json!({"idleReplicaCount": 0})).await;
+        for line in ["scale deploy/web 4", "hpa set deploy/web --max 20"] {
+            let request = env.planned(line, |_| {}).await;
+            let notes = request.plan.blast.notes.join("; ");
+            let count = notes.matches(&format!("ScaledObject web has paused scaling {direction}:")).count();
+            assert_eq!((count, request.plan.risk), (1, model::Risk::Medium), "{line}: {notes}");
+        }
+    }
+    env.deployment("web", 0).await;
+    let plan = env.plan_at("scale deploy/web 3", jiff::Timestamp::now()).await.1.unwrap();
+    let changed = plan.steps.iter().filter_map(|step| Some(step.object()?.kind.as_str()));
+    assert_eq!(Vec::from_iter(changed), ["Deployment", "ScaledObject"]);
+}
