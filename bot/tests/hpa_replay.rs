@@ -88,6 +88,9 @@ fn a_replay_converts_units_of_cpu_to_cores() {
 fn a_replay_refuses_values_that_may_be_no_cores() {
     for (column, values, cause) in [
         ("cpu", ["2000", "3250"], "cores or millicores"),
+        ("cpu", ["250.5", "750.5"], "cores or millicores"),
+        ("cpu", ["30", "80"], "cores or millicores"),
+        ("CPUUtilization", ["2.5", "7.5"], "percent"),
         ("cpu", ["20%", "32%"], "line 2: '20%' has no unit of CPU"),
         ("cpu", ["200Mi", "320Mi"], "line 2: '200Mi' has no unit of CPU"),
         ("Percentage CPU", ["20", "32"], "percent"),
@@ -95,5 +98,8 @@ fn a_replay_refuses_values_that_may_be_no_cores() {
         let error = report(column, values).unwrap_err();
         assert!(error.contains(cause), "{column} {values:?}: {error}");
     }
-    assert!(report("cpu (cores)", ["2000", "3250"]).is_ok());
+    for column in ["cores", "CPU utilization (cores)", "sum(rate(container_cpu_usage_seconds_total[2m]))"] {
+        assert_eq!(report(column, ["250", "750"]).err(), None, "{column}");
+    }
+    assert_eq!(report("cpu", ["30.5", "80.5"]).err(), None);
 }

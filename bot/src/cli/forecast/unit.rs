@@ -5,15 +5,19 @@ use anyhow::{Result, bail, ensure};
 use regex::Regex;
 use std::sync::LazyLock;
 
-/// Few workloads use more cores, and most use more millicores.
-const MANY_CORES: f64 = 1000.0;
+/// Plain numbers can as well be millicores if their median or their peak is above this.
+const MANY_CORES: (f64, f64) = (100.0, 1000.0);
+/// The same for the median of whole numbers. Measured cores have fractions, and millicores often none.
+const MANY_WHOLE_CORES: f64 = 20.0;
 /// No workload uses this many cores or millicores. In nanocores, it is 10m.
 const FEW_NANOCORES: f64 = 1e7;
 const NANO: f64 = 1e9;
 
-/// A unit in the name of a column: `CPU (cores)`, `usageNanoCores`, `cpu [m]` or `Percentage CPU`.
+/// A unit in the name of a column: `CPU (cores)`, `usageNanoCores`, `cpu [m]` or `CPUUtilization`.
+/// Grafana names a column after its query, and the rate of CPU seconds is cores.
 static IN_NAME: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r"(?xi) (?<long> nano | micro | milli ) [-_\ ]? (?:core|cpu)
+    let pattern = r"(?xi) ^ sum .* cpu_usage_seconds_total .* \) $
+        | (?<share> utili[sz]ation ) | (?<long> nano | micro | milli ) [-_\ ]? (?:core|cpu)
         | (?:\b|_) (?: (?<short> [num] ) (?:core|cpu) s? | cores | vcpus? | (?<percent> percent(?:age)? | pct ) ) (?:\b|_)
         | [(\[_] (?<symbol> [num] ) [)\]]? $ | (?<sign> % ) [)\]]? $";
     Regex::new(pattern).expect("a valid pattern")
@@ -84,8 +88,9 @@ impl Conversion {
             notes.push("the values are in nanocores".into());
             return Ok(NANO);
         }
+        let is_whole = used.iter().all(|value| value.fract() == 0.0);
         ensure!(
-            *peak <= MANY_CORES,
+            *median <= if is_whole { MANY_WHOLE_CORES } else { MANY_CORES.0 } && *peak <= MANY_CORES.1,
             "values such as {peak} can be cores or millicores; name the unit in the header: cpu (cores), \
              cpu (millicores) or cpu (nanocores)"
         );
@@ -111,8 +116,9 @@ fn per_core(unit: &str) -> Option<f64> {
 fn per_core_in_name(column: &str) -> Result<Option<f64>> {
     let Some(unit) = IN_NAME.captures_iter(column).last() else { return Ok(None) };
     ensure!(
-        unit.name("percent").or(unit.name("sign")).is_none(),
-        "the column is in percent, which is no unit of CPU; export the cores that all pods use together"
+        ["percent", "sign", "share"].iter().all(|group| unit.name(group).is_none()),
+        "the column is a share or in percent, which is no unit of CPU; export the cores that all pods use \
+         together, and name the column cpu (cores)"
     );
     let prefix = ["long", "short", "symbol"].iter().find_map(|group| unit.name(group));
     Ok(prefix.map_or(Some(1.0), |prefix| per_core(&prefix.as_str().to_lowercase())))
