@@ -56,6 +56,8 @@ pub enum SizeConstraint {
     Quota(String),
     /// The heap of the container with this name.
     Heap(String),
+    /// The container with this name has variables that Petrel does not see.
+    UnknownHeap(String),
     ShortHistory,
 }
 
@@ -103,6 +105,9 @@ impl SizeAdvice {
             SizeConstraint::LimitRange(name) => format!("LimitRange {name}"),
             SizeConstraint::Quota(name) => format!("quota {name}"),
             SizeConstraint::Heap(container) => format!("the heap of container {container}"),
+            SizeConstraint::UnknownHeap(container) => {
+                format!("a heap that a ConfigMap or a Secret may set in container {container}")
+            }
             SizeConstraint::ShortHistory => "less than a week of history".into(),
         });
         words.reduce(|all, next| format!("{all}, {next}"))

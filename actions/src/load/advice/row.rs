@@ -191,7 +191,10 @@ impl Row<'_> {
         let (resource, now, wanted) = (self.resource, self.now, self.with_limit(self.request));
         let mut constraints = BTreeSet::new();
         if self.request < now.request && self.request < wanted.request {
-            let heap = SizeConstraint::Heap(self.container.name.clone());
+            let heap = match self.container.heap {
+                Some(Heap::Unknown) => SizeConstraint::UnknownHeap(self.container.name.clone()),
+                _ => SizeConstraint::Heap(self.container.name.clone()),
+            };
             constraints.extend((Some(self.for_heap()) >= wanted.request).then_some(heap));
             constraints.extend((!self.has_week()).then_some(SizeConstraint::ShortHistory));
         }

@@ -211,7 +211,7 @@ fn a_lowered_memory_limit_stays_a_quarter_above_the_heap() {
         ),
         (Heap::Bytes(768.0 * MIB), "Right:  (the heap of container app)"),
         (Heap::Bytes(2048.0 * MIB), "Right:  (the heap of container app)"),
-        (Heap::Unknown, "Right:  (the heap of container app)"),
+        (Heap::Unknown, "Right:  (a heap that a ConfigMap or a Secret may set in container app)"),
     ] {
         let memory = allowance(1024.0 * MIB, Some(1024.0 * MIB));
         let case = Case::new(0.5, 0.8).with(|size, _| (size.memory, size.heap) = (memory, Some(heap)));
