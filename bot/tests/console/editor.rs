@@ -154,3 +154,17 @@ async fn an_edit_does_not_bring_back_a_deleted_object() {
     assert!(page.text.contains("has deleted Deployment checkout"), "{}", page.text);
     assert!(Editor::of(&page.text).text.contains("replicas: 4"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edit_does_not_reveal_the_copy_of_a_secret_that_a_colleague_has_added() {
+    let (env, ann, editor) = open("editor_copy").await;
+    let mut object = checkout(&env);
+    object["spec"]["template"]["spec"]["containers"][0]["env"] = serde_json::json!([
+        {"name": "DB_PASSWORD", "value": "correcthorse"}, {"name": "LOGIN", "value": "app/correcthorse"}
+    ]);
+    env.apply(object);
+    env.settled().await;
+    let page = editor.replace(&image(&env), "shop/checkout:mine").send(&ann).await;
+    assert!(page.text.contains("contains the copy of a secret"), "{}: {}", page.location, page.text);
+    assert!(!page.text.contains("correcthorse"), "{}", page.text);
+}

@@ -166,7 +166,14 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         let Effect { object, before, after } = effect;
         let named = label(object, Some(&context.target.name));
         let shown = Effect { after: without_dry_run_values(effect, &body), ..effect.clone() };
-        diff.append(Diff::of_written(&shown, &charts.read(before).await).titled(&named));
+        let part = Diff::of_written(&shown, &charts.read(before).await);
+        // The patch of an edit repeats whole lists of the live object, and people see that patch.
+        if kind == PatchKind::Merge && part.effects.iter().any(|one| !one.copies.is_empty()) {
+            return Err(PlanError::Invalid(format!(
+                "{named} contains the copy of a secret, which Petrel does not show; apply its own file instead"
+            )));
+        }
+        diff.append(part.titled(&named));
         if effect.creates() {
             steps.push(Step::Create { object: object.clone(), body });
             match adoption_warning(&context, effect).await? {
