@@ -69,12 +69,13 @@ fn possible_passwords(value: &Value, is_text: bool) -> Vec<&str> {
     }
 }
 
-/// Whether a word mixes letters and digits, or changes its case as often as random letters do.
+/// Whether a word has digits and changes the kind of its characters twice, or changes it as often as
+/// random letters do. A name with a number, such as `orders2026`, has one change.
 fn looks_like_password(word: &str) -> bool {
-    let bytes = word.as_bytes();
-    let is_mixed = bytes.iter().any(u8::is_ascii_digit) && bytes.iter().any(u8::is_ascii_alphabetic);
-    let changes = bytes.array_windows().filter(|[a, b]| a.is_ascii_uppercase() != b.is_ascii_uppercase());
-    word.len() >= MIN_COPY_BYTES && !is_amount(word) && (is_mixed || changes.count() * 5 >= word.len() * 2)
+    let kind = |byte: &u8| (byte.is_ascii_lowercase(), byte.is_ascii_uppercase(), byte.is_ascii_digit());
+    let changes = word.as_bytes().array_windows().filter(|[a, b]| kind(a) != kind(b)).count();
+    let is_mixed = changes >= 2 && word.contains(|one: char| one.is_ascii_digit());
+    word.len() >= MIN_COPY_BYTES && !is_amount(word) && (is_mixed || changes * 5 >= word.len() * 2)
 }
 
 /// Whether a word is a number with a unit, such as `1024Mi`, `30000ms` or Java's `Xmx512m`.
@@ -91,7 +92,8 @@ mod tests {
     #[test]
     fn without_the_release_only_words_that_look_like_passwords_are_hidden() {
         for (text, shown) in [
-            ("app/hunter2@db:5432", "app/(hidden)@db:5432"),
+            ("orders2026 westeurope2 POSTGRES15", "orders2026 westeurope2 POSTGRES15"),
+            ("app/Summer2024@db:5432", "app/(hidden)@db:5432"),
             ("--login=p4ss!w*rd -v", "--login=(hidden) -v"),
             ("aXbQwErTzu", "(hidden)"),
             ("-Xmx512m -XX:MaxRAMPercentage=75", "-Xmx512m -XX:MaxRAMPercentage=75"),

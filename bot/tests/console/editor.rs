@@ -168,3 +168,15 @@ async fn an_edit_does_not_reveal_the_copy_of_a_secret_that_a_colleague_has_added
     assert!(page.text.contains("contains the copy of a secret"), "{}: {}", page.location, page.text);
     assert!(!page.text.contains("correcthorse"), "{}", page.text);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_editor_says_when_it_only_guesses_the_secrets_of_a_helm_release() {
+    let (env, ann, _) = open("editor_guesses").await;
+    let mut object = checkout(&env);
+    object["metadata"]["annotations"]["meta.helm.sh/release-name"] = "unreadable".into();
+    for (argument, shown) in [("orders2026", "- orders2026"), ("Zq7rT2mX", "so it guesses")] {
+        object["spec"]["template"]["spec"]["containers"][0]["args"] = serde_json::json!([argument]);
+        env.apply(object.clone());
+        assert!(!editor_with(&ann, shown).await.contains("Zq7rT2mX"));
+    }
+}

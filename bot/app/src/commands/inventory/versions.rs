@@ -13,7 +13,6 @@ use helm::{ChartSecretReader, ChartSecrets};
 use ledger::{LedgerError, RequestFilter, VersionFilter};
 use model::{ObjectRef, ObjectVersion, Refusal, Request, Target, is_of_release};
 use serde_json::Value;
-use text::mask::Secrets;
 use text::secret::has_hidden_value;
 
 const MAX_VERSIONS: u32 = 30;
@@ -70,11 +69,18 @@ pub async fn manifest(
         None => None,
     };
     let Some((number, newest)) = newest else { return refused("Petrel has not stored this object yet.") };
-    let manifest = yaml(&masked_view(&newest, &known_secrets(app, target, &[&newest]).await));
+    let (chart, live) = sources_of_secrets(app, target, &[&newest]).await;
+    let view = |chart: &ChartSecrets| yaml(&masked_view(&newest, &secrets::known(chart, &[&newest, &live])));
+    let manifest = view(&chart);
     if has_hidden_value(&manifest) {
-        return refused(
-            "This object contains secrets, which Petrel does not show. Apply its own file instead.",
-        );
+        let is_guess = !has_hidden_value(&view(&ChartSecrets { is_incomplete: false, ..chart }));
+        return refused(match is_guess {
+            true => {
+                "Petrel cannot read the Helm release of this object, so it guesses that some of its words are \
+                 passwords. Apply its own file instead, or let Petrel get and list Secrets in this namespace."
+            }
+            false => "This object contains secrets, which Petrel does not show. Apply its own file instead.",
+        });
     }
     Ok(Ok((number, manifest)))
 }
@@ -119,23 +125,23 @@ fn restore_button(target: &Target, version: u32) -> Button {
     Button::command("restore-version", &format!("Restore version {version}"), line)
 }
 
-/// Returns the secrets of stored versions. Only the live object has the values of its named secrets.
-async fn known_secrets(app: &App, target: &Target, versions: &[&Value]) -> Secrets {
+/// Returns the secrets of the chart, and the live object, which alone has the values of named secrets.
+async fn sources_of_secrets(app: &App, target: &Target, versions: &[&Value]) -> (ChartSecrets, Value) {
     let newest = versions.last().copied().unwrap_or(&Value::Null);
     let of_release = versions.iter().copied().rfind(|one| is_of_release(one)).unwrap_or(newest);
     let Ok(cluster) = app.clusters.get(&target.cluster) else {
-        return secrets::known(&ChartSecrets::without_cluster(of_release), versions);
+        return (ChartSecrets::without_cluster(of_release), Value::Null);
     };
     let chart = ChartSecretReader::new(&cluster).read(of_release).await;
     let api_version = newest["apiVersion"].as_str().unwrap_or_default();
     let object = ObjectRef::new(api_version, &target.kind, target.namespace.as_deref(), &target.name);
-    let live = cluster.get(&object).await.unwrap_or_default();
-    secrets::known(&chart, &[versions, &[&live]].concat())
+    (chart, cluster.get(&object).await.unwrap_or_default())
 }
 
 /// Returns the diff of two stored versions, without secrets and their copies.
 pub(super) async fn shown_diff(app: &App, target: &Target, before: Value, after: Value) -> String {
-    draw::head(&diff(&before, &after, &known_secrets(app, target, &[&before, &after]).await))
+    let (chart, live) = sources_of_secrets(app, target, &[&before, &after]).await;
+    draw::head(&diff(&before, &after, &secrets::known(&chart, &[&before, &after, &live])))
 }
 
 async fn compare(app: &App, target: &Target, old: u32, new: u32) -> Result<Card, Stop> {
