@@ -232,3 +232,18 @@ async fn every_list_of_requests_names_their_cluster_and_namespace() {
     let page = browser.get("/requests").await.text;
     assert!(page.contains("replicas in prod-eu/shop") && page.contains("namespace shop"), "{page}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_says_whose_disk_a_request_deletes() {
+    let env = Environment::new("chat_listed_disk").await;
+    env.apply(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "pv-1"},
+        "spec": {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"],
+            "claimRef": {"namespace": "shop", "name": "data", "uid": RequestId::new()},
+            "persistentVolumeReclaimPolicy": "Retain", "csi": {"driver": "example.org", "volumeHandle": "disk-1"}},
+        "status": {"phase": "Released", "lastPhaseTransitionTime": "2026-01-01T00:00:00Z"}}));
+    env.ask("release-volumes pv/pv-1 --no-snapshot").await;
+    for list in ["waiting", "requests"] {
+        let rows = format!("{:?}", env.reply("bob", list).await);
+        assert!(rows.contains("Deletes the disk of shop/data"), "{rows}");
+    }
+}

@@ -26,7 +26,7 @@ pub use request::{alarm, details, question, request};
 pub use state::{approved_by, cancelled_by, request_tone, state_words, status, view_tone};
 pub use steps::step;
 pub use text::text;
-pub use title::{namespace, place, title};
+pub use title::{listed_title, namespace, place, title};
 
 use super::button::{Button, ButtonAction, ButtonStyle};
 use super::card::{Card, ClusterBadge, Code, Tone};

@@ -10,6 +10,17 @@ pub fn title(request: &Request) -> String {
     if request.ask.break_glass { format!("Break-glass: {change}") } else { upper(&change) }
 }
 
+/// Returns the title for a list. No namespace says whom the change of a cluster-wide object hits, so
+/// its warning follows, such as the claim of a disk.
+pub fn listed_title(request: &Request) -> String {
+    let blast = &request.plan.blast;
+    let Some(warning) = blast.approval_reason.as_ref().filter(|_| namespace(request).is_none()) else {
+        return title(request);
+    };
+    let more = if blast.serious_warnings.len() > 1 { " (more warnings on its card)" } else { "" };
+    format!("{}. {}{more}", title(request), upper(warning))
+}
+
 /// Returns the namespace of a request. The target of `apply` and its like is the namespace itself.
 pub fn namespace(request: &Request) -> Option<&str> {
     let target = &request.plan.target;

@@ -115,7 +115,7 @@ async fn table(
             people,
             request.plan.target.cluster.clone(),
             draw::namespace(request).unwrap_or_default().into(),
-            draw::title(request),
+            draw::listed_title(request),
         ]
     };
     let header = ["id", "asked at", "state", "by", "cluster", "namespace", "what"];

@@ -87,7 +87,7 @@ fn card(needs: &AttentionItems, mine: &[ListedRequest], conflicts: &Conflicts) -
         None => what.into(),
     };
     let request = |request: &Request, what: String| {
-        let title = conflicts.added_to(request.id, draw::title(request));
+        let title = conflicts.added_to(request.id, draw::listed_title(request));
         let namespace = draw::namespace(request).unwrap_or_default().into();
         let row = vec![request.id.short(), what, request.plan.target.cluster.clone(), namespace, title];
         (row, format!("/requests/{}", request.id))

@@ -28,7 +28,7 @@ pub fn row(listed: &ListedRequest, production: bool, approvers: &[model::Person]
     html! {
         li.request data-request=(request.id) data-state=(request.state.as_str()) {
             a.main href={ "/requests/" (request.id) } {
-                strong { (visible::line(&draw::title(request))) }
+                strong { (visible::line(&draw::listed_title(request))) }
                 code { (visible::line(&request.ask.line)) }
             }
             div.where { (state_pill(listed)) (cluster_badge(&request.plan.target.cluster, production)) }
