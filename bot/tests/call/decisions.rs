@@ -26,7 +26,7 @@ rule = [
 
 const RULES: &str = r#"
 rule "restart" { on any where name in ["Crash", "Full"] and severity >= 4 then [ restart(workload) ] }
-rule "scale" { on alert "Full" then [ scale(workload, replicas: 9) ] }
+rule "scale" { on any where name in ["Full", "Busy"] then [ scale(workload, replicas: 9) ] }
 "#;
 
 /// One workload. The clock begins an hour ago, so that pages are due at once.
@@ -247,4 +247,14 @@ async fn the_takeover_of_a_cause_covers_no_worse_symptom() {
         case.app.ledger.incidents().store_diagnosis(case.incident().await.id, None, link).await.unwrap();
         assert_eq!(case.paging_events().await.len(), pages, "{seen}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_denied_rule_proposes_again_at_once_for_a_worse_alert() {
+    let mut case = Case::new("denied_rule").await;
+    case.fire("Busy", "warning").await;
+    case.deny().await;
+    case.fire("Busy", "critical").await;
+    let states: Vec<RequestState> = case.requests().await.iter().map(|one| one.state).collect();
+    assert_eq!(states, [RequestState::Awaiting, RequestState::Denied]);
 }

@@ -389,7 +389,10 @@ fn conclude(
     let before = state.breaker(rule);
     let was_blocked = before.blocked.is_some();
     let breaker = match result {
-        _ if is_unused => Ok(CircuitBreaker { under_way: None, ..before }),
+        // A denial stops the rule by itself, and a pause would delay the fix of a worse alert.
+        _ if is_unused || !execution.acted && state.incident.is_last_fix_denied() => {
+            Ok(CircuitBreaker { under_way: None, ..before })
+        }
         HealingResult::NotDone => before.abandon(now),
         other => before.end(other == HealingResult::Effective, now),
     };

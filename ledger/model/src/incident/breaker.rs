@@ -122,7 +122,7 @@ impl CircuitBreaker {
         Ok(if effective { breaker } else { breaker.record_ineffective(now) })
     }
 
-    /// Ends a healing that was denied, expired or cancelled, without counting it as ineffective.
+    /// Ends a healing that has expired or was stopped, without counting it as ineffective.
     /// The usual pause still follows, so that Petrel does not ask the same people again at once.
     pub fn abandon(self, now: Timestamp) -> Result<CircuitBreaker, IncidentRefusal> {
         if self.under_way.is_none() {
