@@ -233,3 +233,26 @@ async fn a_later_step_needs_approval_if_the_alert_has_begun_to_flap() {
     let why = sim.reconciled_incident().await.1.stop_reason.unwrap();
     assert!(why.contains("keeps changing"), "{why}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_restart_of_a_workload_that_may_only_report_on_a_queue_needs_approval() {
+    for (name, step, queue, needs_approval) in [
+        ("healing_reporter", "restart(workload)", Some("mail"), true),
+        ("healing_no_reporter", "restart(workload)", None, false),
+        ("healing_consumer", "scale(workload, replicas: 5)", Some("mail"), false),
+    ] {
+        let (sim, _shop) = in_shop(name, &format!("on alert \"Sick\" {{ then [ {step} ] }}")).await;
+        let cluster = sim.app.clusters.get("prod-eu").unwrap();
+        let pods = cluster.list("v1", "Pod", Some("shop"), Some("app=checkout"), None, 9).await.unwrap();
+        let pod = &pods[0]["metadata"]["name"];
+        report_with_labels(
+            &sim,
+            [json!({"deployment": null, "job": "checkout", "pod": pod, "queue": queue})],
+        )
+        .await;
+        // The policy has no rule that asks for approval, so it refuses a fix that needs one.
+        let (incident, handling) = sim.reconciled_incident().await;
+        let is_doubted = handling.stop_reason.is_some_and(|why| why.contains("may only report"));
+        assert_eq!((incident.healings.len(), is_doubted), (1, needs_approval), "{name}");
+    }
+}

@@ -21,7 +21,12 @@ pub fn reports_harm(event: &Event) -> bool {
         || event.is_from_watcher()
         || event.source.starts_with(crate::verdict::SOURCE)
         || event.origin == Origin::Log
-        || HARM.is_match(&event.name)
+        || names_harm(&event.name)
+}
+
+/// Whether the name of an alert speaks of errors, latency, or pods that fail.
+pub fn names_harm(alert: &str) -> bool {
+    HARM.is_match(alert)
 }
 
 /// Returns an alert with the cause of its incident, if that cause explains the alert. A change

@@ -17,7 +17,7 @@ mod link;
 mod own;
 mod read;
 
-pub use harm::{reports_harm, symptom};
+pub use harm::{names_harm, reports_harm, symptom};
 
 use crate::Healer;
 use jiff::{SignedDuration, Timestamp};

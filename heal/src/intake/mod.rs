@@ -22,6 +22,7 @@ pub mod messages;
 pub mod otlp;
 pub(crate) mod own_alerts;
 pub mod patrol;
+mod relay;
 mod scope;
 pub(crate) mod scraped;
 mod store_events;

@@ -6,8 +6,10 @@
 
 use super::fields::{LONGEST_NAME, truncate_bytes};
 use super::labels::is_name;
+use super::relay::{self, ReportsOn};
 use cluster::links::{AUTOSCALER, BUDGET, SERVICE};
-use model::event::{NamedObject, Subject};
+use cluster::views::WorkloadKind;
+use model::event::{Event, NamedObject, Origin, Subject, label_values};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use text::secret::hide;
@@ -42,10 +44,6 @@ const EXPORTERS: [(&str, Reports); 9] = [
     ("cert-manager", Reports::Resource),
 ];
 
-/// Parts of the names of all other programs that only pass on the metrics of others.
-const RELAYS: [&str; 6] =
-    ["exporter", "pushgateway", "opentelemetry-collector", "otel-collector", "telegraf", "kminion"];
-
 /// Labels with the name of the Service that Prometheus has scraped.
 const SERVICES: [&str; 3] = ["service", "kubernetes_service_name", "kubernetes_name"];
 
@@ -73,7 +71,8 @@ pub(super) fn refine(mut subject: Subject, labels: &BTreeMap<String, String>) ->
         Some(_) => true,
         None => !is_exported && (labels.name(label).is_some() || !labels.is_scraped_elsewhere()),
     };
-    let is_exporter = |pod: &str| exporter.is_some_and(|(name, _)| labels.is_pod_of(pod, name));
+    let is_exporter =
+        |pod: &str| exporter.is_some_and(|(name, reports)| reports == Reports::Program || pod.contains(name));
     let workload = subject.workload.as_ref().map(|workload| workload.name.as_str());
     let prefix = workload.map_or("", |name| &name[..name.len().min(KEPT_IN_POD_NAMES)]);
     // Only the series about a pod have its `uid`.
@@ -131,6 +130,18 @@ pub(super) fn refine(mut subject: Subject, labels: &BTreeMap<String, String>) ->
     subject
 }
 
+/// Whether the workload of an alert may only have reported a problem of something else. Exporters
+/// with a pod of their own run as Deployments.
+pub(crate) fn may_be_relayed(event: &Event) -> bool {
+    let (labels, subject) = (AlertLabels(&event.labels), &event.subject);
+    let (scrape, is_single) = labels.scrape(subject);
+    event.origin == Origin::Alert
+        && event.text("kind", None) == WorkloadKind::Deployment.name()
+        && label_values(&event.labels, "deployment").next().is_none()
+        && !EXPORTERS.iter().any(|(name, _)| scrape.contains(name))
+        && labels.source(subject, &scrape, is_single) == ReportsOn::Unclear
+}
+
 /// Returns the host of an address such as `10.0.0.12:9100` or `[fd00::1]:9100`.
 pub(crate) fn host(instance: &str) -> &str {
     let with_port = instance.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
@@ -150,19 +161,10 @@ impl<'a> AlertLabels<'a> {
         SERVICES.iter().find_map(|label| self.name(label))
     }
 
-    /// Whether a pod has this part of a name. Kubernetes may have cut it off a long name.
-    fn is_pod_of(&self, pod: &str, part: &str) -> bool {
-        let long = self.service().filter(|name| name.contains(part));
-        let kept = long.and_then(|name| name.get(..KEPT_IN_POD_NAMES));
-        pod.contains(part) || kept.is_some_and(|kept| pod.starts_with(kept))
-    }
-
     /// Returns the exporter that has reported the alert's series. An alert without a single source,
     /// such as a count of failed scrapes, has none: it is about what its labels say.
     fn exporter(&self, subject: &Subject) -> Option<(&'static str, Reports)> {
-        let is_single = self.get(INSTANCE).or(self.get("endpoint")).is_some() || subject.node.is_some();
-        let scrape =
-            [self.get("job"), self.service()].map(Option::unwrap_or_default).join(" ").replace('_', "-");
+        let (scrape, is_single) = self.scrape(subject);
         let known = |names: &str| EXPORTERS.into_iter().find(|(exporter, _)| names.contains(exporter));
         // A job that scrapes all annotated pods does not name the exporter.
         let has_no_scrape = scrape.trim().is_empty();
@@ -173,20 +175,33 @@ impl<'a> AlertLabels<'a> {
         match known(&scrape).or_else(|| known(pod?)) {
             Some((_, Reports::Resource)) if self.get("name").is_none() => None,
             Some(found) => is_single.then_some(found),
-            None => Some((self.relay(subject, &scrape, is_single)?, Reports::Program)),
+            None => (self.source(subject, &scrape, is_single) == ReportsOn::Others)
+                .then_some(("", Reports::Program)),
         }
     }
 
-    /// Returns the telling part of the name of any other exporter that has a pod of its own. A
-    /// sidecar has the pod of its program.
-    fn relay(&self, subject: &Subject, scrape: &str, is_single: bool) -> Option<&'static str> {
-        let alert = self.get("alertname").unwrap_or_default().to_ascii_lowercase();
-        let is_source = |part: &&str| match &subject.pod {
-            Some(pod) => self.get("job").is_some() && self.get("uid").is_none() && self.is_pod_of(pod, part),
-            None => is_single && self.service().is_some() && scrape.contains(part),
-        };
-        // An alert such as `RedisExporterDown` is about the exporter.
-        RELAYS.into_iter().find(is_source).filter(|_| !alert.contains("exporter"))
+    /// Judges the source of an alert whose pod or Service comes from the scrape, not from the series.
+    fn source(&self, subject: &Subject, scrape: &str, is_single: bool) -> ReportsOn {
+        let is_scraped = self.get("job").is_some() && self.get("uid").or(self.get("exported_pod")).is_none();
+        match &subject.pod {
+            // A sidecar has the pod of its program. Kubernetes may have cut the end off a long name.
+            Some(pod) if is_scraped => {
+                let is_cut =
+                    |name: &&str| name.get(..KEPT_IN_POD_NAMES).is_some_and(|kept| pod.starts_with(kept));
+                relay::judge(self.service().filter(is_cut).unwrap_or(pod), self.0)
+            }
+            None if is_single && self.service().is_some() => relay::judge(scrape, self.0),
+            _ => ReportsOn::Itself,
+        }
+    }
+
+    /// Returns the names of the scrape's job and Service, and whether the alert has a single source.
+    fn scrape(&self, subject: &Subject) -> (String, bool) {
+        let is_single = self.get(INSTANCE).or(self.get("endpoint")).is_some() || subject.node.is_some();
+        (
+            [self.get("job"), self.service()].map(Option::unwrap_or_default).join(" ").replace('_', "-"),
+            is_single,
+        )
     }
 
     /// Whether the Prometheus operator has scraped a program that reports on another namespace.

@@ -16,8 +16,8 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingChange, HealingEntry, HealingState};
 use model::event::{Event, Fingerprint};
 use model::incident::{
-    Alert, BreakerRefusal, CircuitBreaker, Group, Handling, HealingAttempt, Next, RuleExecution, Silence,
-    Task, VerifyClause,
+    Alert, BreakerRefusal, CircuitBreaker, Group, Handling, HealingAttempt, Next, ProposedStep,
+    RuleExecution, Silence, Task, VerifyClause,
 };
 use model::{RequestId, RequestState, entry_kind, pack};
 use serde_json::json;
@@ -26,6 +26,10 @@ use std::collections::{HashMap, HashSet};
 /// Why a fix needs approval if the workload of an alert was unknown when its incident began.
 const UNKNOWN_HISTORY: &str = "Petrel found the workload only after the incident began, so it cannot tell \
     whether healing of this workload is blocked or was taken over";
+
+/// Why a fix needs approval if an exporter may have reported the alert.
+const MAY_BE_REPORTER: &str =
+    "this workload may only report the problem of another system, as an exporter does";
 
 /// When to check an incident again if no rule can act now. Its conditions may have changed by then.
 const RETRY: SignedDuration = SignedDuration::from_secs(60);
@@ -247,6 +251,7 @@ impl Decider<'_> {
                 if !matches!(incident.group, Group::Workload { .. }) && event.subject.workload.is_some() {
                     reasons.push(UNKNOWN_HISTORY.into());
                 }
+                reasons.extend(may_hit_reporter(event, &handling, proposal).then(|| MAY_BE_REPORTER.into()));
                 let unknown = event.subject.unknown_cluster.as_ref();
                 reasons.extend(unknown.map(|label| format!("the label {label} names no known cluster")));
                 let approval_reason = (!reasons.is_empty()).then(|| reasons.join("; "));
@@ -377,6 +382,21 @@ impl Decider<'_> {
         }
         HealingDecision::Start(await_next_request(change, now))
     }
+}
+
+/// Whether a fix may change an exporter instead of the system with the problem. A cause in the
+/// workload itself, such as a release, ends the doubt. Scaling a queue's consumer is the usual fix.
+fn may_hit_reporter(event: &Event, handling: &Handling, proposal: &ProposedSteps) -> bool {
+    let own = [event.text("workload", None), event.text("pod", None)];
+    let changes_it = |step: &ProposedStep| match step {
+        ProposedStep::Action { action, target: Some(target), .. } => {
+            !action.starts_with("scale") && own.contains(&target.name.as_str())
+        }
+        _ => false,
+    };
+    crate::intake::scraped::may_be_relayed(event)
+        && crate::cause::symptom(event, handling).cause.is_none()
+        && proposal.then.iter().chain(&proposal.otherwise).any(changes_it)
 }
 
 fn why_not(judgement: &Judgement) -> String {

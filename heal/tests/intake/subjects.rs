@@ -234,6 +234,16 @@ fn an_exporter_in_a_pod_of_its_own_is_not_the_object_of_what_it_reports() {
         ("Down", format!("{kafka} instance=db.example:5432"), "data instance db.example:5432"),
         ("Down", format!("{kafka} server=db.example:5432"), "data server db.example:5432"),
         ("GpuHot", format!("{kafka} exported_namespace=ml exported_pod=train-0"), "ml pod train-0"),
+        ("SqsQueueTooLong", scrape("yace", "yace-0") + " queue_name=mail", "data target yace"),
+        ("SqsQueueTooLong", scrape("aws", "aws-0") + " dimension_QueueName=mail", "data target aws"),
+        ("SlowQueries", scrape("pg", "pg-exporter-0") + " datname=shop", "data target pg"),
+        // Neither a name nor a label alone takes the workload from an application.
+        (
+            "HighErrorRate",
+            scrape("invoices", "invoice-exporter-0"),
+            "data Service invoices pod invoice-exporter-0",
+        ),
+        ("ConsumerLag", scrape("mail", "mail-0") + " topic=orders", "data Service mail pod mail-0"),
         // A sidecar shares the pod of the program on which it reports.
         ("RedisDown", scrape("redis-exporter", "redis-0"), "data Service redis-exporter pod redis-0"),
         // These alerts are about the exporter itself.
