@@ -44,7 +44,8 @@ impl Policy {
     pub fn is_still_enough(&self, stored: &Decision, now: &Decision) -> bool {
         match now {
             Decision::Needs { rule, quorum } if rule == stored.rule() => {
-                let in_any_shift = Decision::Needs { rule: rule.clone(), quorum: self.with_substitutes(quorum) };
+                let in_any_shift =
+                    Decision::Needs { rule: rule.clone(), quorum: self.with_substitutes(quorum) };
                 self.is_enough(stored, now) || self.is_enough(stored, &in_any_shift)
             }
             _ => self.is_enough(stored, now),

@@ -16,7 +16,8 @@ const MACHINES: &str = "cluster.x-k8s.io/v1beta2";
 
 /// Starts a shop whose Prometheus answers nothing, so that only the stored history counts.
 pub(super) async fn environment(name: &str, more: &str) -> Environment {
-    let config = format!("[cluster.prometheus]\nurl = \"{}\"\n{more}", served(Router::new()).await);
+    let config =
+        format!("[cluster.prometheus]\nurl = \"{}\"\nwatch_s = 0\n{more}", served(Router::new()).await);
     let env = Environment::with(name, &config).await;
     env.is_known().await;
     env
