@@ -69,7 +69,7 @@ pub fn failing_rollout(present: &PresentRelease, now: Timestamp) -> Option<Strin
     let is_old =
         |one: &Container<'_>| one.pod.created_at().is_some_and(|at| now.duration_since(at) >= STUCK_FOR);
     containers.filter(|one| one.restarts() >= 2 || is_old(one)).find_map(|one| {
-        let state = one.trouble().or(one.is_in_crash_loop().then_some("a crash loop"))?;
+        let state = one.trouble()?;
         Some(format!("container {} of pod {} is in {state}", one.name(), one.pod.name()))
     })
 }
@@ -91,9 +91,7 @@ fn baseline(pods: &[Pod]) -> PodBaseline {
     let all = pods.iter().flat_map(lasting_containers).map(|one| (key(one), crashes(one)));
     PodBaseline {
         crashes: all.filter(|(_, count)| *count > 0).collect(),
-        was_failing: pods
-            .iter()
-            .any(|pod| pod.in_trouble() || pod.containers().any(Container::is_in_crash_loop)),
+        was_failing: pods.iter().any(Pod::in_trouble),
     }
 }
 

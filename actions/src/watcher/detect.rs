@@ -48,8 +48,8 @@ pub(super) fn in_pod(pod: &Pod, now: Timestamp) -> Vec<Sighting> {
         let (name, reason) = (container.name(), container.waiting_reason().unwrap_or_default());
         let waiting = container.status.state.as_ref().and_then(|state| state.waiting.as_ref());
         let message = waiting.map_or("", |waiting| text(&waiting.message));
-        if reason == "CrashLoopBackOff" {
-            let last = container.last_ended_at().unwrap_or(now);
+        if container.is_in_crash_loop() {
+            let last = container.ended_at().or(container.last_ended_at()).unwrap_or(now);
             found.push(sighting(ProblemKind::CrashLoopBackOff, name, message, last));
         } else if IMAGE.contains(&reason) {
             found.push(sighting(ProblemKind::ImagePullBackOff, name, message, scheduled));
@@ -268,6 +268,16 @@ mod tests {
         ));
         let times: Vec<_> = found.iter().map(|one| (one.report_at, one.problem.since)).collect();
         assert_eq!(times, [(now, now); 3]);
+    }
+
+    #[test]
+    fn a_container_that_has_ended_twice_in_ten_minutes_is_in_a_crash_loop() {
+        let end = |code: u8, at: &str| json!({"terminated": {"exitCode": code, "finishedAt": at}});
+        for (before, is_loop) in [("2026-11-21T11:59:00Z", true), ("2026-11-20T11:59:00Z", false)] {
+            let mut status = container(end(1, "2026-11-21T11:59:30Z"), end(1, before));
+            status["containerStatuses"][0]["restartCount"] = 3.into();
+            assert_eq!(names(&problems_with_status(status)) == ["CrashLoopBackOff"], is_loop, "{before}");
+        }
     }
 
     #[test]

@@ -88,7 +88,7 @@ impl ContainerCheck<'_> {
             container: name.into(),
             reason: reason.into(),
             restarts: container.restarts(),
-            last_exit_code: container.last_end().map(|end| end.exit_code),
+            last_exit_code: container.end().or(container.last_end()).map(|end| end.exit_code),
         });
         if !may_retry && (lasted >= STAYS || container.restarts() >= RESTARTS) {
             Failed(why)

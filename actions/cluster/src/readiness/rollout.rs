@@ -5,7 +5,7 @@ use super::Readiness::{Current, Failed, InProgress, Unknown};
 use super::containers::of_newest_revision;
 use super::facts::if_readable;
 use super::{ChangeContext, Facts, Lack, LastWrites, Readiness, Unready, daemon_set, stateful_set};
-use crate::views::{OfKind, Pod, StatusCondition, Strategy, View, Workload, WorkloadKind};
+use crate::views::{OfKind, StatusCondition, Strategy, View, Workload, WorkloadKind};
 use crate::{Cluster, by_word};
 use jiff::Timestamp;
 use model::ObjectRef;
@@ -160,8 +160,7 @@ pub async fn health(
 /// Kubernetes cannot replace because their node is down.
 pub(super) fn healthy(facts: &Facts, change: &ChangeContext<'_>) -> Result<Readiness, Lack> {
     let pods = facts.pods()?;
-    let fails = |pod: &Pod| pod.in_trouble() || pod.containers().any(|one| one.is_in_crash_loop());
-    if let Some(pod) = pods.iter().find(|pod| fails(pod) && !pod.is_terminating()) {
+    if let Some(pod) = pods.iter().find(|pod| pod.in_trouble() && !pod.is_terminating()) {
         return Ok(Failed(Unready::PodInTrouble(pod.name().into())));
     }
     let are_most_ready = 2 * pods.iter().filter(|pod| pod.is_ready()).count() > pods.len();

@@ -6,18 +6,24 @@ use axum::http::{StatusCode, Uri};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use standins::{http, wait};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 use tests::environment::Environment;
 use tests::prometheus::Prometheus;
 use tokio::time::{MissedTickBehavior, interval};
+
+/// Only the queries of a survey have this label.
+const SURVEY: &str = "petrel_source";
 
 pub struct Monitoring {
     /// The address for Petrel, which answers 503 while `is_down` is set.
     pub url: String,
     pub is_down: Arc<AtomicBool>,
+    /// When each of Petrel's queries began and ended.
+    looks: Arc<Mutex<Vec<Range<Instant>>>>,
     prometheus: Prometheus,
 }
 
@@ -39,9 +45,15 @@ impl Monitoring {
         let prometheus = Prometheus::with_scrapes(scrapes).await.expect("a prometheus");
         let is_down = Arc::new(AtomicBool::new(false));
         let (down, behind, client) = (is_down.clone(), prometheus.url.clone(), http::client());
+        let looks = Arc::new(Mutex::new(Vec::new()));
+        let noted = looks.clone();
         let pass_on = move |uri: Uri| async move {
+            let began = Instant::now();
             let answer =
                 client.get(format!("{behind}{uri}")).send().await.ok().filter(|_| !down.load(Relaxed));
+            if !uri.query().is_some_and(|query| query.contains(SURVEY)) {
+                noted.lock().expect("the looks").push(began..Instant::now());
+            }
             let answer = answer.ok_or(StatusCode::SERVICE_UNAVAILABLE)?;
             let (status, json) = (answer.status(), [("content-type", "application/json")]);
             Ok::<_, StatusCode>((status, json, answer.bytes().await.unwrap_or_default()))
@@ -49,7 +61,15 @@ impl Monitoring {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));
         tokio::spawn(axum::serve(listener, Router::new().fallback(pass_on)).into_future());
-        Monitoring { url, is_down, prometheus }
+        Monitoring { url, is_down, looks, prometheus }
+    }
+
+    /// Returns the number of queries since the last call, and the most that ran at once.
+    /// Surveys do not count.
+    pub fn take_queries(&self) -> (usize, usize) {
+        let all = std::mem::take(&mut *self.looks.lock().expect("the looks"));
+        let beside = |one: &Range<Instant>| all.iter().filter(|other| other.contains(&one.start)).count();
+        (all.len(), all.iter().map(beside).max().unwrap_or(0))
     }
 
     /// Waits until a query has a result.

@@ -1,7 +1,8 @@
 //! Petrel says "verified" only about pods that work, whoever has released them.
 
-use super::{IMAGES, Shop, container, service};
+use super::{IMAGES, Shop, container, real_node, service};
 use model::incident::Cause;
+use model::{Health, Target};
 use serde_json::{Value, json};
 use standins::wait;
 use std::sync::atomic::Ordering::Relaxed;
@@ -90,4 +91,29 @@ async fn a_service_whose_dependency_is_gone_gets_an_incident_without_a_release()
     for name in ["web", "cart"] {
         assert_eq!(shop.incident(name, |_| true).await.0.alert_names(), "FailingRequests");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_hundred_releases_at_once_send_prometheus_a_few_queries_at_a_time() {
+    if real_node().is_some() {
+        return eprintln!("skipped: one node has no room for these pods");
+    }
+    let names = Vec::from_iter((0..200).map(|index| format!("web{index}")));
+    let workloads = Vec::from_iter(names.iter().map(|name| service(name, &[])));
+    let Some(shop) = Shop::open(&workloads, 24).await else { return };
+    shop.warm_up("web199", 20).await;
+    shop.monitoring.take_queries();
+    for name in &names {
+        shop.release(name, "2.0").await;
+    }
+    for name in &names {
+        let target = Target::new("measured", Some(&shop.env.cluster.namespace), "Deployment", name);
+        let verdict = wait::until("a verdict", || async {
+            shop.env.ledger.inventory().watches(&target, 1).await.ok()?.pop()?.progress.verdicts.pop()
+        })
+        .await;
+        assert!(matches!(verdict.health, Health::NotWorse(_)), "{name}: {verdict:?}");
+    }
+    let (queries, at_once) = shop.monitoring.take_queries();
+    assert!(queries <= 0 * names.len() && at_once <= 0, "{queries} queries, {at_once} at once");
 }

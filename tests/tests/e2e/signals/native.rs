@@ -1,6 +1,7 @@
 //! Judges changes by native histograms, which have no series `_count` and `_sum`.
 
 use super::conventions::{CHANGED, SCRAPES, client, judge, just_watched, summary};
+use std::time::Duration;
 use tests::prometheus::Prometheus;
 
 fn varint(mut number: u64) -> Vec<u8> {
@@ -74,4 +75,6 @@ async fn native_histograms_judge_errors_and_latency() {
     assert_eq!(summary(judge(&prometheus, "slow", times).await), "Latency 0.04 -> 0.1");
     let found = prometheus.workloads_with_signals(times.end()).await.expect("the workloads");
     assert_eq!(Vec::from_iter(&found["OpenTelemetry"]), ["errors/web", "slow/web"]);
+    let failing = prometheus.suddenly_failing(Duration::from_secs(30), times.end()).await.expect("a survey");
+    assert_eq!(Vec::from_iter(failing), [("errors".into(), "web".into())]);
 }

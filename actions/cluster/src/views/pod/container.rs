@@ -1,12 +1,12 @@
 //! The state of one container of a pod.
 
 use super::Pod;
-use jiff::Timestamp;
+use crate::views::View;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{self, ContainerStateTerminated, ContainerStatus};
 
 /// Reasons of waiting containers that usually last until somebody changes something.
-const STUCK: [&str; 7] = [
-    "CrashLoopBackOff",
+const STUCK: [&str; 6] = [
     "ImagePullBackOff",
     "InvalidImageName",
     "ErrImageNeverPull",
@@ -14,6 +14,10 @@ const STUCK: [&str; 7] = [
     "CreateContainerError",
     "RunContainerError",
 ];
+
+const CRASH_LOOP: &str = "CrashLoopBackOff";
+/// The kubelet starts a container again at once if it has not crashed for this long.
+const BACK_OFF_ENDS: SignedDuration = SignedDuration::from_mins(10);
 
 #[derive(Clone, Copy)]
 pub struct Container<'a> {
@@ -60,14 +64,20 @@ impl<'a> Container<'a> {
 
     /// Returns why the container crash-loops or cannot start, such as `CrashLoopBackOff`.
     pub fn trouble(self) -> Option<&'a str> {
-        self.waiting_reason().filter(|reason| STUCK.contains(reason))
+        let stuck = self.waiting_reason().filter(|reason| STUCK.contains(reason));
+        stuck.or(self.is_in_crash_loop().then_some(CRASH_LOOP))
     }
 
     /// Returns true if the container waits for its next start after repeated crashes. A kubelet can
     /// show the last end instead of `CrashLoopBackOff` for most of that time.
     pub fn is_in_crash_loop(self) -> bool {
-        self.waiting_reason() == Some("CrashLoopBackOff")
-            || self.keeps_running() && self.end().is_some() && self.restarts() > 0
+        let Some(end) = self.end() else { return self.waiting_reason() == Some(CRASH_LOOP) };
+        let restarts_always = matches!(self.pod.spec.restart_policy.as_deref(), None | Some("Always"));
+        let starts_again = end.exit_code != 0 || self.keeps_running() && restarts_always;
+        let ends = self.ended_at().zip(self.last_ended_at());
+        let is_repeated = self.restarts() > 0
+            && ends.is_none_or(|(last, before)| last.duration_since(before) < BACK_OFF_ENDS);
+        starts_again && is_repeated && self.pod.is_live() && !self.pod.is_terminating()
     }
 
     /// Returns how the current run has ended.

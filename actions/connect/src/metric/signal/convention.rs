@@ -141,9 +141,14 @@ impl Convention {
         self.place.select(self.durations[0], &format!(r#"{}quantile="","#, self.filter), reach)
     }
 
+    /// Returns true if only a native histogram counts the requests.
+    pub fn counts_natively(&self) -> bool {
+        self.is_native && self.counter.ends_with("_count")
+    }
+
     /// Returns the counters of requests.
     pub fn requests(&self, reach: Reach<'_>) -> Counters {
-        match self.is_native && self.counter.ends_with("_count") {
+        match self.counts_natively() {
             true => Counters::Native("count", self.histogram(reach)),
             false => Counters::Plain(self.place.select(self.counter, self.filter, reach)),
         }

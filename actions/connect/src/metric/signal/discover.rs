@@ -26,6 +26,18 @@ pub struct FoundSignals {
     pub has_restarts: bool,
 }
 
+/// Returns the result of a query for native histograms. A server without their function has none.
+pub(super) fn if_native<T: Default>(result: Result<T, MetricError>) -> Result<T, MetricError> {
+    match result {
+        Err(MetricError::Query { why, .. } | MetricError::Unavailable { why, .. })
+            if why.contains("histogram_count") =>
+        {
+            Ok(T::default())
+        }
+        result => result,
+    }
+}
+
 impl Prometheus {
     /// Finds the signals of a workload with one query, and with a second one if its namespace has
     /// native histograms.
@@ -49,15 +61,7 @@ impl Prometheus {
             let terms = natives().map(|(index, one)| {
                 tagged(&format!("{} and on () {}", increase(&one), one.histogram(Reach::Workload)), index)
             });
-            native = match self.count_before(workload, terms.collect(), times).await {
-                // A server without this function has no native histograms, only a gauge of their name.
-                Err(MetricError::Query { why, .. } | MetricError::Unavailable { why, .. })
-                    if why.contains("histogram_count") =>
-                {
-                    Vec::new()
-                }
-                counted => counted?,
-            };
+            native = if_native(self.count_before(workload, terms.collect(), times).await)?;
         }
         let counts = CONVENTIONS.iter().enumerate().flat_map(|(index, one)| {
             [

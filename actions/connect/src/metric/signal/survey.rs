@@ -1,6 +1,7 @@
 //! Finds the workloads of a cluster that suddenly fail many requests.
 
 use super::convention::{CONVENTIONS, Convention, Reach};
+use super::discover::if_native;
 use super::labels::{TAG, is_failure, sum_requests};
 use super::read::complete;
 use crate::metric::template::fill;
@@ -29,6 +30,8 @@ impl Prometheus {
         for conventions in CONVENTIONS.chunks(IN_ONE_QUERY) {
             suspects.extend(self.suspects(conventions, step, now).await?);
         }
+        let natives = Vec::from_iter(Convention::all().filter(Convention::counts_natively));
+        suspects.extend(if_native(self.suspects(&natives, step, now).await)?);
         Ok(suspects)
     }
 
