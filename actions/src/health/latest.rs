@@ -1,9 +1,10 @@
 //! What the watches of a workload have found last.
 
-use cluster::objects::{WORKLOADS, template};
+use cluster::objects::WORKLOADS;
+use cluster::readiness::PresentRelease;
 use jiff::Timestamp;
 use ledger::{Ledger, LedgerError};
-use model::{Digest, Occasion, Target, WorkloadWatch};
+use model::{Occasion, Target, WorkloadWatch};
 use serde_json::Value;
 use text::duration::duration;
 
@@ -21,7 +22,7 @@ pub async fn latest_watch(ledger: &Ledger, workload: &Target) -> Result<Option<W
 pub async fn last_seen(ledger: &Ledger, workload: &Target, object: &Value, now: Timestamp) -> Option<String> {
     WORKLOADS.contains(&workload.kind.as_str()).then_some(())?;
     let watch = latest_watch(ledger, workload).await.ok()??;
-    match watch.verdict_about(&Digest::of(template(object)).short()) {
+    match watch.verdict_about(&PresentRelease::template_of(object)) {
         Some(verdict) => Some(format!(
             "{} ({} ago)",
             verdict.health.as_verdict(),

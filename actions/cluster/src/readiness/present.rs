@@ -4,9 +4,10 @@ use super::containers::of_newest_revision;
 use super::rollout::by_status;
 use super::{Facts, Readiness, Unready};
 use crate::Cluster;
-use crate::objects::{revision_number, template};
+use crate::objects::{canonical, revision_number, template};
 use crate::views::{Pod, Workload};
 use model::{Digest, JudgedRelease, ObjectRef};
+use serde_json::Value;
 use text::mask::redact_image;
 
 #[derive(Clone, Debug)]
@@ -27,7 +28,7 @@ impl PresentRelease {
             let images = workload.pod_spec.containers.iter().filter_map(|one| one.image.as_deref());
             Ok(Some(PresentRelease {
                 release: JudgedRelease {
-                    template: Digest::of(template(object)).short(),
+                    template: PresentRelease::template_of(object),
                     number: revision_number(object).filter(|_| workload.is_observed()),
                     images: images.map(redact_image).collect(),
                 },
@@ -37,6 +38,11 @@ impl PresentRelease {
             }))
         };
         Facts::about(workload.clone()).decide(cluster, read).await
+    }
+
+    /// Identifies the pod template of a workload, also after a controller has rewritten its notation.
+    pub fn template_of(workload: &Value) -> String {
+        Digest::of(&canonical(template(workload))).short()
     }
 
     /// Returns true if the release has come as far as it can without people, and its pods serve.

@@ -272,6 +272,9 @@ async fn judges_the_recording(server: &Prometheus, times: WatchTimes) {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
     let found = prometheus.workloads_with_signals(times.end()).await.expect("the workloads");
+    let failing = prometheus.suddenly_failing(Duration::from_secs(30), times.end()).await.expect("a survey");
+    let fails = |namespace: &str| failing.contains(&(namespace.into(), "web".into()));
+    assert!(fails("outage") && !fails("good"), "{failing:?}");
     // The collector's pod is one of these workloads.
     assert_eq!((found.len(), found["OpenTelemetry"].len()), (7, 11), "{found:?}");
     assert!(found["Prometheus client"].contains("outage/web-api"), "{found:?}");
