@@ -16,6 +16,8 @@ use text::mask::redact_image;
 pub(super) const SHORTLY_BEFORE: SignedDuration = SignedDuration::from_mins(30);
 /// The clocks of Prometheus and of the API server can differ by this much.
 pub(super) const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(10);
+/// An upgrade changes all its objects within this time.
+const ONE_UPGRADE: SignedDuration = SignedDuration::from_mins(2);
 /// A pod that is still not ready after this time has a problem.
 const START_TAKES: SignedDuration = SignedDuration::from_mins(5);
 /// The threshold of the alert `CPUThrottlingHigh`.
@@ -72,7 +74,7 @@ impl WorkloadFacts {
     pub fn evident_cause(&self) -> Option<Cause> {
         let fresh = self.release().filter(|release| self.is_shortly_before(release.new.created_at));
         let if_release = |has_caused: &dyn Fn(&Release<'_>) -> bool| {
-            fresh.as_ref().filter(|release| has_caused(release)).map(Release::as_cause)
+            fresh.as_ref().filter(|release| has_caused(release)).map(|release| self.cause_of(release))
         };
         let missing = self.missing().map(|object| {
             let is_new = |release: &Release<'_>| !references(&spec(release.old)).contains(&object);
@@ -102,8 +104,9 @@ impl WorkloadFacts {
     /// Returns a cause that only coincides with the problem. A failing callee is a better explanation.
     pub fn coinciding_cause(&self, strain: &Strain) -> Option<Cause> {
         let release = self.release();
-        let stuck = release.as_ref().filter(|release| self.fails_alone(release)).map(Release::as_cause);
-        let release = release.map(|release| (release.new.created_at, release.as_cause()));
+        let stuck = release.as_ref().filter(|release| self.fails_alone(release));
+        let stuck = stuck.map(|release| self.cause_of(release));
+        let release = release.as_ref().map(|release| (release.new.created_at, self.cause_of(release)));
         let maps = self
             .map_changes
             .iter()
@@ -139,6 +142,19 @@ impl WorkloadFacts {
         let (old, since) = (&self.revisions[at], &self.revisions[at + 1..]);
         // A revision that is older than its predecessor is a rollback, which is a fix.
         (since[0].age() > old.age()).then(|| Release { new: &since[0], old, since })
+    }
+
+    /// Charts restart their pods after a change of a ConfigMap, with its checksum in an annotation.
+    /// Going back to the previous annotation would repair nothing.
+    fn cause_of(&self, release: &Release<'_>) -> Cause {
+        let (old, new) = (release.old, release.new);
+        let is_beside = |at: Timestamp| new.created_at.duration_since(at).abs() <= ONE_UPGRADE;
+        match self.map_changes.iter().filter(|(at, _)| is_beside(*at)).max() {
+            Some((at, name)) if old.template["spec"] == new.template["spec"] => {
+                Cause::Configuration { at: *at, config_map: name.clone() }
+            }
+            _ => Cause::Release { at: new.created_at, revision: new.number, image: release.image() },
+        }
     }
 
     /// Whether pods of the release fail, while earlier ones are ready.
@@ -252,10 +268,6 @@ impl WorkloadFacts {
 }
 
 impl Release<'_> {
-    fn as_cause(&self) -> Cause {
-        Cause::Release { at: self.new.created_at, revision: self.new.number, image: self.image() }
-    }
-
     /// Returns the first image that is new.
     fn image(&self) -> Option<String> {
         let images = |revision: &PodRevision| -> Vec<String> {

@@ -28,9 +28,7 @@ pub fn check(config: &Config) -> Vec<CheckLine> {
         };
         if !config.intakes.iter().any(sends_alerts) {
             let off = match cluster.watch {
-                true => {
-                    "Petrel heals only what it sees itself, such as crash loops, and no errors or latency"
-                }
+                true => "Petrel heals only what it sees itself, such as crash loops and bad releases",
                 false => "no alert opens an incident; without watch = true, no crash loop does either",
             };
             let fix = "add an [[intake]] for its Alertmanager (docs/heal/HEALING.md)";

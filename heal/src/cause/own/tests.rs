@@ -144,6 +144,20 @@ fn the_state_of_the_pods_outweighs_what_only_coincides() {
 }
 
 #[test]
+fn a_release_that_only_changes_the_checksum_of_a_config_map_has_that_as_its_cause() {
+    for (image, seconds_before, expected) in
+        [("orders:1", 1, "configuration"), ("orders:1", 600, "release"), ("orders:2", 1, "release")]
+    {
+        let mut restarted = template(image);
+        restarted["metadata"] = json!({"annotations": {"checksum/config": "5f"}});
+        let mut facts = facts(5, waiting("CrashLoopBackOff", "", "Error"));
+        facts.revisions[1] = revision(2, 5, restarted);
+        facts.map_changes = vec![(at(-300 - seconds_before), "settings".into())];
+        assert_eq!(cause(&facts, 0.0), expected, "{image}, {seconds_before} s");
+    }
+}
+
+#[test]
 fn throttling_comes_before_a_release_only_if_the_alert_reports_it() {
     let reported = WorkloadFacts { alert: "CPUThrottlingHigh".into(), ..facts(5, ready()) };
     let found = [cause(&reported, 0.6), cause(&facts(5, ready()), 0.6), cause(&facts(300, ready()), 0.6)];

@@ -39,6 +39,9 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let Some(object) = object.filter(|object| WORKLOADS.contains(&object.kind.as_str())) else {
         return failure("Name a Deployment, a StatefulSet, a DaemonSet or a Rollout.".into());
     };
+    if command.text("image").is_some_and(|image| image.trim().is_empty()) {
+        return failure("The value of `--image` is empty. Name an image or a tag.".into());
+    }
     let cluster = match app.clusters.get(&target.cluster) {
         Ok(cluster) => cluster,
         Err(error) => return failure(error.to_string()),
