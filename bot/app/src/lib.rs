@@ -1,5 +1,8 @@
 //! What all interfaces share: commands, cards and their texts, who may see what, and the workers.
 
+// The future of a command nests those of all that it calls.
+#![recursion_limit = "256"]
+
 pub mod access;
 pub mod address;
 pub mod agent;
