@@ -149,6 +149,26 @@ async fn look_at_signals(
     now: Timestamp,
 ) -> Option<SignalLook> {
     find_signals(cluster, workloads, times).await;
+    let look = judge_signals(cluster, workloads, times, now).await?;
+    if look.judgement != Health::TooLittleTraffic || now < times.end() {
+        return Some(look);
+    }
+    // A new service has requests only after its release. They compare with nothing, but can fail.
+    let new = workloads.iter().filter(|one| one.convention.is_none());
+    let mut new =
+        Vec::from_iter(new.map(|one| WatchedWorkload { search: SignalSearch::Open, ..one.clone() }));
+    find_signals(cluster, &mut new, times.at_end()).await;
+    new.retain(|one| one.convention.is_some() || one.search == SignalSearch::Open);
+    let later = Box::pin(judge_signals(cluster, &new, times, now)).await?;
+    Some(if matches!(later.judgement, Health::Failing(_)) { later } else { look })
+}
+
+async fn judge_signals(
+    cluster: &Cluster,
+    workloads: &[WatchedWorkload],
+    times: WatchTimes,
+    now: Timestamp,
+) -> Option<SignalLook> {
     if workloads.iter().any(|one| one.search == SignalSearch::Open) {
         return None;
     }

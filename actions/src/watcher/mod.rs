@@ -235,7 +235,8 @@ impl Watcher {
                 );
             }
             is_due |= self.feed.is_full();
-            if is_due || !problems.is_empty() || self.inventory.is_full() {
+            // A pipeline can ask for the verdict right after it has changed a ConfigMap.
+            if is_due || !problems.is_empty() || self.inventory.is_full() || self.releases.has_maps() {
                 let events = if is_due { self.feed.take(Timestamp::now()) } else { Vec::new() };
                 return WatchUpdate {
                     problems,

@@ -99,6 +99,10 @@ impl Releases {
         std::mem::take(&mut self.pending)
     }
 
+    pub fn has_maps(&self) -> bool {
+        !self.changed_maps.is_empty()
+    }
+
     /// Returns the namespace and the name of each ConfigMap that has changed since the last call.
     pub fn take_maps(&mut self) -> Vec<(String, String)> {
         std::mem::take(&mut self.changed_maps)

@@ -52,7 +52,7 @@ async fn a_rollback_skips_a_release_that_was_never_ready_or_made_the_service_wor
     };
     release("good", None).await;
     release("slow", Some("good")).await;
-    inventory.mark_release_worse(&checkout()).await.unwrap();
+    inventory.mark_release_worse(&checkout(), jiff::Timestamp::MAX).await.unwrap();
     release("nope", Some("good")).await;
     release("no-such-tag", Some("good")).await;
     env.ask("rollback deploy/checkout").await;

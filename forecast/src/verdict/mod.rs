@@ -120,6 +120,17 @@ impl<'a> Periods<'a> {
         (2 * alike > theirs.len()).then_some(Doubt::Neighbours)
     }
 
+    /// Returns the share of failed requests after the warm-up, if it is large whatever was before.
+    pub fn large_share_of_errors(self) -> Option<f64> {
+        let warm = self.warm();
+        let all = Step {
+            requests: sum(warm, |step| step.requests),
+            failed: sum(warm, |step| step.failed),
+            ..Step::default()
+        };
+        sudden::fails_often(all).then(|| all.failed / all.requests)
+    }
+
     fn is_complete(self) -> bool {
         self.after.len() >= STEPS
     }

@@ -162,7 +162,7 @@ fn remaining_harm(alarmed: &SignalFigures, round: &WatchRound, found: &Health) -
     if round.workload.pods.as_ref().is_some_and(|pods| pods.was_failing) {
         return Some(alarmed.clone());
     }
-    let Health::NotWorse(later) = found else { return None };
+    let (Health::NotWorse(later) | Health::Failing(later)) = found else { return None };
     let remaining = alarmed.figures.iter().filter_map(|first| {
         let after = later.figures.iter().find(|one| one.signal == first.signal)?.after;
         let is_high = first.signal != ServiceSignal::ReadyPods && after > first.before.midpoint(first.after);

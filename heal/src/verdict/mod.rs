@@ -99,7 +99,7 @@ async fn advance(healer: &Healer, workload: &Target) -> Result<()> {
     // The alert comes first. After a crash, the same event is stored again, and counts once.
     if let Some(event) = alarm::event(&before, &watch, now) {
         if watch.progress.alarm.as_ref().is_some_and(|alarm| alarm.occasion == Occasion::Release) {
-            ledger.inventory().mark_release_worse(workload).await?;
+            ledger.inventory().mark_release_worse(workload, watch.began).await?;
         }
         ledger.signals().receive_events(&alarm::source(&workload.cluster), &[event], now).await?;
     }

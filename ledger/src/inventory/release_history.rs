@@ -26,11 +26,11 @@ impl Inventory<'_> {
         self.change_release_histories(cluster, &workloads, see).await
     }
 
-    /// Records that the signals of a workload's service got worse with its current release.
-    pub async fn mark_release_worse(self, workload: &Target) -> Result<()> {
+    /// Records that the signals of a workload's service are worse than at the time `since`.
+    pub async fn mark_release_worse(self, workload: &Target, since: Timestamp) -> Result<()> {
         let Some((uid, _)) = self.find_release_history(workload).await? else { return Ok(()) };
         let mark = |_, history: &mut ReleaseHistory| {
-            history.mark_worse();
+            history.mark_worse(since);
             None
         };
         self.change_release_histories(&workload.cluster, &[uid], mark).await

@@ -20,7 +20,7 @@ pub(super) async fn read_verdicts(
     let line = |ReleaseVerdict { at, release, health, .. }: ReleaseVerdict| TimelineLine {
         tone: match health {
             Health::NotWorse(_) => Tone::Good,
-            Health::Worse { .. } => Tone::Bad,
+            Health::Worse { .. } | Health::Failing(_) => Tone::Bad,
             _ => Tone::Neutral,
         },
         object: Some(target.clone()),

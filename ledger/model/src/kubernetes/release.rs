@@ -45,6 +45,7 @@ struct KnownRelease {
     digest: String,
     number: Option<u64>,
     images: Vec<String>,
+    began: Timestamp,
     /// Stays set if the release was ready when the next one replaced it.
     ready_since: Option<Timestamp>,
     is_proven: bool,
@@ -91,7 +92,13 @@ impl ReleaseHistory {
             } else {
                 let (digest, images, is_seen_whole) =
                     (seen.digest.clone(), seen.images.clone(), !self.releases.is_empty());
-                self.releases.push(KnownRelease { digest, images, is_seen_whole, ..KnownRelease::default() });
+                self.releases.push(KnownRelease {
+                    digest,
+                    images,
+                    began: seen.at,
+                    is_seen_whole,
+                    ..KnownRelease::default()
+                });
                 self.releases.drain(..self.releases.len().saturating_sub(MAX_RELEASES));
             }
             if let Some(current) = self.releases.last_mut() {
@@ -105,10 +112,13 @@ impl ReleaseHistory {
         current.ready_since = seen.is_ready.then(|| current.ready_since.unwrap_or(seen.at));
     }
 
-    /// Records that the signals of the service got worse with the current release.
-    pub fn mark_worse(&mut self) {
-        if let Some(current) = self.releases.last_mut() {
-            current.is_worse = true;
+    /// Records that the signals of the service are worse than at the time `since`. The current release
+    /// and all that began from then on can be the cause.
+    pub fn mark_worse(&mut self, since: Timestamp) {
+        let Some((current, earlier)) = self.releases.split_last_mut() else { return };
+        let suspects = earlier.iter_mut().filter(|one| one.is_seen_whole && one.began >= since);
+        for suspect in suspects.chain([current]) {
+            suspect.is_worse = true;
         }
     }
 
@@ -140,7 +150,7 @@ mod tests {
     use super::*;
 
     /// Each word is a tag with `+` for ready or `-` for not ready, and comes 10 s after the last
-    /// one. `<` marks an undo, `!` a bad verdict, and `...` an hour.
+    /// one. `<` marks an undo, `!` a bad verdict, `!!` one about the last minute, and `...` an hour.
     fn history(words: &str) -> ReleaseHistory {
         let (mut history, mut at) = (ReleaseHistory::default(), Timestamp::UNIX_EPOCH);
         for word in words.split(' ') {
@@ -150,7 +160,8 @@ mod tests {
                 (word.ends_with('+'), word.starts_with('<'), vec![format!("app:{tag}")]);
             match word {
                 "..." => {}
-                "!" => history.mark_worse(),
+                "!" => history.mark_worse(at),
+                "!!" => history.mark_worse(at - SignedDuration::from_mins(1)),
                 _ => history.see(&SeenRelease {
                     at,
                     digest: tag.into(),
@@ -172,6 +183,7 @@ mod tests {
             ("a+ b- b+ b- b+ b- c-", Some("a")),
             ("a+ b- b+ ... b- c-", Some("b")),
             ("a+ b- b+ ... ! c-", Some("a")),
+            ("a+ b+ ... c+ d+ !!", Some("b")),
             ("a+ b+ debug+ <b- c-", Some("b")),
             ("a+ b+ debug+ <b+", Some("a")),
             ("a+ b+ ! a+ b+ c-", Some("b")),

@@ -12,6 +12,11 @@ impl Display for Health {
             Health::Worse { found, stays: Some(why) } => {
                 write!(f, "Warning: worse since this change: {found}. Petrel did not undo it, because {why}")
             }
+            Health::Failing(found) => {
+                let percent = found.figures.first().map_or(0.0, |errors| errors.signal.in_unit(errors.after));
+                write!(f, "Warning: {percent:.0} % of the requests fail")?;
+                found.workload.iter().try_for_each(|name| write!(f, " in {}", plain(name)))
+            }
             Health::TooLittleTraffic => Ok(()),
             Health::Unreadable => f.write_str("Errors and latency are unknown, because Prometheus failed"),
             Health::PodsUnseen => f.write_str("Petrel sees no ready pod of this version"),
@@ -28,7 +33,9 @@ impl Health {
             Health::Worse { found, stays: Some(why) } => {
                 format!("Worse than before: {found}. However, {why}")
             }
-            Health::TooLittleTraffic => "Pods ready. Petrel sees too few requests to compare".into(),
+            Health::TooLittleTraffic => {
+                "Pods ready. There are too few requests before or after the change to compare them".into()
+            }
             health if health.is_unknown() => format!("Not verified. {health}"),
             health => health.to_string(),
         }

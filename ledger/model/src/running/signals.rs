@@ -99,6 +99,9 @@ pub enum Health {
         found: SignalFigures,
         stays: Option<WhyKept>,
     },
+    /// A large share of the requests fails, as it did before, or with no earlier time to compare.
+    /// The first figure is that share.
+    Failing(SignalFigures),
     TooLittleTraffic,
     /// Prometheus gave no complete answer.
     Unreadable,

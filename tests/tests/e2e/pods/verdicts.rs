@@ -69,6 +69,21 @@ async fn a_release_with_errors_by_others_gets_an_incident_whose_proposal_heals_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_service_that_fails_many_requests_does_not_pass_its_pipeline() {
+    let mut fresh = service("web", &[]);
+    container(&mut fresh)["image"] = format!("{IMAGES}:errors").into();
+    let Some(shop) = Shop::open(&[fresh], 48).await else { return };
+    let (api, line) =
+        (shop.env.api("ann"), format!("verify deploy/web -n {} -c measured", shop.env.cluster.namespace));
+    let verdict = wait::until("a verdict", || async {
+        let answer = api.ask(&uuid::Uuid::new_v4().to_string(), &line).await.ok()?.to_string();
+        (!answer.contains("No verdict yet")).then_some(answer)
+    })
+    .await;
+    assert!(verdict.contains("% of the requests fail"), "{verdict}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_service_whose_dependency_is_gone_gets_an_incident_without_a_release() {
     let mut workloads = [
         service("web", &[("NEEDS", "db")]),

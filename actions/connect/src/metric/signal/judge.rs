@@ -76,6 +76,9 @@ impl Prometheus {
             );
             return Ok(Health::Unreadable.into());
         }
+        if let Some(found) = all.iter().find_map(|one| one.failing(times, is_named)) {
+            return Ok(Health::Failing(found).into());
+        }
         let busiest = all.iter().max_by_key(|one| one.requests());
         let longer = busiest.and_then(|one| times.periods(&one.evidence.steps).longer_watch());
         let with_errors = all
@@ -180,6 +183,15 @@ impl Measured<'_> {
         });
         let workload = is_named.then(|| self.workload.object.name.clone());
         SignalFigures { workload, figures: figures.collect() }
+    }
+
+    fn failing(&self, times: WatchTimes, is_named: bool) -> Option<SignalFigures> {
+        let share = times.periods(&self.evidence.steps).large_share_of_errors();
+        let after = millionths(share.filter(|_| self.errors == ServiceSignal::Errors)?);
+        let before = self.shift(Signal::Errors).map_or(0, |errors| millionths(errors.before));
+        let mut found = self.figures(is_named, |shift| shift.signal != Signal::Errors);
+        found.figures.insert(0, SignalFigure { signal: ServiceSignal::Errors, before, after });
+        Some(found)
     }
 
     fn plot(&self, of: Shift, range: Range) -> Option<SignalPlot> {

@@ -42,6 +42,11 @@ impl WatchTimes {
         self.end_of_step(self.patient_steps.unwrap_or(STEPS))
     }
 
+    /// Returns the times of a watch that begins where this one ends.
+    pub fn at_end(self) -> WatchTimes {
+        WatchTimes { began: self.end(), ready: self.end(), ..self }
+    }
+
     /// Returns the next time after `now` at which a verdict is possible.
     pub fn next_look(self, now: Timestamp) -> Timestamp {
         (STEPS / 2..STEPS).map(|count| self.end_of_step(count)).find(|at| *at > now).unwrap_or(self.end())

@@ -4,6 +4,7 @@ use crate::runner::attempt::Attempt;
 use crate::runner::queue::lease::Result;
 use crate::runner::summary::target_of;
 use cluster::objects::RESTARTED_AT;
+use jiff::Timestamp;
 use model::{MaskedEffect, Timing};
 
 /// Marks the current release of each workload that the run has given another pod template.
@@ -13,7 +14,7 @@ pub(super) async fn mark_releases(attempt: &Attempt<'_>) -> Result<()> {
         plan.effects.iter().filter(|one| is_release(one)).filter_map(|one| one.object.as_ref()).collect();
     for object in released {
         let workload = target_of(plan, object);
-        attempt.lease.write(|| ledger.inventory().mark_release_worse(&workload)).await?;
+        attempt.lease.write(|| ledger.inventory().mark_release_worse(&workload, Timestamp::MAX)).await?;
     }
     Ok(())
 }

@@ -134,6 +134,7 @@ impl Answer {
                     Health::NotWorse(_) => (Tone::Good, "Verified"),
                     Health::TooLittleTraffic => (Tone::Good, "Pods ready"),
                     Health::Worse { .. } => (Tone::Bad, "Worse"),
+                    Health::Failing(_) => (Tone::Bad, "Requests fail"),
                     Health::Unreadable | Health::PodsUnseen | Health::Followed => {
                         (Tone::Waiting, "Not verified")
                     }
