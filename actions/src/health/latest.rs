@@ -28,6 +28,9 @@ pub async fn last_seen(ledger: &Ledger, workload: &Target, object: &Value, now: 
             verdict.health.as_verdict(),
             duration(now.as_second() - verdict.at.as_second())
         )),
-        None => watch.due_at.map(|_| "No verdict yet about the last change".into()),
+        None => watch.due_at.map(|_| match &watch.progress.rollout_fails {
+            Some(why) => format!("The rollout fails: {why}"),
+            None => "No verdict yet about the last change".into(),
+        }),
     }
 }

@@ -7,7 +7,7 @@ mod latest;
 mod pods;
 
 pub use latest::{last_seen, latest_watch};
-pub use pods::failing_rollout;
+pub use pods::{can_have_read_maps, failing_rollout, stuck_rollout};
 
 use cluster::Cluster;
 use cluster::readiness::PresentRelease;

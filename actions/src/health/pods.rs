@@ -13,6 +13,8 @@ const ONE_IN: usize = 10;
 const UNREADY_FOR: SignedDuration = SignedDuration::from_secs(30);
 /// A registry or a Secret can be late. A pod that is stuck for this long does not start.
 const STUCK_FOR: SignedDuration = SignedDuration::from_secs(60);
+/// The progress deadline of a Deployment by default. Other kinds have none.
+const USUAL_DEADLINE: SignedDuration = SignedDuration::from_mins(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum PodHealth {
@@ -72,6 +74,42 @@ pub fn failing_rollout(present: &PresentRelease, now: Timestamp) -> Option<Strin
         let state = one.trouble()?;
         Some(format!("container {} of pod {} is in {state}", one.name(), one.pod.name()))
     })
+}
+
+/// Returns the harm of a release whose pods run, but none of which becomes ready in time. Pods that
+/// crash or cannot start are problems of their own.
+pub fn stuck_rollout(present: &PresentRelease, now: Timestamp) -> Option<SignalFigures> {
+    let deadline = present
+        .workload
+        .progress_deadline_s
+        .map_or(USUAL_DEADLINE, |seconds| SignedDuration::from_secs(seconds.into()));
+    let is_stuck = |pod: &Pod| pod.is_running() && !pod.is_ready() && !pod.in_trouble() && !pod.is_lost(now);
+    let is_late = |pod: &Pod| pod.created_at().is_some_and(|at| now.duration_since(at) >= deadline);
+    let pods = &present.pods;
+    (pods.iter().all(is_stuck) && pods.iter().any(is_late)).then(|| {
+        let figure = SignalFigure {
+            signal: ServiceSignal::StuckPods,
+            before: 0,
+            after: pods.len() as u64 * 1_000_000,
+        };
+        SignalFigures { workload: None, figures: vec![figure] }
+    })
+}
+
+/// Returns true if a change of a ConfigMap at this time can have reached a pod. The kubelet updates
+/// only mounted folders. Variables and single files keep their value from the start.
+pub fn can_have_read_maps(present: &PresentRelease, changed_at: Timestamp) -> bool {
+    let spec = &present.workload.pod_spec;
+    let has_map = |name: &str| {
+        spec.volumes.iter().flatten().filter(|volume| volume.name == name).any(|volume| {
+            let mut sources = volume.projected.iter().flat_map(|all| all.sources.iter().flatten());
+            volume.config_map.is_some() || sources.any(|source| source.config_map.is_some())
+        })
+    };
+    let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    let mut mounts = containers.flat_map(|container| container.volume_mounts.iter().flatten());
+    mounts.any(|mount| mount.sub_path.is_none() && has_map(&mount.name))
+        || present.pods.iter().any(|pod| pod.created_at() >= Some(changed_at))
 }
 
 /// Returns true if containers have ended in most other workloads too, as when their database is down.

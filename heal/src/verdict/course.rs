@@ -33,18 +33,23 @@ pub(super) fn postpone(watch: WorkloadWatch, now: Timestamp) -> WorkloadWatch {
     WorkloadWatch { due_at: Some(now + pause), ..watch }
 }
 
-/// Begins a round, unless new pods are still on their way.
+/// Begins a round, unless new pods are still on their way. Only a watch that `may_alarm` raises an alert.
 pub(super) fn begin_round(
     mut watch: WorkloadWatch,
     present: &PresentRelease,
-    limits: WatchLimits,
+    (limits, may_alarm): (WatchLimits, bool),
     now: Timestamp,
 ) -> WorkloadWatch {
     let is_new = watch.verdict_about(&present.release.template).is_none();
     let has_rollout = matches!(watch.occasion, Occasion::Release | Occasion::Restart);
     if is_new && has_rollout && !present.is_rolled_out() || !present.workload.is_observed() {
+        let stuck = health::stuck_rollout(present, now).filter(|_| may_alarm);
+        let alarm = stuck.map(|found| WatchAlarm { since: now, occasion: watch.occasion, found });
+        watch.progress.alarm = watch.progress.alarm.or(alarm);
+        watch.progress.rollout_fails = health::failing_rollout(present, now);
         return postpone(watch, now);
     }
+    watch.progress.rollout_fails = None;
     let ready = match watch.occasion {
         // The kubelet needs up to a minute to update a mounted ConfigMap.
         Occasion::Configuration if is_new => now.max(watch.changed_at + limits.lasts / 3),
@@ -56,6 +61,14 @@ pub(super) fn begin_round(
     let round = WatchRound { changed_at: watch.changed_at, ready, steps: STEPS, release, workload };
     if limits.lasts.is_zero() {
         return conclude(watch, round, Health::TooLittleTraffic, false, now);
+    }
+    let is_of_maps = watch.occasion == Occasion::Configuration && watch.progress.alarm.is_none();
+    if is_of_maps && !health::can_have_read_maps(present, watch.began) {
+        // Tools such as Reloader restart the pods a moment later.
+        return match now < ready {
+            true => WorkloadWatch { due_at: Some(ready), ..watch },
+            false => conclude(watch, round, Health::NotInEffect, false, now),
+        };
     }
     watch.due_at = Some(first_look(times(&watch, &round, limits), limits));
     watch.progress.round = Some(round);

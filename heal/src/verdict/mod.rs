@@ -116,15 +116,17 @@ async fn step(
     let Some(object) = owner::object(target.namespace.as_deref(), &target.kind, &target.name) else {
         return Ok(course::abandon(watch));
     };
+    let is_at_work = healer.ledger.runs().is_at_work_on(&target).await?;
+    let rules = (limits, cluster.judges_releases() && !is_at_work);
     let Some(mut round) = watch.progress.round.take().filter(|round| round.changed_at == watch.changed_at)
     else {
         return Ok(match PresentRelease::read(cluster, &object).await {
-            Ok(Some(present)) => course::begin_round(watch, &present, limits, now),
+            Ok(Some(present)) => course::begin_round(watch, &present, rules, now),
             Ok(None) => course::abandon(watch),
             Err(_) => course::postpone(watch, now),
         });
     };
-    if healer.ledger.runs().is_at_work_on(&target).await? {
+    if is_at_work {
         watch.progress.round = Some(round);
         return Ok(course::postpone(watch, now));
     }
@@ -134,7 +136,7 @@ async fn step(
         watch.progress.round = Some(round);
         return Ok(course::postpone(watch, now));
     }
-    Ok(course::after_look(watch, round, look, (limits, cluster.judges_releases()), now))
+    Ok(course::after_look(watch, round, look, rules, now))
 }
 
 /// Returns true while Argo Rollouts itself decides about a release.

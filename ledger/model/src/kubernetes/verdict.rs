@@ -39,6 +39,8 @@ pub struct WorkloadWatch {
 pub struct WatchProgress {
     /// `None` while a rollout is in progress.
     pub round: Option<WatchRound>,
+    /// Why that rollout does not complete by itself.
+    pub rollout_fails: Option<String>,
     /// Oldest first.
     pub verdicts: Vec<ReleaseVerdict>,
     pub alarm: Option<WatchAlarm>,

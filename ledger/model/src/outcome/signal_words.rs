@@ -20,6 +20,9 @@ impl Display for Health {
             Health::TooLittleTraffic => Ok(()),
             Health::Unreadable => f.write_str("Errors and latency are unknown, because Prometheus failed"),
             Health::PodsUnseen => f.write_str("Petrel sees no ready pod of this version"),
+            Health::NotInEffect => {
+                f.write_str("The pods read the changed ConfigMap only when they are restarted")
+            }
             Health::Followed => f.write_str("A later change ended the watch of errors and latency"),
         }
     }
@@ -34,9 +37,11 @@ impl Health {
                 format!("Worse than before: {found}. However, {why}")
             }
             Health::TooLittleTraffic => {
-                "Pods ready. There are too few requests before or after the change to compare them".into()
+                "Pods ready. Petrel has no metrics with enough requests before and after the change".into()
             }
-            health if health.is_unknown() => format!("Not verified. {health}"),
+            health if health.is_unknown() || *health == Health::NotInEffect => {
+                format!("Not verified. {health}")
+            }
             health => health.to_string(),
         }
     }
@@ -86,7 +91,8 @@ impl ServiceSignal {
             ServiceSignal::Restarts
             | ServiceSignal::OomKills
             | ServiceSignal::Crashes(_)
-            | ServiceSignal::ReadyPods => "",
+            | ServiceSignal::ReadyPods
+            | ServiceSignal::StuckPods => "",
         }
     }
 
@@ -99,7 +105,8 @@ impl ServiceSignal {
                 ServiceSignal::Restarts
                 | ServiceSignal::OomKills
                 | ServiceSignal::Crashes(_)
-                | ServiceSignal::ReadyPods => 1e6,
+                | ServiceSignal::ReadyPods
+                | ServiceSignal::StuckPods => 1e6,
             }
     }
 }
@@ -116,6 +123,7 @@ impl Display for ServiceSignal {
                 return write!(f, "crashes of container {}", plain(container));
             }
             ServiceSignal::ReadyPods => "ready pods",
+            ServiceSignal::StuckPods => "new pods that do not become ready",
         })
     }
 }

@@ -107,6 +107,8 @@ pub enum Health {
     Unreadable,
     /// The cluster gave no answer, or has no ready pod of the present version.
     PodsUnseen,
+    /// A ConfigMap has changed that the pods read only when they start.
+    NotInEffect,
     /// A later request, or somebody else, has changed the workload.
     Followed,
 }
@@ -145,6 +147,8 @@ pub enum ServiceSignal {
     /// How often the container with this name has ended, according to its pods.
     Crashes(String),
     ReadyPods,
+    /// The pods of a new release that have not become ready within its deadline.
+    StuckPods,
 }
 
 /// Why a change stays although its service got worse.

@@ -69,6 +69,18 @@ async fn a_release_with_errors_by_others_gets_an_incident_whose_proposal_heals_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_release_that_never_becomes_ready_gets_an_incident_whose_proposal_heals_it() {
+    let mut web = service("web", &[]);
+    web["spec"]["progressDeadlineSeconds"] = 30.into();
+    let Some(shop) = Shop::open(&[web], 12).await else { return };
+    shop.warm_up("web", 5).await;
+    shop.release("web", "unready").await;
+    let fix = shop.accept_proposal("web").await;
+    assert_eq!((&fix["action"], &fix["state"]), (&json!("rollback"), &json!("succeeded")), "{fix:#}");
+    shop.incident("web", |incident| incident.active == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_service_that_fails_many_requests_does_not_pass_its_pipeline() {
     let mut fresh = service("web", &[]);
     container(&mut fresh)["image"] = format!("{IMAGES}:errors").into();

@@ -21,9 +21,12 @@ async fn watched() -> Option<(Environment, Prometheus)> {
         .expect("a map");
     for name in WORKLOADS {
         let mut object = tests::cluster::deployment(name, 1);
+        let pod = &mut object["spec"]["template"]["spec"];
         if name == "search" {
-            object["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
-                json!([{"configMapRef": {"name": "settings"}}]);
+            pod["volumes"] = json!([{"name": "settings", "configMap": {"name": "settings"}}]);
+            pod["containers"][0]["volumeMounts"] = json!([{"name": "settings", "mountPath": "/settings"}]);
+        } else if name == "checkout" {
+            pod["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "settings"}}]);
         }
         env.cluster.create(object).await.expect("a deployment");
         env.cluster.ready("Deployment", name, 1).await;
@@ -139,5 +142,7 @@ async fn sudden_errors_open_an_incident_and_a_harmless_config_map_only_gets_its_
     })
     .await;
     assert!(matches!(verdict.health, model::Health::NotWorse(_)), "{verdict:?}");
+    let (code, said) = ask(&env, &["--wait"], "verify deploy/checkout").await;
+    assert!(code == Some(1) && said.contains("only when they are restarted"), "{said}");
     assert_eq!(env.ledger.inventory().watches(&target(&env, "cart"), 1).await.expect("no watch"), []);
 }

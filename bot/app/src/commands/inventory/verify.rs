@@ -92,11 +92,15 @@ async fn answer(
     }
     let latest = health::latest_watch(&app.ledger, target).await?;
     let latest = latest.as_ref();
-    let verdict =
-        latest.and_then(|watch| watch.verdict_about(&present.release.template)).map(|one| &one.health);
+    let stored = latest.and_then(|watch| watch.verdict_about(&present.release.template));
+    let verdict = stored.map(|one| &one.health);
     let watching = || Answer::Waiting("Petrel is watching errors, latency and restarts".into());
     let limits = WatchLimits::of(cluster);
     let first_pod = present.pods.iter().filter_map(View::created_at).min().unwrap_or(now).min(now);
+    let still_holds = stored.is_some_and(|one| match &one.health {
+        Health::NotInEffect => !health::can_have_read_maps(present, one.changed_at),
+        known => !known.is_unknown() && now < one.at + limits.lasts / 3,
+    });
     let began = match (latest, verdict) {
         (_, Some(worse @ Health::Worse { .. })) => return Ok(Answer::Verdict(worse.clone())),
         _ if !present.is_rolled_out() => {
@@ -105,11 +109,11 @@ async fn answer(
                 plain(&present.rollout.to_string())
             )));
         }
-        (_, Some(known)) if !known.is_unknown() => return Ok(Answer::Verdict(known.clone())),
+        (_, Some(known)) if still_holds => return Ok(Answer::Verdict(known.clone())),
+        _ if limits.lasts.is_zero() => return Ok(Answer::Verdict(Health::TooLittleTraffic)),
         (Some(watch), Some(_)) => watch.began,
         (Some(watch), None) if watch.due_at.is_some() => return Ok(watching()),
         // No watcher has reported this release.
-        _ if limits.lasts.is_zero() => return Ok(Answer::Verdict(Health::TooLittleTraffic)),
         _ if now < first_pod + 2 * limits.lasts => {
             app.ledger.inventory().begin_watch(target, Occasion::Release, first_pod).await?;
             return Ok(watching());
@@ -135,7 +139,7 @@ impl Answer {
                     Health::TooLittleTraffic => (Tone::Good, "Pods ready"),
                     Health::Worse { .. } => (Tone::Bad, "Worse"),
                     Health::Failing(_) => (Tone::Bad, "Requests fail"),
-                    Health::Unreadable | Health::PodsUnseen | Health::Followed => {
+                    Health::Unreadable | Health::PodsUnseen | Health::NotInEffect | Health::Followed => {
                         (Tone::Waiting, "Not verified")
                     }
                 };
