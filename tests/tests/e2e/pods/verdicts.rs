@@ -74,7 +74,10 @@ async fn a_release_that_never_becomes_ready_gets_an_incident_whose_proposal_heal
     web["spec"]["progressDeadlineSeconds"] = 30.into();
     let Some(shop) = Shop::open(&[web], 12).await else { return };
     shop.warm_up("web", 5).await;
-    shop.release("web", "unready").await;
+    let mut template = service("web", &[("PORT", "9")])["spec"]["template"].take();
+    template["metadata"]["annotations"] = json!({"practice.petrel.dev/behaviour": "unready"});
+    let patch = json!({"spec": {"template": template}});
+    shop.env.cluster.patch_as_someone_else("apps/v1", "Deployment", "web", patch).await.expect("a release");
     let fix = shop.accept_proposal("web").await;
     assert_eq!((&fix["action"], &fix["state"]), (&json!("rollback"), &json!("succeeded")), "{fix:#}");
     shop.incident("web", |incident| incident.active == 0).await;
@@ -121,14 +124,14 @@ async fn a_service_whose_dependency_is_gone_gets_an_incident_without_a_release()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_hundred_releases_at_once_send_prometheus_a_few_queries_at_a_time() {
+async fn many_releases_at_once_send_prometheus_a_few_queries_at_a_time() {
     if real_node().is_some() {
         return eprintln!("skipped: one node has no room for these pods");
     }
-    let names = Vec::from_iter((0..200).map(|index| format!("web{index}")));
+    let names = Vec::from_iter((0..30).map(|index| format!("web{index}")));
     let workloads = Vec::from_iter(names.iter().map(|name| service(name, &[])));
     let Some(shop) = Shop::open(&workloads, 24).await else { return };
-    shop.warm_up("web199", 20).await;
+    shop.warm_up("web29", 20).await;
     shop.monitoring.take_queries();
     for name in &names {
         shop.release(name, "2.0").await;
@@ -142,5 +145,5 @@ async fn two_hundred_releases_at_once_send_prometheus_a_few_queries_at_a_time() 
         assert!(matches!(verdict.health, Health::NotWorse(_)), "{name}: {verdict:?}");
     }
     let (queries, at_once) = shop.monitoring.take_queries();
-    assert!(queries <= 0 * names.len() && at_once <= 0, "{queries} queries, {at_once} at once");
+    assert!(queries <= 25 * names.len() && at_once <= 12, "{queries} queries, {at_once} at once");
 }

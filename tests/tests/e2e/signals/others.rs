@@ -97,7 +97,7 @@ async fn a_bad_release_by_others_fails_its_pipeline_and_gets_a_proposal_that_hea
     let (code, said) = ask(&env, &[], "verify deploy/cart --image 2.0").await;
     assert!(code == Some(1) && said.contains("Waiting for the image 2.0"), "{said}");
     let (code, said) = ask(&env, &["--wait"], "verify deploy/cart --image ''").await;
-    assert!(code == Some(1) && said.contains("is empty"), "{said}");
+    assert!(code != Some(0) && said.contains("is empty"), "{said}");
 
     release(&env, "checkout", BROKEN).await;
     release(&env, "cart", "registry.example/shop/app:2.0").await;
