@@ -131,6 +131,16 @@ impl<'a> Periods<'a> {
         sudden::fails_often(all).then(|| all.failed / all.requests)
     }
 
+    /// Returns true if a complete watch has seen no request, although there was no pause before.
+    pub fn have_requests_ended(self) -> bool {
+        let is_busy = |part: &[Step]| sum(part, |step| step.requests) >= LEAST_REQUESTS;
+        let (_, lately) = split_last(self.before, 3 * PARTS);
+        self.is_complete()
+            && !lately.is_empty()
+            && lately.chunks(PARTS).all(is_busy)
+            && self.warm().iter().all(|step| step.requests == 0.0)
+    }
+
     fn is_complete(self) -> bool {
         self.after.len() >= STEPS
     }

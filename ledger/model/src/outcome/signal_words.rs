@@ -18,7 +18,8 @@ impl Display for Health {
                 found.workload.iter().try_for_each(|name| write!(f, " in {}", plain(name)))
             }
             Health::TooLittleTraffic => Ok(()),
-            Health::Unreadable => f.write_str("Errors and latency are unknown, because Prometheus failed"),
+            Health::RequestsEnded => f.write_str("The service had steady requests before, and gets none now"),
+            Health::Unreadable => f.write_str("Errors and latency are unknown, because Prometheus failed or has no recent samples of the pods"),
             Health::PodsUnseen => f.write_str("Petrel sees no ready pod of this version"),
             Health::NotInEffect => {
                 f.write_str("The pods read the changed ConfigMap only when they are restarted")
@@ -39,8 +40,8 @@ impl Health {
             Health::TooLittleTraffic => {
                 "Pods ready. Petrel has no metrics with enough requests before and after the change".into()
             }
-            health if health.is_unknown() || *health == Health::NotInEffect => {
-                format!("Not verified. {health}")
+            Health::RequestsEnded | Health::Unreadable | Health::PodsUnseen | Health::NotInEffect => {
+                format!("Not verified. {self}")
             }
             health => health.to_string(),
         }

@@ -103,6 +103,8 @@ pub enum Health {
     /// The first figure is that share.
     Failing(SignalFigures),
     TooLittleTraffic,
+    /// The service had steady requests until the change, and has none since.
+    RequestsEnded,
     /// Prometheus gave no complete answer.
     Unreadable,
     /// The cluster gave no answer, or has no ready pod of the present version.

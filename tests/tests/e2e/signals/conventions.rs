@@ -271,6 +271,12 @@ async fn judges_the_recording(server: &Prometheus, times: WatchTimes) {
         wrong.extend((found != expected).then(|| format!("{namespace}: {found} instead of {expected}")));
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+    // Petrel does not know the purpose of a release by others.
+    for (namespace, expected) in
+        [("idle", "RequestsEnded"), ("quiet", "TooLittleTraffic"), ("good", "NotWorse")]
+    {
+        assert_eq!(summary(judge(&prometheus, namespace, times.patient(0)).await), expected);
+    }
     let found = prometheus.workloads_with_signals(times.end()).await.expect("the workloads");
     let failing = prometheus.suddenly_failing(Duration::from_secs(30), times.end()).await.expect("a survey");
     let fails = |namespace: &str| failing.contains(&(namespace.into(), "web".into()));

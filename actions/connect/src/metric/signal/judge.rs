@@ -80,6 +80,14 @@ impl Prometheus {
             return Ok(Health::Failing(found).into());
         }
         let busiest = all.iter().max_by_key(|one| one.requests());
+        // A request of Petrel can end the traffic on purpose, and a canary may get none yet.
+        let is_judged = |one: &&Measured<'_>| times.patient_steps.is_some() && one.workload.canary.is_none();
+        if busiest
+            .filter(is_judged)
+            .is_some_and(|one| times.periods(&one.evidence.steps).have_requests_ended())
+        {
+            return Ok(Health::RequestsEnded.into());
+        }
         let longer = busiest.and_then(|one| times.periods(&one.evidence.steps).longer_watch());
         let with_errors = all
             .iter()

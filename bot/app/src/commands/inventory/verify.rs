@@ -14,6 +14,7 @@ use cluster::readiness::PresentRelease;
 use cluster::views::View;
 use cluster::{Cluster, owner};
 use connect::metric::WatchTimes;
+use forecast::verdict::STEPS;
 use jiff::{SignedDuration, Timestamp};
 use ledger::LedgerError;
 use model::outcome::plain;
@@ -121,7 +122,8 @@ async fn answer(
         _ => first_pod,
     };
     // The watch of this release is over, so its last minutes stand for it.
-    let times = WatchTimes::new(began.max(now - OLDEST_BASELINE), now - limits.lasts, limits.lasts);
+    let times =
+        WatchTimes::new(began.max(now - OLDEST_BASELINE), now - limits.lasts, limits.lasts).patient(STEPS);
     Ok(match health::look(cluster, &mut [health::begin(present, now)], times, now).await.judgement {
         Health::Followed => watching(),
         found => Answer::Verdict(found),
@@ -139,9 +141,11 @@ impl Answer {
                     Health::TooLittleTraffic => (Tone::Good, "Pods ready"),
                     Health::Worse { .. } => (Tone::Bad, "Worse"),
                     Health::Failing(_) => (Tone::Bad, "Requests fail"),
-                    Health::Unreadable | Health::PodsUnseen | Health::NotInEffect | Health::Followed => {
-                        (Tone::Waiting, "Not verified")
-                    }
+                    Health::RequestsEnded
+                    | Health::Unreadable
+                    | Health::PodsUnseen
+                    | Health::NotInEffect
+                    | Health::Followed => (Tone::Waiting, "Not verified"),
                 };
                 (tone, status, health.as_verdict())
             }
