@@ -146,11 +146,13 @@ async fn the_history_survives_rollouts_and_prometheus_and_all_advice_agrees() {
     assert!(cores(45).is_nan() && cores(27).is_nan());
 }
 
+type ValueAt<'a> = &'a dyn Fn(i64) -> f64;
+
 /// Returns six hours of a pod on `node-1` with an init container and a native sidecar, which was
 /// killed at 64Mi.
 fn past_with_sidecar(now: i64) -> String {
     let (memory, cpu) = (r#",resource="memory""#, r#",resource="cpu""#);
-    let all: [(&str, &str, &str, &dyn Fn(i64) -> f64); 9] = [
+    let all: [(&str, &str, &str, ValueAt<'_>); 9] = [
         ("container_memory_working_set_bytes", "proxy", "", &|_| 60.0 * MIB),
         ("kube_pod_container_resource_requests", "app", cpu, &|_| 1.0),
         ("kube_pod_init_container_resource_requests", "proxy", cpu, &|_| 0.25),

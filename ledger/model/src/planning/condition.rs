@@ -15,6 +15,7 @@ pub struct Verify {
 /// A condition that must hold after the change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "check", rename_all = "kebab-case")]
+#[allow(clippy::large_enum_variant, reason = "a plan has only a few conditions")]
 pub enum Condition {
     /// The newest generation is rolled out, by the same rules as in `kubectl rollout status`.
     RolloutComplete { object: ObjectRef },
