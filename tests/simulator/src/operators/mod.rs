@@ -10,7 +10,7 @@
 //! |---|---|---|
 //! | Kafka | `rebalance` | `fail`: Cruise Control makes no proposal. `stuck`: the rebalance stops after 35 % of the data. `restart`: Cruise Control restarts during the rebalance |
 //! | Elasticsearch | `copies` | The number of nodes that the copies of an index need. ECK does not remove nodes below this number |
-//! | Rollout | `analysis` | `inconclusive`: each analysis step pauses the release. Otherwise it succeeds at once |
+//! | Rollout | `analysis` | `inconclusive`: each analysis step pauses the release. `running`: it goes on. Otherwise it succeeds at once |
 
 mod cluster_api;
 mod elastic;

@@ -64,6 +64,11 @@ impl Shop {
             let created = env.cluster.create(service).await.expect("a service");
             addresses.extend(created["spec"]["clusterIP"].as_str().map(String::from));
         }
+        if workloads.iter().any(|workload| workload["kind"] == "Rollout") {
+            for definition in simulator::definitions(simulator::Product::ArgoRollouts) {
+                env.cluster.apply(&definition, false).await.expect("a definition");
+            }
+        }
         for workload in workloads {
             env.cluster.create(workload.clone()).await.expect("a workload");
         }

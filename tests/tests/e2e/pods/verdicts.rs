@@ -1,11 +1,13 @@
 //! Petrel says "verified" only about pods that work, whoever has released them.
 
 use super::{IMAGES, Shop, container, real_node, service};
+use jiff::Timestamp;
 use model::incident::Cause;
 use model::{Health, Target};
 use serde_json::{Value, json};
 use standins::wait;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 fn text(request: &Value) -> &str {
     request["card"]["text"].as_str().unwrap_or_default()
@@ -146,4 +148,34 @@ async fn many_releases_at_once_send_prometheus_a_few_queries_at_a_time() {
     }
     let (queries, at_once) = shop.monitoring.take_queries();
     assert!(queries <= 25 * names.len() && at_once <= 12, "{queries} queries, {at_once} at once");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_release_gets_its_incident_only_after_the_analysis_of_its_rollout() {
+    const ROLLOUT: &str = "argoproj.io/v1alpha1";
+    const ANALYSIS: &str = "practice.petrel.dev/analysis";
+    if real_node().is_some() {
+        return eprintln!("skipped: only a practice cluster has simulated operators");
+    }
+    let mut web = service("web", &[]);
+    (web["apiVersion"], web["kind"]) = (ROLLOUT.into(), "Rollout".into());
+    web["metadata"]["annotations"][ANALYSIS] = "running".into();
+    web["spec"]["strategy"] = json!({"canary": {"steps": [{"setWeight": 100}, {"analysis": {}}]}});
+    let Some(shop) = Shop::open(&[web.clone()], 24).await else { return };
+    shop.warm_up("web", 20).await;
+    let (cluster, ledger) = (&shop.env.cluster, &shop.env.ledger);
+    container(&mut web)["image"] = format!("{IMAGES}:errors").into();
+    let patch = json!({"spec": {"template": web["spec"]["template"]}});
+    cluster.patch_as_someone_else(ROLLOUT, "Rollout", "web", patch).await.expect("a release");
+
+    let target = Target::new("measured", Some(&cluster.namespace), "Rollout", "web");
+    wait::until("a watch that goes on after its round", || async {
+        let watch = ledger.inventory().watches(&target, 1).await.ok()?.pop()?;
+        assert_eq!((watch.progress.alarm, watch.progress.verdicts), (None, Vec::new()));
+        (watch.progress.round?.ready + Duration::from_secs(30) < Timestamp::now()).then_some(())
+    })
+    .await;
+    let ended = json!({"metadata": {"annotations": {ANALYSIS: null}}});
+    cluster.patch_as_someone_else(ROLLOUT, "Rollout", "web", ended).await.expect("a change");
+    wait::until("the incident", || async { ledger.incidents().list(false, 10).await.ok()?.pop() }).await;
 }

@@ -215,16 +215,17 @@ fn release(
     }
     let share = weight(&steps[..=index]);
     let paused = list(status, &["pauseConditions"]).first().map(|one| text(one, &["startTime"]).to_owned());
-    let is_inconclusive =
-        steps[index].get("analysis").is_some() && annotation(rollout, ANALYSIS) == Some("inconclusive");
-    if is_inconclusive {
+    let analysis = steps[index].get("analysis").and(annotation(rollout, ANALYSIS));
+    let (is_inconclusive, is_running) = (analysis == Some("inconclusive"), analysis == Some("running"));
+    if is_inconclusive || is_running {
+        let phase = if is_running { "Running" } else { "Inconclusive" };
         let run = format!("{}-{}-{index}", place.name, text(status, &["currentPodHash"]));
-        status["canary"]["currentStepAnalysisRunStatus"] = json!({"name": run, "status": "Inconclusive"});
+        status["canary"]["currentStepAnalysisRunStatus"] = json!({"name": run, "status": phase});
     }
     // A pause without a duration lasts until somebody removes its condition. That only repeats an
     // inconclusive analysis.
     let is_over = match (steps[index].get("pause"), paused) {
-        (None, _) => !is_inconclusive && available >= new_pods(rollout, status, share),
+        (None, _) => !is_inconclusive && !is_running && available >= new_pods(rollout, status, share),
         (Some(pause), Some(since)) => !pause["duration"].is_null() && has_lasted(control, place, &since),
         (Some(_), None) => status["controllerPause"] == true,
     };
