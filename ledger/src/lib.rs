@@ -44,6 +44,7 @@ pub use chat::notice::{DueNotice, Notice};
 pub use chat::outbox::CardDestination;
 pub use chat::picture::StoredPicture;
 pub use chat::room::RoomMessage;
+pub use clock::Clock;
 pub use convert::{Conversion, Converter, PREPARED_FOR};
 pub use database::address::ServerTrust;
 pub use database::agenda::Queue;

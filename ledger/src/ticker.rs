@@ -3,12 +3,13 @@
 
 use crate::database::agenda::{self, Agenda};
 use crate::{Ledger, Queue, Wake};
+use clock::Clock;
 use futures::FutureExt;
 use std::any::type_name_of_val;
 use std::panic::AssertUnwindSafe;
 use std::{future::pending, time::Duration};
 use tokio::sync::broadcast::{Receiver, error::RecvError};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// Pause before a worker that panicked starts again.
@@ -45,6 +46,7 @@ pub async fn supervise<S: Clone, F: Future<Output = ()>>(state: S, work: impl Fn
 /// ```
 pub struct Ticker {
     stop: CancellationToken,
+    clock: Clock,
     poll: Duration,
     /// When the next tick comes if nothing wakes the worker earlier.
     due: Instant,
@@ -61,10 +63,12 @@ pub struct Ticker {
 }
 
 impl Ticker {
+    /// Returns a ticker that follows the real time.
     pub fn new(poll: Duration, stop: &CancellationToken) -> Ticker {
         let now = Instant::now();
         Ticker {
             stop: stop.clone(),
+            clock: Clock::system(),
             poll,
             due: now,
             rests_until: now,
@@ -77,10 +81,15 @@ impl Ticker {
         }
     }
 
+    /// Measures the pauses with the clock of the ledger.
+    pub fn following(self, ledger: &Ledger) -> Ticker {
+        Ticker { clock: ledger.clock().clone(), ..self }
+    }
+
     /// Skips the polls while a queue has no work. The tick comes when the work is due, or within a
     /// second after it has appeared.
     pub fn only_when_due(self, ledger: &Ledger, queue: Queue) -> Ticker {
-        Ticker { agenda: Some((ledger.agenda.subscribe(), queue)), ..self }
+        Ticker { agenda: Some((ledger.agenda.subscribe(), queue)), ..self.following(ledger) }
     }
 
     /// Also ticks after a wake-up for which `wanted` is true, but at most once every `gather`.
@@ -90,7 +99,7 @@ impl Ticker {
 
     /// Sets the pause before the next tick. Pass zero if there is more work to do.
     pub fn wait(&mut self, pause: Duration) {
-        self.due = Instant::now() + pause;
+        self.due = self.clock.instant() + pause;
     }
 
     /// Waits for the next tick. Returns `false` if the worker must stop. Cancel safe: dropping the
@@ -107,17 +116,17 @@ impl Ticker {
                 () = self.stop.cancelled() => return false,
                 () = woken(&mut self.wakes, self.wanted), if !is_due => self.due = self.rests_until,
                 work_at = next_agenda(&mut self.agenda) => {
-                    self.agenda_lasts_until = Instant::now() + AGENDA_LASTS;
+                    self.agenda_lasts_until = self.clock.instant() + AGENDA_LASTS;
                     self.due = work_at.map_or(self.due, |at| self.due.min(at.max(self.polls_at)));
                 }
-                () = sleep_until(due.max(self.rests_until)) => break,
+                () = self.clock.reach(due.max(self.rests_until)) => break,
             }
         }
         // This tick covers all wake-ups that have arrived so far.
         if let Some(wakes) = &mut self.wakes {
             *wakes = wakes.resubscribe();
         }
-        let now = Instant::now();
+        let now = self.clock.instant();
         (self.polls_at, self.rests_until) = (now + self.poll, now + self.gather);
         self.due = if self.agenda.is_some() { now + SAFETY_POLL } else { self.polls_at };
         true

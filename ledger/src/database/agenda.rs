@@ -5,7 +5,7 @@
 use super::background::{BackgroundConnection, SharedPoll};
 use super::time::utc;
 use crate::{LedgerError, Result, sql};
-use jiff::Timestamp;
+use clock::Clock;
 use sqlx::AssertSqlSafe;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -99,12 +99,12 @@ static STATEMENT: LazyLock<Arc<str>> = LazyLock::new(|| {
 });
 
 /// Starts reading the agenda. After an error, all queues count as due, so that the workers poll.
-pub(crate) fn start(connection: BackgroundConnection) -> SharedPoll<Agenda> {
+pub(crate) fn start(connection: BackgroundConnection, clock: Clock) -> SharedPoll<Agenda> {
     let (poll, mut round) = SharedPoll::new(READ_EVERY);
     tokio::spawn(async move {
         let mut log_end = None;
         while let Some(workers) = round.next().await {
-            let agenda = read(&connection, &mut log_end).await.unwrap_or_else(|error| {
+            let agenda = read(&connection, &clock, &mut log_end).await.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot ask which queues have work; workers poll instead");
                 let all = QUEUES.iter().map(|(queue, _)| *queue).chain([Queue::LogEnd]);
                 all.map(|queue| (queue, Instant::now())).collect()
@@ -115,10 +115,14 @@ pub(crate) fn start(connection: BackgroundConnection) -> SharedPoll<Agenda> {
     poll
 }
 
-async fn read(connection: &BackgroundConnection, log_end: &mut Option<Vec<u8>>) -> Result<Agenda> {
+async fn read(
+    connection: &BackgroundConnection,
+    clock: &Clock,
+    log_end: &mut Option<Vec<u8>>,
+) -> Result<Agenda> {
     let db_error = sql("ask which queues have work");
     let mut open = connection.take().await.map_err(db_error)?;
-    let query = sqlx::query_as(AssertSqlSafe(STATEMENT.clone())).bind(utc(Timestamp::now()));
+    let query = sqlx::query_as(AssertSqlSafe(STATEMENT.clone())).bind(utc(clock.now()));
     let (due_in, end, is_read_only): (Vec<Option<f64>>, Option<Vec<u8>>, bool) =
         query.fetch_one(&mut open.connection).await.map_err(db_error)?;
     // After a failover, the old server still answers. Fail, to connect again.
@@ -126,7 +130,7 @@ async fn read(connection: &BackgroundConnection, log_end: &mut Option<Vec<u8>>) 
         return Err(LedgerError::ReadOnly);
     }
     open.put_back();
-    let now = Instant::now();
+    let now = clock.instant();
     let due = QUEUES.iter().zip(due_in).filter_map(|((queue, _), seconds)| {
         let seconds = seconds.filter(|seconds| *seconds <= READ_EVERY.as_secs_f64())?;
         Some((*queue, now + Duration::from_secs_f64(seconds.max(0.0)) + JITTER.mul_f64(rand::random())))
@@ -146,7 +150,7 @@ mod tests {
         let (ledger, _) = testing::fresh("agenda").await;
         let mut log_end = None;
         let mut due = async || {
-            let agenda = read(&ledger.background, &mut log_end).await.unwrap();
+            let agenda = read(&ledger.background, ledger.clock(), &mut log_end).await.unwrap();
             // The expiry depends on the date of the example.
             Vec::from_iter(agenda.iter().map(|(queue, _)| *queue).filter(|queue| *queue != Queue::Expiries))
         };

@@ -7,6 +7,8 @@ use super::{agenda, notify};
 use crate::replicas::renewal::Renewals;
 use crate::requests::outline_cache;
 use crate::{Conversion, Converter, LedgerError, Rates, Result, schema, sql};
+use clock::Clock;
+use jiff::Timestamp;
 use model::Keys;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -17,6 +19,7 @@ use tokio::sync::Semaphore;
 pub struct Ledger {
     pub(crate) pool: Pool,
     pub(crate) keys: Keys,
+    clock: Clock,
     /// Rows that this process ignores as forged or unreadable. See [`Ledger::forged_rows`].
     pub(crate) ignored: Arc<Mutex<BTreeMap<String, String>>>,
     /// Counts refused messages of unknown identities.
@@ -46,17 +49,23 @@ pub struct ConnectSettings {
 impl Ledger {
     /// Connects, and checks that the schema has the right version. Does not migrate it.
     pub async fn connect(settings: &ConnectSettings) -> Result<Ledger> {
+        Ledger::connect_with(settings, Clock::system()).await
+    }
+
+    /// Like [`Ledger::connect`], with a clock that others share.
+    pub async fn connect_with(settings: &ConnectSettings, clock: Clock) -> Result<Ledger> {
         let server = Server::find(&settings.url).await.map_err(sql("connect to the database"))?;
         let pool = Pool::new(server, settings.connections);
         schema::check(&pool).await?;
         let quarter_of_pool = (settings.connections as usize / 4).max(1);
         let background = BackgroundConnection::beside(&pool);
         Ok(Ledger {
-            agenda: agenda::start(background.clone()),
+            agenda: agenda::start(background.clone(), clock.clone()),
             renewals: Renewals::start(background.clone()),
             background,
             waker: notify::Waker::start(pool.clone()),
             pool,
+            clock,
             keys: settings.keys.clone(),
             ignored: Arc::default(),
             unknown_identities: Arc::default(),
@@ -86,6 +95,14 @@ impl Ledger {
     /// Returns the keys that sign and encrypt stored rows.
     pub fn keys(&self) -> &Keys {
         &self.keys
+    }
+
+    pub fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    pub fn now(&self) -> Timestamp {
+        self.clock.now()
     }
 
     /// Closes all connections, including those of clones.

@@ -13,9 +13,11 @@ use super::kubeconfig::MergedKubeconfig;
 use super::pool::PoolConfig;
 use super::transport::breaker::Breaker;
 use arc_swap::ArcSwap;
+use clock::Clock;
 use connect::endpoint::Endpoint;
 use connect::host::HostConfig;
 use connect::metric::{MetricError, Prometheus};
+use jiff::Timestamp;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::read_to_string;
 use std::sync::atomic::AtomicU64;
@@ -25,7 +27,7 @@ use text::similar::nearest;
 
 /// All configured clusters. Clones share them, also after a change of the configuration.
 #[derive(Clone)]
-pub struct Clusters(Arc<ArcSwap<Vec<Cluster>>>, SharedLimits);
+pub struct Clusters(Arc<ArcSwap<Vec<Cluster>>>, SharedLimits, Clock);
 
 /// One value of each type. See [`Cluster::shared_limit`].
 type SharedLimits = Arc<Mutex<http::Extensions>>;
@@ -41,7 +43,11 @@ const CHECKS_AT_ONCE: usize = 8;
 impl Clusters {
     /// Creates the registry without connecting, so that a dead cluster cannot prevent the start.
     pub fn new(configs: Vec<ClusterConfig>) -> Clusters {
-        let clusters = Clusters(Arc::default(), SharedLimits::default());
+        Clusters::with_clock(configs, Clock::system())
+    }
+    /// Like [`Clusters::new`], with a clock that others share.
+    pub fn with_clock(configs: Vec<ClusterConfig>, clock: Clock) -> Clusters {
+        let clusters = Clusters(Arc::default(), SharedLimits::default(), clock);
         clusters.replace(configs);
         clusters
     }
@@ -122,6 +128,7 @@ pub(super) struct Inner {
     url: Option<String>,
     registry: Weak<ArcSwap<Vec<Cluster>>>,
     shared_limits: SharedLimits,
+    clock: Clock,
     /// The Kubernetes client, created on first use.
     pub(super) client: Arc<tokio::sync::Mutex<Option<kube::Client>>>,
     pub(super) breaker: Mutex<Breaker>,
@@ -148,6 +155,7 @@ impl Cluster {
             url: url_of(&config),
             registry: Arc::downgrade(&clusters.0),
             shared_limits: clusters.1.clone(),
+            clock: clusters.2.clone(),
             endpoints: config.endpoints.iter().cloned().map(Endpoint::new).collect(),
             config,
             client: Arc::default(),
@@ -166,6 +174,12 @@ impl Cluster {
     pub fn shared_limit<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
         let mut limits = self.0.shared_limits.lock().unwrap_or_else(PoisonError::into_inner);
         limits.get_or_insert_default::<Arc<T>>().clone()
+    }
+    pub fn clock(&self) -> &Clock {
+        &self.0.clock
+    }
+    pub fn now(&self) -> Timestamp {
+        self.0.clock.now()
     }
     pub fn capacity(&self) -> Arc<CapacitySettings> {
         self.shared_limit()
