@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 pub struct Ledger {
     pub(crate) pool: Pool,
     pub(crate) keys: Keys,
-    clock: Clock,
+    pub(crate) clock: Clock,
     /// Rows that this process ignores as forged or unreadable. See [`Ledger::forged_rows`].
     pub(crate) ignored: Arc<Mutex<BTreeMap<String, String>>>,
     /// Counts refused messages of unknown identities.
