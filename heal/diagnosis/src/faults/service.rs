@@ -1,0 +1,109 @@
+//! A Service does not lead to the pods that it is meant for.
+
+use super::probe;
+use crate::scene::{self, PodExt, Scene, Workload, pod};
+use crate::{Fault, Finding, ObjectRef};
+use k8s_openapi::api::core::v1::ServicePort;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+
+pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
+    if workload.ready == 0 {
+        return None;
+    }
+    let lost = workload.lost_services.iter().find_map(|id| selector(workload, scene, id));
+    lost.or_else(|| workload.services.iter().find_map(|id| port(workload, scene, id)))
+}
+
+fn finding(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef, fault: Fault) -> Finding {
+    let edit = workload.change_of(id);
+    let finding = workload.finding(fault).at(id.clone()).since(edit.as_ref().map(|edit| edit.at)).after(edit);
+    finding.with(scene.complaints_about(id).last().map(|one| one.quote()))
+}
+
+/// Services for a canary or for replicas are often empty, and nobody minds.
+fn selector(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef) -> Option<Finding> {
+    let is_main =
+        id.name == workload.id.name || workload.services.is_empty() && id.name.starts_with(&workload.id.name);
+    let is_needed =
+        is_main || scene.is_used(id) || workload.services.is_empty() && workload.change_of(id).is_some();
+    let selector = scene::selector(&scene.snapshot.objects.services[id]).filter(|_| is_needed)?;
+    let labels = workload.label_sets().next().flatten();
+    let own = |key: &String| labels?.get(key);
+    let unmet = Vec::from_iter(selector.iter().filter(|(key, value)| own(key) != Some(*value)));
+    let pairs = |pairs: Vec<(&String, &String)>| {
+        Vec::from_iter(pairs.iter().map(|(key, value)| format!("{key}={value}"))).join(", ")
+    };
+    let has = Vec::from_iter(unmet.iter().filter_map(|(key, _)| Some((*key, own(key)?))));
+    let fault =
+        Fault::ServiceSelector { selector: pairs(unmet), labels: (!has.is_empty()).then(|| pairs(has)) };
+    Some(finding(workload, scene, id, fault).after(workload.recent_release()))
+}
+
+fn port(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef) -> Option<Finding> {
+    let ports = scene::forwarded_ports(&scene.snapshot.objects.services[id])?;
+    let specs = || scene.behind(id).flat_map(|one| one.pods.iter().map(|pod| pod.spec()).chain([one.spec]));
+    let declared = |port: &ServicePort| {
+        let target = target(port);
+        let is_target = move |one: &&k8s_openapi::api::core::v1::ContainerPort| match &target {
+            IntOrString::Int(number) => one.container_port == *number,
+            IntOrString::String(name) => one.name.as_ref() == Some(name),
+        };
+        Vec::from_iter(
+            specs()
+                .flat_map(pod::ports)
+                .filter(is_target)
+                .map(|one| one.protocol.as_deref().unwrap_or("TCP")),
+        )
+    };
+    let is_asked = |port: &ServicePort| {
+        let mut addresses = scene.workloads.iter().flat_map(|one| &one.addresses);
+        addresses.any(|one| one.service == *id && one.port == Some(port.port))
+    };
+    let has_good_port = ports.iter().any(|port| declared(port).contains(&protocol(port)));
+    let has_harm = scene.complaints_about(id).next().is_some()
+        || workload.change_of(id).is_some()
+        || scene.callers(workload).any(|one| one.is_harmed());
+    // A broken port for metrics harms nobody.
+    ports.iter().filter(|port| !has_good_port || is_asked(port)).find_map(|port| {
+        let protocols = declared(port);
+        if let Some(listens) = protocols.first() {
+            let is_wrong = !protocols.contains(&protocol(port))
+                && !ports.iter().any(|other| other.port == port.port && protocol(other) == *listens);
+            let fault = Fault::ServiceProtocol {
+                port: port.port,
+                protocol: protocol(port).into(),
+                listens: listens.to_string(),
+            };
+            return is_wrong
+                .then(|| finding(workload, scene, id, fault).unsure_if(!has_harm && !is_asked(port)));
+        }
+        let listens = workload.ports();
+        // Pods need not declare their ports. A probe or a setting confirms a declared one.
+        let is_used = |number: i32| {
+            let mut containers = pod::containers(workload.spec);
+            containers.any(|one| {
+                pod::mentions_port(one, number) || probe::probed_ports(one).any(|port| port == number)
+            }) || workload.logs_listening_on(number)
+        };
+        let is_sure = match target(port) {
+            IntOrString::String(_) => true,
+            IntOrString::Int(number) if is_used(number) => return None,
+            IntOrString::Int(_) if has_harm && (!listens.is_empty() || workload.change_of(id).is_some()) => {
+                true
+            }
+            IntOrString::Int(_) if listens.iter().any(|port| is_used(*port)) => false,
+            IntOrString::Int(_) => return None,
+        };
+        let fault = Fault::ServicePort { port: port.port, target: probe::text(&target(port)), listens };
+        let release = workload.release_of(|spec| Vec::from_iter(pod::ports(spec).cloned()));
+        Some(finding(workload, scene, id, fault).unsure_if(!is_sure).after(release))
+    })
+}
+
+fn target(port: &ServicePort) -> IntOrString {
+    port.target_port.clone().unwrap_or(IntOrString::Int(port.port))
+}
+
+fn protocol(port: &ServicePort) -> &str {
+    port.protocol.as_deref().unwrap_or("TCP")
+}

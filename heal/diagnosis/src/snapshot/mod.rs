@@ -1,0 +1,196 @@
+//! Everything that a diagnosis may look at.
+
+mod objects;
+mod signals;
+
+pub(crate) use objects::{Controller, Event, Objects};
+pub(crate) use signals::quantile;
+pub use signals::{Series, Signals};
+
+use crate::scene::Scene;
+use crate::{Change, ObjectRef};
+use jiff::Timestamp;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The `apiVersion` and `kind` of all objects that a diagnosis uses. It works with any part of them.
+pub const KINDS: [(&str, &str); 23] = [
+    ("v1", "Pod"),
+    ("v1", "Event"),
+    ("apps/v1", "Deployment"),
+    ("apps/v1", "ReplicaSet"),
+    ("apps/v1", "StatefulSet"),
+    ("apps/v1", "DaemonSet"),
+    ("apps/v1", "ControllerRevision"),
+    ("batch/v1", "Job"),
+    ("batch/v1", "CronJob"),
+    ("argoproj.io/v1alpha1", "Rollout"),
+    ("autoscaling/v2", "HorizontalPodAutoscaler"),
+    ("v1", "Service"),
+    ("discovery.k8s.io/v1", "EndpointSlice"),
+    ("networking.k8s.io/v1", "Ingress"),
+    ("gateway.networking.k8s.io/v1", "HTTPRoute"),
+    ("networking.k8s.io/v1", "NetworkPolicy"),
+    ("v1", "ConfigMap"),
+    ("v1", "ServiceAccount"),
+    ("v1", "ResourceQuota"),
+    ("v1", "PersistentVolumeClaim"),
+    ("v1", "PersistentVolume"),
+    ("storage.k8s.io/v1", "StorageClass"),
+    ("v1", "Node"),
+];
+
+/// What the question is about. A snapshot can hold more, such as callees in other namespaces.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Scope {
+    Namespace(String),
+    /// Also a single pod, or a node.
+    Workload(ObjectRef),
+}
+
+/// An object that is not in the snapshot is unknown. It counts as absent only after
+/// [`Snapshot::mark_listed`] or [`Snapshot::mark_absent`], or if Kubernetes says so.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    pub scope: Scope,
+    pub now: Timestamp,
+    pub logs: Vec<Log>,
+    /// By workload or node.
+    pub signals: BTreeMap<ObjectRef, Signals>,
+    /// Caller and callee, as a mesh or traces have seen them. Addresses in the configuration add more.
+    pub calls: BTreeSet<(ObjectRef, ObjectRef)>,
+    /// Edits, scalings and deletions. Releases are read from the revisions.
+    pub changes: Vec<Change>,
+    pub alerts: Vec<Alert>,
+    /// Workloads, and the nodes from which their pods have lately gone.
+    pub left_nodes: BTreeSet<(ObjectRef, String)>,
+    pub(crate) objects: Objects,
+    listed: BTreeSet<(String, String)>,
+    absent: BTreeSet<ObjectRef>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogSource {
+    pub namespace: String,
+    pub pod: String,
+    pub container: String,
+    /// The run before the last restart.
+    pub previous: bool,
+}
+
+/// The last lines of a container. Lines should begin with the timestamp of `kubectl logs --timestamps`.
+#[derive(Clone, Debug)]
+pub struct Log {
+    pub source: LogSource,
+    pub text: String,
+}
+
+#[derive(Clone, Debug)]
+pub struct Alert {
+    pub workload: ObjectRef,
+    pub began: Timestamp,
+    pub sign: AlertSign,
+    /// The node of the pod that the alert names.
+    pub node: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AlertSign {
+    /// The workload does not do its job: errors, latency, crashes.
+    Harm,
+    CpuThrottled,
+    ReplicaLimit,
+    Evicted,
+    /// Something that no change explains, such as a certificate that expires soon.
+    Other,
+}
+
+impl Snapshot {
+    pub fn new(scope: Scope, now: Timestamp) -> Self {
+        Self {
+            scope,
+            now,
+            logs: Vec::new(),
+            signals: BTreeMap::new(),
+            calls: BTreeSet::new(),
+            changes: Vec::new(),
+            alerts: Vec::new(),
+            left_nodes: BTreeSet::new(),
+            objects: Objects::default(),
+            listed: BTreeSet::new(),
+            absent: BTreeSet::new(),
+        }
+    }
+
+    /// Adds an object, or the items of a `List`, `PodList` and so on. A later version replaces an
+    /// earlier one. Of Secrets and of other kinds than [`KINDS`], only the name is kept.
+    pub fn add(&mut self, object: &Value) {
+        let kind = object["kind"].as_str().unwrap_or("");
+        match kind.strip_suffix("List").zip(object["items"].as_array()) {
+            Some((kind, items)) => {
+                items.iter().for_each(|item| self.add_as(item["kind"].as_str().unwrap_or(kind), item));
+            }
+            None => self.add_as(kind, object),
+        }
+    }
+
+    /// Adds an object that may lack its `kind`, as the items of the API server's lists do.
+    pub fn add_as(&mut self, kind: &str, object: &Value) {
+        self.objects.add(kind, object);
+    }
+
+    /// Says that the snapshot has all objects of a kind in a namespace, which is empty for nodes,
+    /// volumes and storage classes.
+    pub fn mark_listed(&mut self, kind: &str, namespace: &str) {
+        self.listed.insert((kind.into(), namespace.into()));
+    }
+
+    /// Calls [`Snapshot::mark_listed`] for each kind and namespace that has an object, as is right
+    /// for a file with whole lists.
+    pub fn mark_present_kinds_listed(&mut self) {
+        self.listed.extend(self.objects.names.iter().map(|id| (id.kind.clone(), id.namespace.clone())));
+    }
+
+    /// Says that the API server has answered "not found" for this object.
+    pub fn mark_absent(&mut self, object: ObjectRef) {
+        self.absent.insert(object);
+    }
+
+    pub fn contains(&self, object: &ObjectRef) -> bool {
+        self.objects.names.contains(object)
+    }
+
+    /// Returns the workloads of the scope and those that they call, directly or not, nearest first.
+    pub fn workloads(&self) -> Vec<ObjectRef> {
+        Scene::new(self).relevant().into_iter().map(|workload| workload.id.clone()).collect()
+    }
+
+    /// Returns what [`Snapshot::workloads`] refer to, and what is neither present nor absent: ConfigMaps,
+    /// claims, service accounts, nodes, and Services, also of other namespaces.
+    pub fn objects_to_read(&self) -> BTreeSet<ObjectRef> {
+        Scene::new(self).objects_to_read()
+    }
+
+    /// Returns the logs that can help, the most useful first. Call it after adding the objects.
+    pub fn logs_to_read(&self) -> Vec<LogSource> {
+        Scene::new(self).logs_to_read()
+    }
+
+    pub(crate) fn is_listed(&self, kind: &str, namespace: &str) -> bool {
+        self.listed.contains(&(kind.into(), namespace.into()))
+    }
+
+    pub(crate) fn is_absent(&self, object: &ObjectRef) -> bool {
+        !self.contains(object)
+            && (self.is_listed(&object.kind, &object.namespace) || self.absent.contains(object))
+    }
+
+    /// Returns the name of an object that differs from `object` by a typing error or a suffix.
+    pub(crate) fn similar(&self, object: &ObjectRef) -> Option<String> {
+        let others =
+            self.objects.names.iter().filter(|id| id.kind == object.kind && id.namespace == object.namespace);
+        let distances = others.map(|id| (strsim::osa_distance(&id.name, &object.name), &id.name));
+        let allowed = 1..=(object.name.len() / 4).min(2);
+        distances.filter(|(distance, _)| allowed.contains(distance)).min().map(|(_, name)| name.clone())
+    }
+}
