@@ -1168,6 +1168,14 @@ CREATE TABLE known_object (
     CONSTRAINT known_object_images_check CHECK (((array_ndims(images) = 1) AND (array_lower(images, 1) = 1) AND (array_position(images, NULL::text) IS NULL)))
 );
 
+CREATE TABLE layered_object (
+    cluster text NOT NULL,
+    object text NOT NULL,
+    namespace text,
+    requests uuid[] NOT NULL,
+    layers json NOT NULL
+);
+
 CREATE TABLE lease (
     name text NOT NULL,
     holder text NOT NULL,
@@ -1336,7 +1344,7 @@ CREATE TABLE related_request (
     request uuid NOT NULL,
     other uuid NOT NULL,
     relation text NOT NULL,
-    CONSTRAINT related_request_relation_check CHECK ((relation = ANY (ARRAY['replaces'::text, 'replaced_by'::text, 'follows'::text, 'followed_by'::text, 'conflicts'::text])))
+    CONSTRAINT related_request_relation_check CHECK ((relation = ANY (ARRAY['replaces'::text, 'replaced_by'::text, 'follows'::text, 'followed_by'::text, 'conflicts'::text, 'overrides'::text, 'overridden_by'::text, 'undoes'::text, 'undone_by'::text])))
 );
 
 CREATE TABLE release_history (
@@ -1636,6 +1644,9 @@ ALTER TABLE ONLY issued_link_code
 
 ALTER TABLE ONLY known_object
     ADD CONSTRAINT known_object_pkey PRIMARY KEY (cluster, uid);
+
+ALTER TABLE ONLY layered_object
+    ADD CONSTRAINT layered_object_pkey PRIMARY KEY (cluster, object);
 
 ALTER TABLE ONLY lease
     ADD CONSTRAINT lease_pkey PRIMARY KEY (name);

@@ -59,6 +59,10 @@ const GRANTS: &[(&str, &str)] = &[
          update (began_at, ends_at, way_back, ended_by, taken_over_by, ended_at, signature)",
     ),
     (
+        "layered_object",
+        "select, insert (cluster, object, namespace, requests, layers), update (requests, layers), delete",
+    ),
+    (
         "standing_plan",
         "select, insert (request, workload, cluster, began_at, terms, state, ended_at, signature),
          update (terms, state, ended_at, signature)",

@@ -31,6 +31,8 @@ subjects! {
     runs: Runs,
     /// Temporary changes and drills, and the sweep that gives them back (G6).
     temporary: TemporaryChanges,
+    /// The lasting values of fields, and the temporary values above them (G6).
+    layers: FieldLayers,
     /// Standing plans, which move autoscalers within approved bounds.
     standing: StandingPlans,
     /// Incidents and alerts, with storms, breakers, pages and investigations.

@@ -2,6 +2,7 @@
 
 pub(crate) mod answer_row;
 pub(crate) mod encrypted_plan;
+pub(crate) mod layers;
 pub(crate) mod lock;
 pub(crate) mod pause;
 pub(crate) mod queue;

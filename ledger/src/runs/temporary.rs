@@ -9,11 +9,14 @@ use crate::database::connection::DbConnection;
 use crate::database::record::{JsonText, row};
 use crate::database::time::{Time, utc};
 use crate::requests::change::record;
+use crate::requests::request_row::RequestRow;
 use crate::runs::lock::{Locked, lock_request, lock_run, lock_run_and_request};
 use crate::signed::{Document, Signed};
 use crate::{Ledger, LedgerError, Result, TemporaryChanges, Wake, sql};
 use jiff::{SignedDuration, Timestamp};
-use model::{Actor, Fence, Request, RequestId, RunId, StepRecord, TemporaryChange, entry_kind};
+use model::{
+    Actor, Fence, Layer, LayerKind, Request, RequestId, RunId, StepRecord, TemporaryChange, entry_kind,
+};
 use serde::Serialize;
 use serde_json::json;
 use sqlx::PgExecutor;
@@ -68,6 +71,17 @@ impl TemporaryColumns {
 
     pub fn has_taken_effect(&self) -> bool {
         self.way_back.is_some()
+    }
+
+    /// Returns the end of a layer of this change. A drill's fault is due until its run removes it.
+    pub fn end_of(&self, layer: &Layer) -> Option<Timestamp> {
+        let is_open_ended = match layer.kind {
+            LayerKind::Drill => true,
+            LayerKind::Lasting => self.has_taken_effect(),
+            _ => false,
+        };
+        let end = if self.ended_by.is_some() { Some(self.began_at) } else { self.ends_at };
+        end.filter(|_| self.request == layer.request.0 && !is_open_ended).map(Time::get)
     }
 
     pub fn change(&self, ended_at: Option<Timestamp>) -> TemporaryChange {
@@ -219,6 +233,23 @@ impl TemporaryChanges<'_> {
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("list temporary changes"))?;
         Ok(rows.into_iter().filter_map(|row| row.open(&self)).collect())
+    }
+
+    /// Lists the temporary changes and drills of a cluster that were in effect after a time, oldest
+    /// first. Their requests have whole plans, whose effects say which values they held.
+    pub async fn since(self, cluster: &str, time: Timestamp) -> Result<Vec<(TemporaryChange, Request)>> {
+        let query = sqlx::query!(
+            r#"select t as "change!: TemporaryRow", r as "request!: RequestRow"
+               from temporary_change t join request r on r.id = t.request
+               where r.cluster = $1 and (t.ended_at is null or t.ended_at > $2) order by t.began_at"#,
+            cluster,
+            utc(time)
+        );
+        let rows = query.fetch_all(&self.pool).await.map_err(sql("list past temporary changes"))?;
+        Ok(rows
+            .into_iter()
+            .filter_map(|row| row.change.open(&self).zip(row.request.request(&self)))
+            .collect())
     }
 }
 

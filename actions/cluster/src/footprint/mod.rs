@@ -5,6 +5,7 @@
 //! the replicas. Values can be secrets, so a footprint keeps only their signatures.
 
 mod authors;
+mod layered;
 mod manifest;
 mod patch;
 mod path;
@@ -13,6 +14,7 @@ mod setting;
 mod tests;
 
 pub use authors::{Author, authors};
+pub use layered::{DueValues, add_layers, due_without, lasting, lasting_without, named_by};
 pub use manifest::ObjectManifests;
 pub(crate) use patch::as_merge_patch;
 pub use patch::{changed_by, fit_undo, patched, with_missing_maps, writes_template};

@@ -4,7 +4,7 @@
 //! has is one field, and so is a reordered list.
 
 use crate::objects::{ItemIndex, STEP_ANNOTATION, are_unique, comparable, merge_key};
-use model::is_placeholder;
+use model::{FieldName, is_placeholder};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
@@ -76,6 +76,23 @@ impl FieldPath {
         found.cloned()
     }
 
+    /// Sets the field, or removes it if `value` is `null`. Does nothing if a list item above it is
+    /// missing.
+    pub fn set_in(&self, object: &mut Value, value: &Value) {
+        if self.value_in(object).unwrap_or_default() != *value {
+            set(object, &self.0, value);
+        }
+    }
+
+    /// Gives the field of `object` the value that it has in `source`.
+    pub fn copy(&self, source: &Value, object: &mut Value) {
+        self.set_in(object, &self.value_in(source).unwrap_or_default());
+    }
+
+    pub(super) fn named(name: &FieldName) -> Option<FieldPath> {
+        name.0.iter().map(|part| Segment::deserialize(part).ok()).collect::<Option<_>>().map(FieldPath)
+    }
+
     /// Like [`FieldPath::value_in`], but equal values have one notation.
     pub(super) fn comparable_in(&self, object: &Value) -> Option<Value> {
         let names = self.0.iter().filter_map(|segment| match segment {
@@ -94,6 +111,46 @@ impl FieldPath {
             Some(Segment::Name(name)) => name,
             _ => "",
         }
+    }
+}
+
+impl From<&FieldPath> for FieldName {
+    fn from(path: &FieldPath) -> FieldName {
+        FieldName(path.0.iter().map(|segment| serde_json::json!(segment)).collect())
+    }
+}
+
+fn set(parent: &mut Value, path: &[Segment], value: &Value) {
+    let Some((segment, rest)) = path.split_first() else { return parent.clone_from(value) };
+    let removes = rest.is_empty() && value.is_null();
+    if parent.is_null() {
+        match segment {
+            Segment::Name(_) => *parent = Map::new().into(),
+            _ if rest.is_empty() => *parent = Value::Array(Vec::new()),
+            _ => return,
+        }
+    }
+    match (parent, segment) {
+        (Value::Object(fields), Segment::Name(name)) => {
+            set(fields.entry(name).or_insert(Value::Null), rest, value);
+            if fields[name].is_null() {
+                fields.remove(name);
+            }
+        }
+        (Value::Array(list), _) => {
+            let position = match segment {
+                Segment::Item(key, wanted) => list.iter().position(|item| item[key] == *wanted),
+                Segment::Position(index) => Some(*index).filter(|index| *index < list.len()),
+                Segment::Name(_) => return,
+            };
+            match position {
+                Some(position) if removes => drop(list.remove(position)),
+                Some(position) => set(&mut list[position], rest, value),
+                None if rest.is_empty() && !removes => list.push(value.clone()),
+                None => {}
+            }
+        }
+        _ => {}
     }
 }
 

@@ -1,6 +1,7 @@
 //! Runs and the records of their steps.
 
 mod claim;
+mod layers;
 mod question;
 mod recovery;
 mod run;
@@ -9,6 +10,7 @@ mod step_record;
 mod temporary;
 
 pub use claim::*;
+pub use layers::*;
 pub use question::*;
 pub use recovery::*;
 pub use run::*;
