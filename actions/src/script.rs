@@ -7,7 +7,6 @@ use cluster::views::Pod;
 use cluster::{Cluster, ClusterError, host};
 use connect::host::{ExecLimits, ExecOutput};
 use connect::outside::CallError;
-use jiff::Timestamp;
 use ledger::{Ledger, LedgerError};
 use model::{Actor, ObjectRef, entry_kind};
 use sandbox::{LayerState, RunReport, Sandbox, ScriptEnd};
@@ -47,7 +46,7 @@ pub async fn run_in_sandbox(
     line: &str,
 ) -> Result<String, ScriptError> {
     let words = shell_words::split(line)?;
-    let now = Timestamp::now();
+    let now = ledger.now();
     ledger.audit().record(STARTED, actor.as_str(), None, &json!({"command": hide_typed(line)}), now).await?;
     let ran = match sandbox.run(&words).await {
         Ok(ran) => ran,
@@ -81,7 +80,7 @@ pub async fn run_in_pod(
     line: &str,
 ) -> Result<String, ScriptError> {
     let words = shell_words::split(line)?;
-    let (now, began) = (Timestamp::now(), Instant::now());
+    let (now, began) = (ledger.now(), Instant::now());
     let pod = ObjectRef::new("v1", "Pod", Some(place.namespace), place.pod);
     // The API server chooses a container itself only if the pod has no other.
     let seen = if place.container.is_none() { Some(place.cluster.view::<Pod>(&pod).await?) } else { None };
@@ -105,7 +104,7 @@ pub async fn run_on_host(
     line: &str,
 ) -> Result<String, ScriptError> {
     let words = shell_words::split(line)?;
-    let (now, began) = (Timestamp::now(), Instant::now());
+    let (now, began) = (ledger.now(), Instant::now());
     let body = json!({"command": hide_typed(line), "cluster": cluster.name(), "node": node});
     ledger.audit().record(STARTED, actor.as_str(), None, &body, now).await?;
     let run = async {

@@ -1,5 +1,7 @@
 //! All integration tests of the crate are in this one program, because that links faster.
 
+#![allow(clippy::disallowed_methods, reason = "a test that advances no clock may read the real time")]
+
 mod catalogue;
 mod cluster;
 mod environment;

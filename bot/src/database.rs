@@ -202,8 +202,12 @@ async fn upgrade(
     }
     let keys = keys().context(LedgerError::OldFormat)?;
     let mask = |plan: &model::Plan| actions::catalogue::masked_plan(plan, &keys).plan;
-    let converter =
-        Converter { keys: &keys, mask: &mask, lost_keys: &options.lost_key, now: jiff::Timestamp::now() };
+    let converter = Converter {
+        keys: &keys,
+        mask: &mask,
+        lost_keys: &options.lost_key,
+        now: ledger::Clock::system().now(),
+    };
     Ok(match options.prepare {
         true => Ledger::prepare_conversion(owner_url, serving, &converter, ACTIVE_RUN_TIMEOUT).await?,
         false => Ledger::convert(owner_url, serving, &converter).await?,

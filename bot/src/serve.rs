@@ -20,7 +20,6 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use engine::runner::{Runner, RunnerConfig};
 use heal::rules::RulesHandle;
-use jiff::Timestamp;
 use ledger::{Ticker, supervise};
 use secrecy::ExposeSecret;
 use socket2::SockRef;
@@ -135,7 +134,7 @@ pub async fn serve(mut config: Config) -> Result<()> {
 async fn load_rules_and_conditions(app: &App) -> Result<()> {
     app.healer.rules.reload().context("cannot use the healing rules")?;
     heal::objective::read(&app.healer).await;
-    app.refresh_maintenance(Timestamp::now()).await.context("cannot read the announced maintenance")?;
+    app.refresh_maintenance(app.now()).await.context("cannot read the announced maintenance")?;
     Ok(())
 }
 

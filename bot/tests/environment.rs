@@ -121,6 +121,12 @@ impl Shop {
         Shop { practice, folder }
     }
 
+    /// Connects to a new, empty database, with the clock of this cluster.
+    pub async fn ledger(&self, name: &str) -> Ledger {
+        cluster::install_tls();
+        testing::fresh_with(name, self.practice.clock().clone()).await.0
+    }
+
     /// Returns the table `[[cluster]]` for the configuration. Tests can append further settings to
     /// it.
     pub fn config(&self) -> String {
@@ -181,7 +187,7 @@ impl Environment {
         more: &str,
     ) -> Environment {
         let shop = Shop::start().await;
-        let app = app_under(ledger(name).await, &format!("{}{more}", shop.config()), policy);
+        let app = app_under(shop.ledger(name).await, &format!("{}{more}", shop.config()), policy);
         serve::start_workers(&app, &TaskTracker::new());
         Environment { app, shop }
     }
@@ -200,7 +206,7 @@ impl Environment {
         };
         let app = &self.app;
         let inbound =
-            app.ledger.chat().receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await.unwrap();
+            app.ledger.chat().receive(&arrival, &app.worker, inbox::LEASE, app.now()).await.unwrap();
         // The future is large, and a test with many of them would overflow its stack.
         match Box::pin(inbox::handle(app, &inbound.expect("a new key is a new event"))).await {
             InboxOutcome::Shown => None,
@@ -250,7 +256,7 @@ impl Environment {
 
     /// Reports the alert of [`Self::incident`] as `firing` or `resolved`.
     pub async fn report_sick(&self, status: &str) {
-        let now = Timestamp::now();
+        let now = self.app.now();
         let labels =
             json!({"alertname": "Sick", "namespace": "shop", "deployment": "checkout", "cluster": "prod-eu"});
         let end = (status == "resolved").then_some(now);
@@ -264,7 +270,7 @@ impl Environment {
     }
 
     pub async fn reply_with_key(&self, person: &str, line: &str, key: &str) -> Reply {
-        let (id, now) = (RequestId::new(), Timestamp::now());
+        let (id, now) = (RequestId::new(), self.app.now());
         let incoming = IncomingCommand {
             id,
             actor: &actor(person),

@@ -1,5 +1,7 @@
 //! Tests the interfaces, commands and workers with a real database.
 
+#![allow(clippy::disallowed_methods, reason = "a test that advances no clock may read the real time")]
+
 mod access;
 mod api;
 mod audit_stream;

@@ -6,6 +6,7 @@ use crate::rules::RulesHandle;
 use crate::turns::Turns;
 use cluster::Clusters;
 use engine::gate::Gate;
+use jiff::Timestamp;
 use ledger::Ledger;
 use model::RoomId;
 use sandbox::Sandbox;
@@ -31,6 +32,12 @@ pub struct Healer {
     /// The unique name of this process. It identifies the holder of leases.
     pub worker: String,
     pub stop: CancellationToken,
+}
+
+impl Healer {
+    pub fn now(&self) -> Timestamp {
+        self.ledger.now()
+    }
 }
 
 /// The chat rooms to which Petrel writes about incidents.

@@ -5,8 +5,8 @@
 //! values. `CHECK` constraints in `migrations/` enforce the same invariants.
 //!
 //! This crate does not depend on Kubernetes, chat platforms, policy files or HTTP.
-//! Functions take the current time as a parameter.
-//! Only leases use the clock of the database, because all replicas must agree on the time.
+//! Functions take the time as a parameter, or from [`Ledger::clock`]. Leases and the claims of queues
+//! use the time of the database, because all replicas must agree on it.
 
 #![expect(clippy::large_enum_variant, reason = "results that contain a request are short-lived")]
 

@@ -171,13 +171,13 @@ fn first_id(at: Timestamp) -> Uuid {
 #[cfg(test)]
 mod tests {
     use super::first_id;
-    use jiff::{SignedDuration, Timestamp};
+    use jiff::SignedDuration;
     use model::CardId;
 
     #[test]
     fn ids_sort_before_and_after_a_time() {
         let id = CardId::new().0;
-        let now = Timestamp::now();
+        let now = crate::Clock::system().now();
         assert!(id < first_id(now + SignedDuration::from_secs(1)));
         assert!(id > first_id(now - SignedDuration::from_secs(1)));
     }

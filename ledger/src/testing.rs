@@ -1,7 +1,7 @@
 //! Helpers for the tests of all crates: a fresh database, and waiting.
 
 use crate::private::test_database;
-use crate::{ConnectSettings, Ledger, Result};
+use crate::{Clock, ConnectSettings, Ledger, Result};
 use jiff::Timestamp;
 use model::{RequestId, RequestState, examples::test_keys};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
@@ -14,11 +14,16 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 
 /// Creates a migrated database. Returns a connection as the serving role, and the owner's URL.
 pub async fn fresh(name: &str) -> (Ledger, String) {
+    fresh_with(name, Clock::system()).await
+}
+
+/// Like [`fresh`], with a clock that others share.
+pub async fn fresh_with(name: &str, clock: Clock) -> (Ledger, String) {
     let (url, owner_url) = test_database(name).await.expect("a fresh database");
     // Each connection starts a process of Postgres, which plans every statement again. That takes
     // longer than running the statements of a test.
     let connect = ConnectSettings { url, connections: 3, keys: test_keys() };
-    (Ledger::connect(&connect).await.expect("a connection"), owner_url)
+    (Ledger::connect_with(&connect, clock).await.expect("a connection"), owner_url)
 }
 
 /// Makes the database refuse a worker's writes for runs after its first transaction. The worker
@@ -139,12 +144,6 @@ pub async fn lease_renewals(ledger: &Ledger, request: RequestId, count: usize) {
     for _ in 0..count {
         last = eventually("a renewal", async || lease().await.filter(|until| *until != last)).await;
     }
-}
-
-/// Waits until times in whole seconds, as Kubernetes stores them, have grown by `seconds`.
-pub async fn later_by(seconds: i64) {
-    let wanted = Timestamp::now().as_second() + seconds;
-    eventually("a later second", async || Timestamp::now().as_second() >= wanted).await;
 }
 
 async fn execute_as_owner(owner_url: &str, statements: String) {

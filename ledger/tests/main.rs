@@ -1,5 +1,7 @@
 //! Tests with a real PostgreSQL server and a new database for each test.
 
+#![allow(clippy::disallowed_methods, reason = "a test that advances no clock may read the real time")]
+
 mod chat;
 mod cluster_event;
 mod heartbeat;

@@ -4,6 +4,8 @@
 //!
 //! End-to-end tests use Petrel only from outside, like an operator or an attacker.
 
+#![allow(clippy::disallowed_methods, reason = "the real programs run in real time")]
+
 pub mod alerting;
 pub mod api;
 pub mod audit;

@@ -98,7 +98,11 @@ async fn log(
 ) -> Result<Option<(String, Vec<String>)>, ClusterError> {
     let pod = match pod {
         Some(pod) => pod.to_string(),
-        None => match lines::pods(cluster, namespace, kind, name).await?.into_iter().max_by_key(trouble) {
+        None => match lines::pods(cluster, namespace, kind, name)
+            .await?
+            .into_iter()
+            .max_by_key(|pod| trouble(pod, cluster.now()))
+        {
             Some(worst) => worst.name().to_string(),
             None => return Ok(None),
         },
@@ -110,7 +114,7 @@ async fn log(
 
 /// Orders pods by their problems: failed pods, unready pods, then pods with more restarts. Pods whose
 /// node is down come last, because their logs cannot be read.
-fn trouble(pod: &Pod) -> (bool, bool, bool, u64) {
+fn trouble(pod: &Pod, now: Timestamp) -> (bool, bool, bool, u64) {
     let is_unready = !pod.active_containers().all(Container::is_ready);
-    (!pod.is_lost(Timestamp::now()), pod.phase() == "Failed", is_unready, pod.restarts())
+    (!pod.is_lost(now), pod.phase() == "Failed", is_unready, pod.restarts())
 }

@@ -88,7 +88,7 @@ async fn read_log(
 /// If a container has crashed recently, returns the last lines before that crash.
 pub async fn last(cluster: &Cluster, namespace: &str, pod: &str, lines: u32) -> Result<Vec<String>> {
     let seen = pods(cluster, namespace, "Pod", pod).await?;
-    let Some(run) = seen.first().and_then(|pod| run_to_show(pod, Timestamp::now())) else {
+    let Some(run) = seen.first().and_then(|pod| run_to_show(pod, cluster.now())) else {
         return Ok(Vec::new());
     };
     let log = tail(cluster, namespace, &run.pod, &run.container, run.previous, lines, MAX_BYTES / 8);

@@ -4,7 +4,6 @@ use crate::Cluster;
 use crate::claims::ClaimUsers;
 use crate::endpoints::Endpoints;
 use futures::{StreamExt, stream};
-use jiff::Timestamp;
 use model::{LiveValues, Read};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -46,7 +45,7 @@ pub async fn read_one(cluster: &Cluster, read: &Read) -> Result<Value, String> {
         }
         Read::Promql(query) => {
             let prometheus = cluster.prometheus().map_err(|error| failed(error.to_string()))?;
-            let answer = prometheus.value(query, Timestamp::now()).await;
+            let answer = prometheus.value(query, cluster.now()).await;
             let answer = answer.map_err(|error| failed(error.to_string()))?;
             if let Some(warning) = answer.warnings.into_iter().next() {
                 return Err(failed(format!("the answer is incomplete: {warning}")));

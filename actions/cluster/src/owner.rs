@@ -2,7 +2,6 @@
 
 use crate::views::{Pod, StatusCondition, View, Workload, WorkloadKind};
 use crate::{Cluster, ClusterError, Result, by_word};
-use jiff::Timestamp;
 use model::ObjectRef;
 
 /// The workload and the node of a pod.
@@ -65,7 +64,7 @@ pub async fn running_pod(
     let Some(workload) = Workload::at(&reference, &cluster.get(&reference).await?) else { return Ok(None) };
     let pods = workload.pods::<Pod>(cluster).await?.items;
     let running = pods.iter().filter(|pod| pod.is_running() && !pod.is_terminating());
-    let first = running.map(|pod| (pod.is_lost(Timestamp::now()), pod.name())).min();
+    let first = running.map(|pod| (pod.is_lost(cluster.now()), pod.name())).min();
     Ok(first.map(|(_, name)| name.into()))
 }
 

@@ -37,6 +37,7 @@ impl Policy {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "files arrive in real time")]
 fn read(source: &PolicyText<'_>, names: &CommandNames) -> Result<Policy> {
     if source.text.len() > MAX_FILE_BYTES {
         return Err(source.error(

@@ -10,7 +10,6 @@ use super::room::quota;
 use cluster::views::batch::Job;
 use cluster::views::{OwnerReference, Pod, View, Workload, WorkloadKind};
 use cluster::{Cluster, ClusterError, JOBS, QUOTAS, WriteMode};
-use jiff::Timestamp;
 
 /// Seconds until the new pod must be ready, without the grace period of the old one.
 const WITHIN_S: u32 = 300;
@@ -298,9 +297,7 @@ async fn read_owner(cluster: &Cluster, owner: &ObjectRef) -> Result<PodOwner, Cl
         (Pod::controlled_by(cluster, owner).await?, None)
     };
     // A terminating pod on a node that is down keeps its place, and counts as not ready.
-    pods.retain(|pod| {
-        !pod.is_terminating() || waits_for_deletion(&owner.kind) && pod.is_lost(Timestamp::now())
-    });
+    pods.retain(|pod| !pod.is_terminating() || waits_for_deletion(&owner.kind) && pod.is_lost(cluster.now()));
     Ok(PodOwner { reference: owner.clone(), workload, pods })
 }
 

@@ -68,8 +68,8 @@ pub(crate) fn warn_of_rollout(workload: &Workload, blast: &mut BlastRadius) {
 
 /// Warns if a rollout would wait for a pod whose node is down. With the strategy `Recreate`, that
 /// is an outage, so a person must approve it.
-pub fn warn_of_lost_pods(workload: &Workload, pods: &[Pod], blast: &mut BlastRadius) {
-    let Some(lost) = pods.iter().find(|pod| pod.is_lost(Timestamp::now())) else { return };
+pub fn warn_of_lost_pods(workload: &Workload, pods: &[Pod], now: Timestamp, blast: &mut BlastRadius) {
+    let Some(lost) = pods.iter().find(|pod| pod.is_lost(now)) else { return };
     let (kind, name) = (workload.kind.name(), workload.name());
     let cause = format!("the node of pod {} seems to be down", lost.name());
     if workload.strategy == Strategy::Recreate {

@@ -4,7 +4,6 @@ use super::Layout;
 use crate::watcher::inventory_entry;
 use cluster::{Cluster, ClusterError};
 use futures::future::try_join;
-use jiff::Timestamp;
 use ledger::{Inventory, InventoryFilter, Ledger, LedgerError};
 use model::{AlikePods, KnownObject};
 use serde_json::Value;
@@ -40,7 +39,7 @@ pub(crate) async fn alike_pods(
 async fn current_inventory<'a>(cluster: &Cluster, ledger: Option<&'a Ledger>) -> Option<Inventory<'a>> {
     // With impersonation, the cluster decides what a person may read.
     let inventory = ledger.filter(|_| cluster.user().is_none())?.inventory();
-    let is_current = inventory.is_current(cluster.name(), &["pods", "nodes"], Timestamp::now()).await;
+    let is_current = inventory.is_current(cluster.name(), &["pods", "nodes"], cluster.now()).await;
     logged(is_current.map(|is_current| is_current.then_some(inventory)))
 }
 

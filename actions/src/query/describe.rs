@@ -64,7 +64,7 @@ async fn describe(
 ) -> Result<Answer> {
     let (object, printed) = try_join(cluster.get_with_template(target), cluster.table_of(target)).await?;
     let printed = QueryTable::read(&target.kind, &printed, false);
-    let now = Timestamp::now();
+    let now = cluster.now();
     let workload = Workload::at(target, &object);
     let stored = Target::new(cluster.name(), target.namespace.as_deref(), &target.kind, &target.name);
     let health =

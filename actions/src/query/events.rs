@@ -84,7 +84,7 @@ impl Query for Events {
     fn stored<'a>(&self, ledger: &'a Ledger, context: QueryContext<'a>) -> BoxFuture<'a, Result<Answer>> {
         let QueryContext { cluster, namespace, matches, .. } = context;
         Box::pin(async move {
-            let (target, now) = (target(namespace, matches)?, Timestamp::now());
+            let (target, now) = (target(namespace, matches)?, cluster.now());
             let read = target.as_ref().map_or(namespace, |target| target.namespace.as_deref());
             if cluster.user().is_some() && !cluster.may_list("Event", read).await? {
                 let message = "you may not list events in this namespace".into();
@@ -121,7 +121,7 @@ pub async fn recent(
     namespace: Option<&str>,
     target: Option<&ObjectRef>,
 ) -> Result<Answer> {
-    let now = Timestamp::now();
+    let now = cluster.now();
     let found = events_about(cluster, namespace, target).await?;
     let events: Vec<_> = found.events.iter().map(|event| cluster_event(cluster.name(), event, now)).collect();
     let none =

@@ -65,7 +65,7 @@ impl Query for ForecastLoad {
         Box::pin(async move {
             let target = reference(typed(matches, "target"), namespace)?;
             if let ("PersistentVolumeClaim", Some(namespace)) = (target.kind.as_str(), namespace) {
-                return volume_forecast(cluster, namespace, &target.name, Timestamp::now()).await;
+                return volume_forecast(cluster, namespace, &target.name, cluster.now()).await;
             }
             let question = LoadQuestion {
                 namespace,
@@ -73,7 +73,7 @@ impl Query for ForecastLoad {
                 metric: typed(matches, "metric"),
                 horizon: matches.get_one::<Duration>("horizon").copied().unwrap_or_default(),
             };
-            answer_forecast(LoadSource { cluster, ledger }, question, Timestamp::now()).await
+            answer_forecast(LoadSource { cluster, ledger }, question, cluster.now()).await
         })
     }
 }

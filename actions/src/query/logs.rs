@@ -8,7 +8,7 @@ use cluster::lines::{LastLines, count_since, tail};
 use cluster::views::{Pod, View, Workload};
 use cluster::*;
 use futures::future::BoxFuture;
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use model::ObjectRef;
 
 /// The default number of log lines.
@@ -139,7 +139,7 @@ fn refusal(error: ClusterError) -> QueryError {
 /// The pod's name decides between equal pods, so a repeated query returns the same pod.
 async fn pick(cluster: &Cluster, target: &ObjectRef, previous: bool) -> Result<(Pod, usize)> {
     let pods = cluster.view::<Workload>(target).await?.pods_with_logs::<Pod>(cluster).await?.items;
-    let (of, now) = (pods.len(), Timestamp::now());
+    let (of, now) = (pods.len(), cluster.now());
     pods.into_iter()
         .max_by_key(|pod| {
             (

@@ -45,7 +45,7 @@ impl Query for NodesForecast {
         let QueryContext { cluster, ledger, matches, .. } = context;
         Box::pin(async move {
             let days = matches.get_one::<u32>("days").copied().unwrap_or(30);
-            let (ahead, now) = (Duration::from_secs(u64::from(days) * 86_400), Timestamp::now());
+            let (ahead, now) = (Duration::from_secs(u64::from(days) * 86_400), cluster.now());
             let layout = Layout::read(cluster, ledger).await?;
             let forecast = NodeForecast::read(cluster, ledger, &layout, ahead, now).await?;
             if forecast.pools.is_empty() {

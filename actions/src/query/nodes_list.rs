@@ -11,7 +11,6 @@ use cluster::*;
 use connect::metric::digits;
 use forecast::capacity::nodes::Size;
 use futures::future::BoxFuture;
-use jiff::Timestamp;
 use model::Quantity;
 use std::cmp::Ordering;
 use text::duration::duration;
@@ -121,7 +120,7 @@ impl Query for NodesList {
         Box::pin(async move {
             let labels = matches.get_one::<String>("selector").map(|text| selector::parse(text));
             let labels = labels.transpose().map_err(QueryError::Invalid)?;
-            let now = Timestamp::now();
+            let now = cluster.now();
             let mut all = Layout::read(cluster, ledger).await?.nodes;
             all.retain(|node| labels.as_ref().is_none_or(|labels| labels.matches_map(&node.labels)));
             let mut nodes: Vec<NodeRow> = all.iter().map(|node| NodeRow::of(node, now)).collect();

@@ -9,7 +9,6 @@ use cluster::{
 };
 use connect::metric::digits;
 use futures::future::BoxFuture;
-use jiff::Timestamp;
 use model::{Prices, Resource};
 use text::duration::duration;
 
@@ -42,7 +41,7 @@ impl Query for Rightsize {
             accept(&target.kind, &WORKLOADS, "has no long-running pods").map_err(QueryError::Invalid)?;
             cluster.prometheus()?;
             let workload = cluster.workload(&target).await?;
-            let sizing = LoadSource { cluster, ledger }.sizing(&workload, Timestamp::now()).await?;
+            let sizing = LoadSource { cluster, ledger }.sizing(&workload, cluster.now()).await?;
             let place = place(cluster, target.namespace.as_deref());
             Ok(to_answer(&sizing, &place, cluster.name(), &cluster.capacity().prices))
         })

@@ -115,9 +115,9 @@ pub fn is_watched(kind: &str) -> bool {
 }
 
 /// Describes an object that Petrel does not watch, for [`ledger::Inventory::store_unwatched`].
-pub fn unwatched(cluster: &str, object: &Value, keys: &Keys) -> Option<SeenObject> {
-    let kind = object["kind"].as_str()?;
-    let configurations = vec![configuration::seen(cluster, object, keys, Timestamp::now(), true)];
+pub fn unwatched(cluster: &Cluster, object: &Value, keys: &Keys) -> Option<SeenObject> {
+    let (kind, now, cluster) = (object["kind"].as_str()?, cluster.now(), cluster.name());
+    let configurations = vec![configuration::seen(cluster, object, keys, now, true)];
     Some(SeenObject { object: facts::inventory_entry(cluster, kind, object)?, digest: 0, configurations })
 }
 
@@ -148,6 +148,7 @@ pub struct Watcher {
     /// The watcher reads pods only after that, because pods show which warnings are outdated.
     has_events: bool,
     tick: tokio::time::Interval,
+    clock: ledger::Clock,
     tracker: Tracker,
     inventory: Inventory,
     releases: Releases,
@@ -198,7 +199,7 @@ impl Watcher {
         let messages = stream::select_all(others.chain(events)).boxed();
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut tracker = Tracker::resume(reported, Timestamp::now());
+        let mut tracker = Tracker::resume(reported, cluster.now());
         tracker.awaits_pods = true;
         Ok(Watcher {
             cluster: cluster.name().to_string(),
@@ -206,6 +207,7 @@ impl Watcher {
             pods,
             has_events: false,
             tick,
+            clock: cluster.clock().clone(),
             tracker,
             crashing: HashMap::new(),
             releases: Releases::new(keys.clone()),
@@ -221,11 +223,11 @@ impl Watcher {
             let mut is_due = false;
             let problems = tokio::select! {
                 // The patterns `Some(..)` always match, because the watch streams never end.
-                Some(message) = self.messages.next() => self.handle(message, Timestamp::now()),
-                Some(message) = self.pods.next(), if self.has_events => self.handle(message, Timestamp::now()),
+                Some(message) = self.messages.next() => self.handle(message, self.clock.now()),
+                Some(message) = self.pods.next(), if self.has_events => self.handle(message, self.clock.now()),
                 _ = self.tick.tick() => {
                     is_due = true;
-                    self.tracker.tick(Timestamp::now())
+                    self.tracker.tick(self.clock.now())
                 }
             };
             if std::mem::take(&mut self.tracker.full) {
@@ -237,7 +239,7 @@ impl Watcher {
             is_due |= self.feed.is_full();
             // A pipeline can ask for the verdict right after it has changed a ConfigMap.
             if is_due || !problems.is_empty() || self.inventory.is_full() || self.releases.has_maps() {
-                let events = if is_due { self.feed.take(Timestamp::now()) } else { Vec::new() };
+                let events = if is_due { self.feed.take(self.clock.now()) } else { Vec::new() };
                 return WatchUpdate {
                     problems,
                     inventory: self.inventory.take(),

@@ -80,9 +80,10 @@ impl Environment {
         // The cluster `dead` never responds, because nothing listens on this port.
         let server = Some("http://127.0.0.1:1".to_string());
         let dead = ClusterConfig { server, kubeconfig: None, ..config("dead", &kubeconfig, 1) };
-        let (ledger, _) = testing::fresh(name).await;
+        let (ledger, _) = testing::fresh_with(name, practice.clock().clone()).await;
         let policy = Policy::parse("test.toml", &format!("{PEOPLE}\n{rules}"), &*CATALOGUE).unwrap();
-        let clusters = Clusters::new(vec![config("lab", &kubeconfig, 5), dead]);
+        let clusters =
+            Clusters::with_clock(vec![config("lab", &kubeconfig, 5), dead], ledger.clock().clone());
         let gate = Gate {
             ledger: ledger.clone(),
             clusters,
@@ -101,7 +102,8 @@ impl Environment {
     /// Connects to `lab` again, with another `timeout_s`.
     pub fn set_timeout(&mut self, seconds: u64) {
         let kubeconfig = self.folder.path().join("kubeconfig");
-        self.gate.clusters = Clusters::new(vec![config("lab", &kubeconfig, seconds)]);
+        self.gate.clusters =
+            Clusters::with_clock(vec![config("lab", &kubeconfig, seconds)], self.ledger.clock().clone());
     }
 
     /// Submits a request. Panics if the gate stores no request.

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use ledger::private::test_database;
 pub use ledger::testing::eventually;
 use ledger::{
-    ConnectSettings, DecisionOutcome, Ledger, QueueDepth, RequestOrigin, RequestView, StoreOutcome,
+    Clock, ConnectSettings, DecisionOutcome, Ledger, QueueDepth, RequestOrigin, RequestView, StoreOutcome,
 };
 use model::examples;
 use model::examples::test_keys;
@@ -95,6 +95,7 @@ impl Drop for RunnerTask {
 /// The settings of a runner that has not started yet.
 pub struct RunnerParts {
     url: String,
+    clock: Clock,
     /// The keys of this replica.
     pub keys: Keys,
     pub configs: Vec<ClusterConfig>,
@@ -108,8 +109,8 @@ impl RunnerParts {
     pub async fn runner(self, worker: &str, lease: Duration) -> RunnerTask {
         let runner = Runner {
             catalogue: CATALOGUE.clone(),
-            ledger: connect(&self.url, self.keys).await,
-            clusters: Clusters::new(self.configs),
+            ledger: connect(&self.url, self.keys, &self.clock).await,
+            clusters: Clusters::with_clock(self.configs, self.clock),
             policy: self.policy,
             config: RunnerConfig {
                 worker: worker.into(),
@@ -144,6 +145,7 @@ impl Environment {
     pub async fn with(name: &str, practice: PracticeConfig) -> Environment {
         install_tls();
         let (url, owner_url) = test_database(name).await.expect("a database");
+        let clock = practice.clock.clone();
         let practice = Practice::start(practice).await.expect("a practice cluster");
         practice.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}}));
         let folder = tempfile::tempdir().expect("a folder");
@@ -155,11 +157,11 @@ impl Environment {
         let text = with_rights(&practice, &[all_rights(), more.concat()].concat());
         std::fs::write(&kubeconfig, text).expect("a kubeconfig");
         let config = config(CLUSTER, &kubeconfig, 5);
-        let clusters = Clusters::new(vec![config.clone()]);
+        let clusters = Clusters::with_clock(vec![config.clone()], clock.clone());
         let policy =
             PolicyHandle::fixed(Policy::parse("policy.toml", POLICY, &*CATALOGUE).expect("a policy"));
         Environment {
-            ledger: connect(&url, test_keys()).await,
+            ledger: connect(&url, test_keys(), &clock).await,
             practice,
             config,
             can_arrive_for: Duration::from_mins(1),
@@ -179,7 +181,7 @@ impl Environment {
 
     pub fn configured(mut self, change: impl FnOnce(&mut ClusterConfig)) -> Environment {
         change(&mut self.config);
-        self.clusters = Clusters::new(vec![self.config.clone()]);
+        self.clusters = Clusters::with_clock(vec![self.config.clone()], self.ledger.clock().clone());
         self
     }
 
@@ -219,10 +221,16 @@ impl Environment {
             max_runs: 256,
             can_arrive_for: self.can_arrive_for,
             url: self.url.clone(),
+            clock: self.ledger.clock().clone(),
             keys: test_keys(),
             configs: vec![self.config.clone()],
             policy: self.policy.clone(),
         }
+    }
+
+    /// Moves the clock of the runners, the gate and the cluster.
+    pub fn advance(&self, by: Duration) {
+        self.ledger.clock().advance(by);
     }
 
     pub fn gate(&self) -> Gate {
@@ -290,7 +298,7 @@ impl Environment {
     /// `tweak` changes the plan, the run starts only within 30 seconds and while its target is
     /// unchanged, because planning again would give another plan.
     pub async fn planned(&self, line: &str, tweak: impl FnOnce(&mut Plan)) -> Request {
-        self.planned_at(line, Timestamp::now(), tweak).await
+        self.planned_at(line, self.ledger.now(), tweak).await
     }
 
     pub async fn planned_at(&self, line: &str, at: Timestamp, tweak: impl FnOnce(&mut Plan)) -> Request {
@@ -306,7 +314,7 @@ impl Environment {
 
     /// Returns why a command has no plan.
     pub async fn refused(&self, line: &str) -> String {
-        self.plan_at(line, Timestamp::now()).await.1.expect_err("a refusal").to_string()
+        self.plan_at(line, self.ledger.now()).await.1.expect_err("a refusal").to_string()
     }
 
     /// Plans a command as if Ann had typed it at the time `at`. `Ask::key` holds the request's id.
@@ -410,7 +418,7 @@ impl Environment {
     pub async fn cancel(&self, id: RequestId) {
         let by: Actor = "console:bob".parse().expect("an actor");
         let outcome =
-            self.ledger.requests().cancel(id, &by, None, None, Timestamp::now()).await.expect("asked");
+            self.ledger.requests().cancel(id, &by, None, None, self.ledger.now()).await.expect("asked");
         assert!(matches!(outcome, DecisionOutcome::Accepted(_)), "{outcome:?}");
     }
 
@@ -435,8 +443,10 @@ impl Environment {
     }
 }
 
-async fn connect(url: &str, keys: Keys) -> Ledger {
-    Ledger::connect(&ConnectSettings { url: url.into(), connections: 3, keys }).await.expect("a connection")
+async fn connect(url: &str, keys: Keys, clock: &Clock) -> Ledger {
+    Ledger::connect_with(&ConnectSettings { url: url.into(), connections: 3, keys }, clock.clone())
+        .await
+        .expect("a connection")
 }
 
 /// API version and kind of [`broken_webhook`].

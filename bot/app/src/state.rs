@@ -56,13 +56,17 @@ pub struct App {
 }
 
 impl App {
+    pub fn now(&self) -> Timestamp {
+        self.ledger.now()
+    }
+
     pub fn load_source<'a>(&'a self, cluster: &'a cluster::Cluster) -> actions::load::LoadSource<'a> {
         actions::load::LoadSource { cluster, ledger: Some(&self.ledger) }
     }
 
     /// Creates the shared state without starting workers or contacting clusters.
     pub fn new(config: Config, ledger: Ledger, policy: PolicyHandle, stop: CancellationToken) -> App {
-        let clusters = Clusters::new(config.clusters.clone());
+        let clusters = Clusters::with_clock(config.clusters.clone(), ledger.clock().clone());
         let (calendar, prices) = (config.calendar.clone(), config.prices.clone());
         clusters.set_capacity(cluster::CapacitySettings { calendar, prices });
         let catalogue = config.catalogue.clone();

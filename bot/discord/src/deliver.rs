@@ -55,15 +55,15 @@ impl ChatPlatform for Discord {
                 correction.as_ref().map_or((delivery, card), |(for_all, short)| (for_all, short));
             let message = self.with_picture(draw::message(card, &address), card).await;
             let has_picture = message.png.is_some();
-            let sent = match self.send(delivery, message, Timestamp::now()).await {
+            let sent = match self.send(delivery, message, self.app.now()).await {
                 // Without the permission to attach files, Discord refuses the whole message.
                 Err(failed) if has_picture && failed.code() == Some(MISSING_PERMISSIONS) => {
-                    self.send(delivery, draw::message(card, &address).into(), Timestamp::now()).await
+                    self.send(delivery, draw::message(card, &address).into(), self.app.now()).await
                 }
                 Err(failed) if failed.is_status(400) && failed.code() != Some(ARCHIVED_THREAD) => {
                     tracing::warn!(card.id = %delivery.card, room = %delivery.room, %failed,
                         "Discord rejects the layout of a card; sending it as text");
-                    self.send(delivery, draw::plain_text(card, &address).into(), Timestamp::now()).await
+                    self.send(delivery, draw::plain_text(card, &address).into(), self.app.now()).await
                 }
                 sent => sent,
             };
@@ -173,7 +173,7 @@ impl Discord {
     fn correction(&self, delivery: &Delivery, card: &Card) -> Option<(Delivery, Card)> {
         let is_mention = delivery.only_for.is_some() && delivery.reply.is_none();
         let short = short_correction(card).filter(|_| is_mention)?;
-        let may_read = self.app.room_may_read_all_names(&delivery.room, Timestamp::now());
+        let may_read = self.app.room_may_read_all_names(&delivery.room, self.app.now());
         may_read.then(|| (Delivery { only_for: None, ..delivery.clone() }, short))
     }
 

@@ -13,7 +13,6 @@ use super::reply::SlackReplyTarget;
 use app::cards::Card;
 use app::chat::platform::{ChatPlatform, DeliveryError, LONGEST_PAUSE};
 use futures::future::BoxFuture;
-use jiff::Timestamp;
 use ledger::{Delivery, Ledger};
 use model::{Actor, PictureId, RoomId};
 use slack_morphism::SlackFileId;
@@ -120,7 +119,7 @@ impl Slack {
         let channel = channel(&delivery.room)?;
         let picture = self.picture(card).await;
         let message = draw::message(card, &self.address, picture.as_ref());
-        let reply = SlackReplyTarget::of(delivery, Timestamp::now());
+        let reply = SlackReplyTarget::of(delivery, self.ledger.now());
         match (delivery.message.as_deref(), &delivery.only_for) {
             (Some(NOT_EDITABLE), _) => Ok(NOT_EDITABLE.into()),
             (Some(id), _) => self.edit(delivery, id, &message).await,

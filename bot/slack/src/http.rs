@@ -41,6 +41,7 @@ pub fn router<S: Clone + Send + Sync + 'static>(receiver: Arc<Receiver>, secret:
         .with_state(SlackEndpoint { receiver, secret, warned_in_minute: Arc::default() })
 }
 
+#[expect(clippy::disallowed_methods, reason = "Slack signs with the real time")]
 async fn receive(State(context): State<SlackEndpoint>, headers: HeaderMap, body: Bytes) -> Response {
     // Treat a repeated header as missing.
     let header = |name: &str| {

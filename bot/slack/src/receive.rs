@@ -147,7 +147,7 @@ impl Receiver {
     async fn request(&self, actor: &Actor, subject: SubjectId) -> Option<Request> {
         let view = async {
             let who = self.app.gate.who(actor).await.ok()??;
-            self.app.view_for(&who, subject.as_request(), Timestamp::now()).await.ok()?
+            self.app.view_for(&who, subject.as_request(), self.app.now()).await.ok()?
         };
         Some(tokio::time::timeout(READ_TIMEOUT, view).await.ok()??.request)
     }
@@ -203,7 +203,7 @@ impl Receiver {
 
 /// Stores an event. Only the thread of an incident counts as a thread.
 async fn store(app: &App, arrival: &mut Arrival) -> Result<Option<ClaimedEvent>, LedgerError> {
-    let now = Timestamp::now();
+    let now = app.now();
     if let Some(message) = arrival.thread.take()
         && let Some(found) = app.ledger.chat().incident_of_thread(&arrival.room.0, &message).await?
     {

@@ -10,7 +10,7 @@ use app::workers::audit::checkpoint;
 use app::workers::audit::store::{self, CheckpointStore};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
-use jiff::{Timestamp, civil::Date, tz::TimeZone};
+use jiff::{civil::Date, tz::TimeZone};
 use ledger::{AuditResult, Checkpoint, EntryFilter, Fault};
 use model::entry_kind;
 use std::fs;
@@ -268,7 +268,7 @@ async fn sign(configured: &ConfigArgs) -> Result<ExitCode> {
     let none = "the config has no [audit]; add it with checkpoint_dir and signing_key_file";
     let audit = config.audit.as_ref().context(none)?;
     let database = database::open_once(&config.database).await?;
-    let written = checkpoint::write(&database.ledger, audit, 0, Timestamp::now()).await;
+    let written = checkpoint::write(&database.ledger, audit, 0, database.ledger.now()).await;
     database.close().await?;
     match written? {
         Some((Checkpoint { seq, key, .. }, file)) => {

@@ -9,7 +9,6 @@ use app::App;
 use app::commands::changes::explain::explain;
 use app::commands::grammar::ParseContext;
 use clap::{Args, Subcommand};
-use jiff::Timestamp;
 use model::Actor;
 use std::process::ExitCode;
 use tokio_util::sync::CancellationToken;
@@ -55,8 +54,7 @@ impl Explain {
     async fn explain(&self, app: &App) -> Result<ExitCode> {
         let clusters = app.clusters.names();
         let context = ParseContext { grammar: &app.grammar, clusters: &clusters, ..ParseContext::default() };
-        let explained =
-            explain(app, &self.actor, &self.actor, &self.command, &context, true, Timestamp::now());
+        let explained = explain(app, &self.actor, &self.actor, &self.command, &context, true, app.now());
         let explained = explained.await.context("cannot explain the command")?;
         for line in &explained.lines {
             println!("{line}");

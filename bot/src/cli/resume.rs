@@ -8,7 +8,6 @@ use anyhow::{Context, Result};
 use app::cards::visible;
 use app::settings::Config;
 use app::workers::audit::hold;
-use jiff::Timestamp;
 use ledger::Ledger;
 use model::{Actor, Request, RequestState};
 use std::process::ExitCode;
@@ -56,9 +55,9 @@ impl ResumeArgs {
         let by: Actor =
             format!("operator:{name}").parse().context("--confirm needs a name without spaces")?;
         if !self.keep_waiting {
-            list("Cancelled", &hold::cancel_waiting(ledger, &by, Timestamp::now()).await?);
+            list("Cancelled", &hold::cancel_waiting(ledger, &by, ledger.now()).await?);
         }
-        hold::end(ledger, config, &by, Timestamp::now()).await?;
+        hold::end(ledger, config, &by, ledger.now()).await?;
         println!("Petrel makes changes again");
         Ok(())
     }

@@ -195,7 +195,7 @@ rule = [
     release("shop/checkout:broken", 2).await;
     env.incident().await;
     // Kubernetes stores the creation time of a revision in whole seconds.
-    ledger::testing::later_by(1).await;
+    env.app.ledger.clock().advance(std::time::Duration::from_secs(1));
     release("shop/checkout:fixed", 3).await;
     for (person, is_warned) in [("ann", true), ("eve", false)] {
         let said = env.said(person, "rollback deploy/checkout --dry-run").await;

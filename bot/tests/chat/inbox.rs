@@ -198,7 +198,7 @@ async fn ends_as(env: &Environment, id: RequestId, state: RequestState) -> Reque
 async fn late_commands_that_arrive_together_run_in_the_order_in_which_they_were_sent() {
     let env = where_ann_may_scale("chat_late_order").await;
     // The first command arrives last, and the newest is not late.
-    env.app.late_commands.note_arrival(Timestamp::now() - SignedDuration::from_secs(33));
+    env.app.late_commands.note_arrival(env.app.now() - SignedDuration::from_secs(33), env.app.now());
     let after = async |millis, line, seconds| {
         tokio::time::sleep(Duration::from_millis(millis)).await;
         deliver_late(&env, line, seconds).await

@@ -224,7 +224,7 @@ async fn newer_events_of_other_nodes_do_not_hide_the_failure_of_a_node() {
     let env = Environment::with("timeline_busy_nodes", ROOM).await;
     let node = fail_node_of_checkout(&env).await;
     env.answer("ann", &format!("timeline node/{node}"), &["the kubelet has stopped"]).await;
-    ledger::testing::later_by(1).await;
+    env.app.ledger.clock().advance(std::time::Duration::from_secs(1));
     for index in 0..=200 {
         let (name, now) = (format!("other-{index:03}"), Timestamp::now().to_string());
         env.apply(json!({

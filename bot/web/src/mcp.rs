@@ -17,7 +17,6 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use axum::{Router, routing};
-use jiff::Timestamp;
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock, Implementation, ListToolsResult,
     PaginatedRequestParams, ServerCapabilities, ServerConfig,
@@ -61,7 +60,7 @@ async fn caller(app: &App, headers: &HeaderMap) -> Result<Agent, ApiProblem> {
     let (identity, name, budget) = match bearer::find(&app.config.agents, |known| &known.token, token) {
         Some(known) => (known.name.clone(), format!("agent {}", known.name), known.budget),
         None => {
-            let session = bearer::session(app, token, Timestamp::now()).await?.ok_or_else(unknown)?;
+            let session = bearer::session(app, token, app.now()).await?.ok_or_else(unknown)?;
             (session.actor.to_string(), "an agent".into(), AgentLimits::default())
         }
     };

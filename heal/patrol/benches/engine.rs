@@ -1,6 +1,8 @@
 //! Measures the speed of the log engine. Run it with `./dev bench patrol`.
 //! If mtail and ripgrep are installed, they search the same log with the same expressions.
 
+#![allow(clippy::disallowed_methods, reason = "the agent compares with the times of files")]
+
 mod workload;
 
 use jiff::Timestamp;

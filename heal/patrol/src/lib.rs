@@ -11,6 +11,8 @@
 //!
 //! This crate depends on no other crate of Petrel, so that an agent stays small.
 
+#![allow(clippy::disallowed_methods, reason = "the agent compares with the times of files")]
+
 pub mod agent;
 pub mod engine;
 pub mod escaped;

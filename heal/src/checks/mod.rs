@@ -22,11 +22,11 @@ const AGENTS_SOURCE: &str = "log-agents/";
 
 /// Runs the checks until the process stops.
 pub(crate) async fn work(healer: Healer) {
-    let mut ticker = Ticker::new(INTERVAL, &healer.stop);
+    let mut ticker = Ticker::new(INTERVAL, &healer.stop).following(&healer.ledger);
     // The rules are not loaded at the first tick.
     ticker.next().await;
     while ticker.next().await {
-        healer.stop.run_until_cancelled(run(&healer, Timestamp::now())).await;
+        healer.stop.run_until_cancelled(run(&healer, healer.now())).await;
     }
 }
 

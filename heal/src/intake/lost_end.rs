@@ -30,9 +30,9 @@ const OWN_SOURCES: [&str; 6] =
 
 /// Ends expired alerts until the process stops.
 pub async fn work(healer: Healer) {
-    let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
+    let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop).following(&healer.ledger);
     while ticker.next().await {
-        if let Err(error) = end_expired(&healer, Timestamp::now()).await {
+        if let Err(error) = end_expired(&healer, healer.now()).await {
             tracing::warn!(%error, "cannot check for expired alerts; trying again");
         }
     }

@@ -17,9 +17,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Closes the problems of unwatched clusters until the process stops.
 pub async fn work(healer: Healer) {
-    let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
+    let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop).following(&healer.ledger);
     while ticker.next().await {
-        if let Err(error) = close(&healer, Timestamp::now()).await {
+        if let Err(error) = close(&healer, healer.now()).await {
             tracing::warn!(%error, "cannot check for clusters that are no longer watched; trying again");
         }
     }

@@ -10,7 +10,6 @@ use actions::watcher::{ProblemChange, WatchUpdate, Watcher, find_workload};
 use backon::{ConstantBuilder, Retryable};
 use cluster::{Cluster, ClusterError};
 use futures::{StreamExt, stream};
-use jiff::Timestamp;
 use ledger::{Lease, LedgerError, NewEvent, Ticker, supervise};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -172,7 +171,7 @@ async fn watch_until_unreachable(
 async fn watch(healer: &Healer, cluster: &Cluster, lease: &Lease, restarted: &LastRestart) -> String {
     let (ledger, name) = (&healer.ledger, cluster.name());
     let source = kubernetes::source(name);
-    let now = Timestamp::now();
+    let now = healer.now();
     let server_start = match ledger.replicas().server_start().await {
         Ok(start) => start,
         Err(error) => return error.to_string(),
@@ -211,7 +210,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, lease: &Lease, restarted: &La
         }
         // While the database is unavailable, do not read more changes. The cluster keeps them.
         let store =
-            || async { ledger.inventory().store_inventory(lease, name, &inventory, Timestamp::now()).await };
+            || async { ledger.inventory().store_inventory(lease, name, &inventory, healer.now()).await };
         match until_stored(name, "inventory", store, LedgerError::is_transient).await {
             Err(error @ LedgerError::LeaseLost(_)) => return error.to_string(),
             stored => has_lost_objects |= stored.is_err(),
@@ -224,11 +223,11 @@ async fn watch(healer: &Healer, cluster: &Cluster, lease: &Lease, restarted: &La
         }
         if cluster.judges_releases() && !changed_maps.is_empty() {
             let store =
-                || async { ledger.inventory().watch_readers(name, &changed_maps, Timestamp::now()).await };
+                || async { ledger.inventory().watch_readers(name, &changed_maps, healer.now()).await };
             let _ = until_stored(name, "changes of ConfigMaps", store, LedgerError::is_transient).await;
         }
         for events in events.chunks(EVENTS) {
-            let store = || async { ledger.inventory().store_cluster_events(events, Timestamp::now()).await };
+            let store = || async { ledger.inventory().store_cluster_events(events, healer.now()).await };
             // Go on without events that the database rejects.
             let _ = until_stored(name, "events", store, LedgerError::is_transient).await;
         }
@@ -248,7 +247,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, lease: &Lease, restarted: &La
             }
             if cluster.answers().await
                 && let Err(error) =
-                    ledger.inventory().mark_inventory_current(name, &missing, Timestamp::now()).await
+                    ledger.inventory().mark_inventory_current(name, &missing, healer.now()).await
             {
                 tracing::warn!(%error, cluster = name, "cannot mark the inventory of a cluster as up to date");
             }
@@ -288,7 +287,7 @@ async fn report(
         ProblemChange::Ended(_) => None,
     });
     stream::iter(lookups.collect::<Vec<_>>()).buffer_unordered(LOOKUPS_AT_ONCE).count().await;
-    let now = Timestamp::now();
+    let now = healer.now();
     let event = |change| kubernetes::watcher_event(kubernetes::event(cluster.name(), change, lease.epoch));
     let events: Vec<NewEvent> = problems.iter().map(event).collect();
     let store =

@@ -10,7 +10,6 @@ use crate::healer::Healer;
 use crate::intake::own_alerts;
 use actions::policy::ErrorBudgets;
 use futures::future::{join_all, pending};
-use jiff::Timestamp;
 use ledger::{MeasuredObjective, Result, Ticker, supervise};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -32,7 +31,7 @@ pub fn start(healer: &Healer, tasks: &TaskTracker) {
         healer.ledger.replicas().alone("objectives", &healer.worker, healer.stop.cancelled(), work).await;
     }));
     tasks.spawn(supervise(healer.clone(), |healer| async move {
-        let mut ticker = Ticker::new(READ_INTERVAL, &healer.stop);
+        let mut ticker = Ticker::new(READ_INTERVAL, &healer.stop).following(&healer.ledger);
         while ticker.next().await {
             read(&healer).await;
         }
@@ -56,7 +55,7 @@ pub async fn read(healer: &Healer) {
             Err(error) => tracing::warn!(%error, "cannot read the error budgets; they are unknown now"),
         }
     }
-    let now = Timestamp::now();
+    let now = healer.now();
     let state = |objective: Objective| {
         let key = (objective.target.cluster.clone(), objective.name.clone());
         let budget = Budget::new(&objective, &record(records.remove(&key)), now);
@@ -83,7 +82,7 @@ fn record(doc: Option<serde_json::Value>) -> ObjectiveRecord {
 async fn measure_clusters(healer: &Healer) {
     let clusters = healer.clusters.names();
     if let Err(error) =
-        own_alerts::end_removed(&healer.ledger, &event::source(""), &clusters, Timestamp::now()).await
+        own_alerts::end_removed(&healer.ledger, &event::source(""), &clusters, healer.now()).await
     {
         tracing::warn!(%error, "cannot end the alerts of clusters that are no longer configured");
     }
@@ -92,7 +91,7 @@ async fn measure_clusters(healer: &Healer) {
         pending::<()>().await
     };
     let changed = async {
-        let mut ticker = Ticker::new(LOOK, &healer.stop);
+        let mut ticker = Ticker::new(LOOK, &healer.stop).following(&healer.ledger);
         while ticker.next().await && healer.clusters.names() == clusters {}
     };
     tokio::select! {
@@ -105,7 +104,7 @@ async fn measure_clusters(healer: &Healer) {
 async fn measure_regularly(healer: &Healer, cluster: &str) {
     let mut loads = HashMap::new();
     let mut next: Option<(Instant, String)> = None;
-    let mut ticker = Ticker::new(LOOK, &healer.stop);
+    let mut ticker = Ticker::new(LOOK, &healer.stop).following(&healer.ledger);
     while ticker.next().await {
         let rules = healer.rules.current().version().to_string();
         if next.as_ref().is_some_and(|(at, of)| Instant::now() < *at && *of == rules) {
@@ -130,7 +129,7 @@ async fn measure_cluster(
     let Ok(here) = healer.clusters.get(cluster) else { return Ok(true) };
     let ledger = &healer.ledger;
     let objectives = Objective::all(&healer.rules.current().objectives, &[cluster.to_string()]);
-    let mut now = Timestamp::now();
+    let mut now = healer.now();
     let active = ledger.signals().active_reports(cluster, &event::source(cluster), now).await?;
     if objectives.is_empty() && active.is_empty() {
         return Ok(true);
@@ -140,7 +139,7 @@ async fn measure_cluster(
     let (mut found, mut unknown, mut seen) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     let mut is_measured = objectives.is_empty();
     for objective in &objectives {
-        now = Timestamp::now();
+        now = healer.now();
         let mut record = record(docs.remove(&objective.name));
         let measured = match here.prometheus() {
             Ok(prometheus) => measure(objective, prometheus, &mut record, now).await,

@@ -37,7 +37,7 @@ pub async fn work(healer: Healer) {
         .woken_by(wakes, |wake| *wake == Wake::Event, MIN_BATCH_INTERVAL);
     while ticker.next().await {
         let began = Instant::now();
-        match assigner.next_batch(&healer, Timestamp::now).await {
+        match assigner.next_batch(&healer, || healer.now()).await {
             // More events are waiting. Pause for as long as this batch took, to leave the database
             // time for receiving new events.
             Ok(BATCH_SIZE) => {

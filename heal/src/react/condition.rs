@@ -48,7 +48,7 @@ async fn find(healer: &Healer, probe: &Probe, event: &Event) -> Observation {
     match probe {
         Probe::Promql { query, lasting } => {
             let lasting = lasting.as_ref().map(|length| length.value);
-            promql(&healer.clusters, &query.value, lasting, event, Timestamp::now()).await
+            promql(&healer.clusters, &query.value, lasting, event, healer.now()).await
         }
         Probe::Exec { pod, command, .. } => match exec(healer, pod.as_ref(), &command.value, event).await {
             Ok(output) => Observation::Output(output),

@@ -78,7 +78,7 @@ pub async fn work(healer: Healer) {
         }
         let rules = healer.rules.current();
         if version.as_deref() != Some(rules.version()) {
-            match healer.ledger.incidents().wake_resting(Timestamp::now()).await {
+            match healer.ledger.incidents().wake_resting(healer.now()).await {
                 Ok(()) => version = Some(rules.version().to_string()),
                 Err(error) => {
                     tracing::warn!(%error, "cannot apply the rules to open incidents; trying again")
@@ -97,11 +97,8 @@ pub async fn work(healer: Healer) {
         left.retain(|_, until| now < *until);
         let except: Vec<IncidentId> = busy.values().chain(left.keys()).copied().collect();
         let only = (now < next_scan).then_some(&heard);
-        let claimed = healer
-            .ledger
-            .incidents()
-            .claim_incidents(limit as u32, &except, only, LEASE, Timestamp::now())
-            .await;
+        let claimed =
+            healer.ledger.incidents().claim_incidents(limit as u32, &except, only, LEASE, healer.now()).await;
         let claimed = claimed.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot claim incidents; trying again");
             Vec::new()
@@ -143,7 +140,7 @@ pub async fn handle(healer: &Healer, (incident, handling): (Incident, Handling))
     {
         return Ok(Handler::OtherReplica);
     }
-    let now = Timestamp::now();
+    let now = healer.now();
     // Collect evidence first, because a healing may remove it.
     evidence::collect(healer, &incident, &handling, now);
     reconcile(healer, (incident, handling), now).await?;

@@ -18,10 +18,13 @@ const GATHER: Duration = Duration::from_secs(1);
 /// Checks for alert storms until the process stops.
 pub async fn work(healer: Healer) {
     let wakes = healer.ledger.subscribe();
-    let mut ticker =
-        Ticker::new(CHECK_INTERVAL, &healer.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
+    let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop).following(&healer.ledger).woken_by(
+        wakes,
+        |wake| *wake == Wake::Incident,
+        GATHER,
+    );
     while ticker.next().await {
-        let now = Timestamp::now();
+        let now = healer.now();
         let mut states = healer.ledger.incidents().storm_states(now).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check for alert storms; trying again");
             Vec::new()
@@ -29,7 +32,7 @@ pub async fn work(healer: Healer) {
         // Only a change needs the lock of the cluster.
         states.retain(|(_, state)| state.storm.update(state.load, now).0 != state.storm);
         for (cluster, _) in states {
-            if let Err(error) = check(&healer, &cluster, Timestamp::now()).await {
+            if let Err(error) = check(&healer, &cluster, healer.now()).await {
                 tracing::warn!(%error, cluster, "cannot check for an alert storm; trying again");
             }
         }

@@ -44,10 +44,8 @@ pub(crate) async fn notice_crashes(healer: &Healer, workloads: &[Target]) {
         return;
     }
     let (runs, inventory) = (healer.ledger.runs(), healer.ledger.inventory());
-    let woken = futures::try_join!(
-        runs.wake_watching(workloads),
-        inventory.hasten_watches(workloads, Timestamp::now())
-    );
+    let woken =
+        futures::try_join!(runs.wake_watching(workloads), inventory.hasten_watches(workloads, healer.now()));
     if let Err(error) = woken {
         tracing::warn!(%error, "cannot wake the watches of crashing workloads; they look later");
     }
@@ -59,7 +57,7 @@ async fn work(healer: Healer) {
     let (mut looks, mut in_progress) = (JoinSet::new(), HashMap::new());
     let mut places: HashMap<String, Arc<Semaphore>> = HashMap::new();
     while ticker.next().await {
-        let now = Timestamp::now();
+        let now = healer.now();
         let due =
             healer.ledger.inventory().claim_watches(BATCH, now, now + CLAIM).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot read the watches of workloads; trying again");
@@ -89,7 +87,7 @@ async fn work(healer: Healer) {
 /// Takes the open watch of a workload one step further. Reads it again, because a change can have
 /// joined it while it waited for its turn.
 async fn advance(healer: &Healer, workload: &Target) -> Result<()> {
-    let (ledger, now) = (&healer.ledger, Timestamp::now());
+    let (ledger, now) = (&healer.ledger, healer.now());
     let open = ledger.inventory().watches(workload, 1).await?.pop().filter(|watch| watch.due_at.is_some());
     let Some(before) = open else { return Ok(()) };
     let watch = match healer.clusters.get(&workload.cluster) {

@@ -20,14 +20,14 @@ const MAX_WORKLOADS: u32 = 20_000;
 
 /// Each replica surveys. That needs no lease, because a workload has only one open watch.
 pub(super) async fn work(healer: Healer) {
-    let mut ticker = Ticker::new(IDLE, &healer.stop);
+    let mut ticker = Ticker::new(IDLE, &healer.stop).following(&healer.ledger);
     while ticker.next().await {
         let mut clusters = healer.clusters.watched();
         clusters.retain(|one| one.judges_releases() && one.prometheus().is_ok() && !step(one).is_zero());
         ticker.wait(clusters.iter().map(|one| step(one) * SURVEY_EVERY as u32).min().unwrap_or(IDLE));
         let mut surveys = Vec::new();
         for cluster in &clusters {
-            surveys.push(survey(&healer, cluster, Timestamp::now()));
+            surveys.push(survey(&healer, cluster, healer.now()));
         }
         let results = healer.stop.run_until_cancelled(join_all(surveys)).await;
         for error in results.into_iter().flatten().filter_map(Result::err) {

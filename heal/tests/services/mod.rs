@@ -85,7 +85,7 @@ impl Environment {
     /// A service with the name `prometheus` also answers the queries for metrics.
     async fn new(name: &str, practice: Practice, service: (&str, &str)) -> Environment {
         let catalogue = heal::rules::standard_catalogue();
-        let (ledger, _) = testing::fresh(name).await;
+        let (ledger, _) = testing::fresh_with(name, practice.clock().clone()).await;
         let folder = tempfile::tempdir().expect("a folder");
         let kubeconfig = folder.path().join("kubeconfig");
         std::fs::write(&kubeconfig, practice.kubeconfig()).expect("a kubeconfig");
@@ -96,7 +96,7 @@ impl Environment {
             "name": "prod", "kubeconfig": kubeconfig, "endpoint": [endpoint], "prometheus": prometheus,
         }))
         .expect("a configuration");
-        let clusters = Clusters::new(vec![config]);
+        let clusters = Clusters::with_clock(vec![config], ledger.clock().clone());
         let policy = PolicyHandle::fixed(Policy::parse("policy.toml", POLICY, &catalogue).expect("a policy"));
         let gate = Gate {
             ledger: ledger.clone(),

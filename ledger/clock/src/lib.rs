@@ -12,14 +12,14 @@ use tokio::time::Instant;
 /// The system's time, plus all that [`Clock::advance`] has skipped. Clones show the same time.
 ///
 /// It keeps running in tests too, because they talk to a real Postgres.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Clock {
     skipped: watch::Sender<Duration>,
 }
 
 impl Clock {
     pub fn system() -> Clock {
-        Clock { skipped: watch::Sender::default() }
+        Clock::default()
     }
 
     #[expect(clippy::disallowed_methods, reason = "the one place that reads the time")]

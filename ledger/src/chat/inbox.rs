@@ -249,7 +249,7 @@ impl Chat<'_> {
         );
         let mut rows = query.fetch_all(&self.pool).await.map_err(sql("claim events"))?;
         rows.sort_by_key(|row| row.message.unverified().id);
-        let oldest = Time::of(Timestamp::now() - MAX_MESSAGE_AGE);
+        let oldest = Time::of(self.now() - MAX_MESSAGE_AGE);
         let (mut claimed, mut unusable) = (Vec::new(), Vec::new());
         for InboxRow { token, message } in rows {
             let id = message.unverified().id;

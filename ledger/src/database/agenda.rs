@@ -43,7 +43,7 @@ queues! {
     DelayedRuns => "select interval '0' from run
         where ended_at is null and waits_for is not null and phase = 'act' and question is null",
     /// Waiting runs whose conditions must be checked.
-    DueRuns => "select min(due_at) - now() from run where ended_at is null",
+    DueRuns => "select min(due_at) - $1 from run where ended_at is null",
     /// Break-glass requests that have not started.
     Emergencies => "select interval '0' from run
         where urgent and ended_at is null and lease_until is null and waits_for is null and started_at is null",
@@ -72,7 +72,7 @@ queues! {
         (select interval '0' from incident i where ended_at is null and request is not null
             and (select r.state is distinct from i.request_state from request r where r.id = i.request) limit 1))",
     /// Incidents for which people may have to be paged.
-    Calls => "select min(due_at) - now() from incident_call",
+    Calls => "select min(due_at) - greatest(now(), $1) from incident_call",
     WorkloadWatches => "select min(due_at) - $1 from workload_watch",
     Investigations => "select min(due_at) - now() from investigation",
     /// Silences and maintenance windows that are in force, announced, or have just ended.

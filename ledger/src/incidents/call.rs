@@ -26,9 +26,12 @@ impl Incidents<'_> {
     /// Lists up to 100 incidents that are due: critical ones first, then the oldest.
     pub async fn due_calls(self) -> Result<Vec<DueCall>> {
         let query = sqlx::query!(
-            r#"/* call.due */ select incident, page, paged_at, sent, due_at from incident_call c where due_at <= now()
+            r#"/* call.due */ select incident, page, paged_at, sent, due_at from incident_call c
+               -- A trigger writes the time of the database, and the worker that of its clock.
+               where due_at <= greatest(now(), $1)
                order by (select severity = 5 from incident where id = c.incident) desc, due_at
-               limit 100"#
+               limit 100"#,
+            utc(self.now())
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("find incidents to call people about"))?;
         let due = rows.into_iter().map(|row| DueCall {

@@ -57,7 +57,7 @@ impl Inventory<'_> {
 
     /// Finds events, newest first. An event that lasts for several days appears once per day.
     pub async fn cluster_events(self, search: &EventSearch) -> Result<Vec<ClusterEvent>> {
-        let now = Timestamp::now();
+        let now = self.now();
         let middle = search.since.max(now - FIRST_SEARCH_PERIOD);
         let mut events = Vec::new();
         // Search beyond `now` too. Events can have times in the future, because the clocks of

@@ -143,12 +143,13 @@ impl Runs<'_> {
     pub async fn due_runs(self) -> Result<Vec<DueRun>> {
         let query = sqlx::query!(
             r#"/* run.due */ with due as (
-                select id from run where due_at <= now() and ended_at is null order by due_at limit 200
+                select id from run where due_at <= $1 and ended_at is null order by due_at limit 200
                 for no key update skip locked)
-             update run set due_at = greatest(now() + interval '1 second',
-                least(now() + interval '2 minutes', now() + (now() - waits_since) / 20, waits_until))
+             update run set due_at = greatest($1 + interval '1 second',
+                least($1 + interval '2 minutes', $1 + ($1 - waits_since) / 20, waits_until))
              from due where run.id = due.id
-             returning run.id, run as "watch!: Signed<Watch>", progress, waits_until"#
+             returning run.id, run as "watch!: Signed<Watch>", progress, waits_until"#,
+            utc(self.now())
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("find waiting runs that are due"))?;
         let due = rows.into_iter().map(|row| DueRun {
@@ -173,8 +174,9 @@ impl Runs<'_> {
         let query = sqlx::query!(
             "/* run.wake */ update run set waits_for = null, waits_until = null, due_at = null, watch = null
              where id = $1 and started_at is not null and ended_at is null and waits_for is not null
-                 and (not frees_target or waits_until <= now())",
-            run.0
+                 and (not frees_target or waits_until <= $2)",
+            run.0,
+            utc(self.now())
         );
         query.execute(&self.pool).await.map_err(sql("wake a run"))?;
         self.wake(Wake::Run);

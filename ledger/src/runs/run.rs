@@ -344,7 +344,7 @@ impl Runs<'_> {
         );
         query.execute(&mut *tx).await.map_err(db_error)?;
         let body = json!({"run": fence.run});
-        record(&mut tx, request, entry_kind::RUN_RELEASED, &runner, body, Timestamp::now()).await?;
+        record(&mut tx, request, entry_kind::RUN_RELEASED, &runner, body, self.now()).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
         self.wake(Wake::Run);

@@ -12,12 +12,12 @@ impl Signals<'_> {
     /// Records that the agent on this node is running.
     pub async fn store_agent_heartbeat(self, cluster: &str, node: &str) -> Result<()> {
         let query = sqlx::query(
-            "/* log_agent.beat */ insert into log_agent (cluster, node, at) select $1, $2, now()
+            "/* log_agent.beat */ insert into log_agent (cluster, node, at) select $1, $2, $4
              where exists (select from log_agent where cluster = $1 and node = $2)
                 or (select count(*) from log_agent where cluster = $1) < $3
              on conflict (cluster, node) do update set at = excluded.at",
         );
-        let query = query.bind(cluster).bind(node).bind(MAX_AGENTS);
+        let query = query.bind(cluster).bind(node).bind(MAX_AGENTS).bind(utc(self.now()));
         query.execute(&self.pool).await.map(drop).map_err(sql("store the heartbeat of a log agent"))
     }
 

@@ -1,5 +1,7 @@
 //! Runs the benchmarks that docs/reference/BENCHMARKS.md describes: `./dev bench NAME`.
 
+#![allow(clippy::disallowed_methods, reason = "the real programs run in real time")]
+
 mod ask;
 mod chat;
 mod clusters;

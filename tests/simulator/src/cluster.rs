@@ -7,6 +7,8 @@ use crate::exposition::Counters;
 use crate::faults::Faults;
 use crate::pods::exec::Programs;
 use crate::store::Store;
+use clock::Clock;
+use jiff::Timestamp;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -24,6 +26,7 @@ pub(crate) struct Cluster {
     pub name: String,
     pub address: String,
     pub speed: Duration,
+    pub clock: Clock,
     pub tokens: Tokens,
     pub admin_token: String,
     pub faults: Faults,
@@ -54,6 +57,7 @@ impl Cluster {
             name,
             address,
             speed,
+            clock: state.store.clock.clone(),
             tokens,
             admin_token,
             faults: Faults::default(),
@@ -65,6 +69,10 @@ impl Cluster {
             stop: CancellationToken::new(),
             tasks: Mutex::default(),
         })
+    }
+
+    pub fn now(&self) -> Timestamp {
+        self.clock.now()
     }
 
     /// Locks the state. A panic of an earlier holder does not matter, because every completed write

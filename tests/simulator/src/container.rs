@@ -13,6 +13,7 @@
 use crate::controllers::pod::{is_finished, set_condition};
 use crate::object::{self, annotation, at, list, number, set, text};
 use crate::routes::log;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -145,14 +146,14 @@ fn names(pod: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the report for a pod whose containers are being created.
-pub fn creating(pod: &Value) -> Report {
+pub fn creating(pod: &Value, now: Timestamp) -> Report {
     let creating = |_: &Value| json!({"waiting": {"reason": "ContainerCreating"}});
-    Report { status: status_of(pod, "Pending", false, &creating), events: Vec::new() }
+    Report { status: status_of(pod, "Pending", false, &creating, now), events: Vec::new() }
 }
 
 /// Returns the report for a pod whose image does not exist. The report skips the first minute of
 /// retries by an earlier `startTime`, so that tests and the demo do not wait for them.
-pub fn missing(pod: &Value) -> Report {
+pub fn missing(pod: &Value, now: Timestamp) -> Report {
     let failure = |container: &Value| {
         let image = text(container, &["image"]);
         let detail = format!("failed to pull and unpack image \"{image}\": not found");
@@ -167,18 +168,18 @@ pub fn missing(pod: &Value) -> Report {
         let failed = format!("Failed to pull image \"{}\": {error}", text(container, &["image"]));
         [event(true, "Failed", failed), event(false, "BackOff", back_off)]
     });
-    let mut status = status_of(pod, "Pending", false, &stuck);
-    let started = jiff::Timestamp::now() - Duration::from_secs(60);
+    let mut status = status_of(pod, "Pending", false, &stuck, now);
+    let started = now - Duration::from_secs(60);
     status["startTime"] = json!(started.strftime("%Y-%m-%dT%H:%M:%SZ").to_string());
     Report { status, events: events.collect() }
 }
 
 /// Returns the report for a pod whose containers run.
-pub fn running(pod: &Value) -> Report {
-    let since = object::now();
+pub fn running(pod: &Value, now: Timestamp) -> Report {
+    let since = object::time(now);
     let running = |_: &Value| json!({"running": {"startedAt": since}});
     let ready = Behaviour::of(pod) != Behaviour::Unready;
-    Report { status: status_of(pod, "Running", ready, &running), events: started(pod) }
+    Report { status: status_of(pod, "Running", ready, &running, now), events: started(pod) }
 }
 
 /// Returns the events for the start of a pod's containers.
@@ -196,7 +197,7 @@ pub fn started(pod: &Value) -> Vec<Event> {
 
 /// Returns the report for a pod whose containers crashed, and the time until the kubelet restarts
 /// them. This time starts at 10 s and doubles with each crash, up to five minutes.
-pub fn crashed(pod: &Value) -> (Report, Duration) {
+pub fn crashed(pod: &Value, now: Timestamp) -> (Report, Duration) {
     let restarts = list(pod, &["status", "containerStatuses"])
         .iter()
         .filter_map(|status| number(status, &["restartCount"]))
@@ -207,7 +208,7 @@ pub fn crashed(pod: &Value) -> (Report, Duration) {
     let full_name = format!("{}_{}({})", object::name(pod), object::namespace(pod), object::uid(pod));
     let message =
         format!("back-off {}s restarting failed container={container} pod={full_name}", wait.as_secs());
-    let end = terminated(pod, if is_out_of_memory(pod) { 137 } else { 1 });
+    let end = terminated(pod, if is_out_of_memory(pod) { 137 } else { 1 }, now);
     let looping = |_: &Value| json!({"waiting": {"reason": "CrashLoopBackOff", "message": message}});
     let mut new = pod.clone();
     for status in new["status"]["containerStatuses"].as_array_mut().into_iter().flatten() {
@@ -221,7 +222,7 @@ pub fn crashed(pod: &Value) -> (Report, Duration) {
         new["status"]["containerStatuses"] = Value::Array(first);
     }
     let again = format!("Back-off restarting failed container {container} in pod {full_name}");
-    let status = status_of(&new, "Running", false, &looping);
+    let status = status_of(&new, "Running", false, &looping, now);
     (Report { status, events: vec![event(true, "BackOff", again)] }, wait)
 }
 
@@ -238,28 +239,38 @@ fn dies(container: &Value) -> bool {
 
 /// Returns the report for a pod whose dying containers have ended, and the time until they start
 /// again. As with a real kubelet, the first restart comes at once, and the status keeps showing the end.
-pub fn died(pod: &Value) -> (Report, Duration) {
-    let (end, mut restarts) = (terminated(pod, 1), 0);
-    let status = with_dying(pod, false, |one| {
-        restarts = number(one, &["restartCount"]).unwrap_or(0);
-        one["state"] = json!({"terminated": end});
-    });
+pub fn died(pod: &Value, now: Timestamp) -> (Report, Duration) {
+    let (end, mut restarts) = (terminated(pod, 1, now), 0);
+    let status = with_dying(
+        pod,
+        false,
+        |one| {
+            restarts = number(one, &["restartCount"]).unwrap_or(0);
+            one["state"] = json!({"terminated": end});
+        },
+        now,
+    );
     let seconds = if restarts == 0 { 1 } else { (5 << restarts.min(6)).min(300) };
     (Report { status, events: Vec::new() }, Duration::from_secs(seconds))
 }
 
 /// Returns the report for a pod whose dying containers run again.
-pub fn revived(pod: &Value) -> Report {
-    let status = with_dying(pod, true, |one| {
-        one["restartCount"] = json!(number(one, &["restartCount"]).unwrap_or(0) + 1);
-        one["lastState"] = one["state"].take();
-        one["state"] = json!({"running": {"startedAt": object::now()}});
-    });
+pub fn revived(pod: &Value, now: Timestamp) -> Report {
+    let status = with_dying(
+        pod,
+        true,
+        |one| {
+            one["restartCount"] = json!(number(one, &["restartCount"]).unwrap_or(0) + 1);
+            one["lastState"] = one["state"].take();
+            one["state"] = json!({"running": {"startedAt": object::time(now)}});
+        },
+        now,
+    );
     Report { status, events: Vec::new() }
 }
 
 /// Returns the status of a pod after a change of the statuses of its dying containers.
-fn with_dying(pod: &Value, is_ready: bool, mut change: impl FnMut(&mut Value)) -> Value {
+fn with_dying(pod: &Value, is_ready: bool, mut change: impl FnMut(&mut Value), now: Timestamp) -> Value {
     let mut status = pod["status"].clone();
     for kind in ["initContainerStatuses", "containerStatuses"] {
         for one in
@@ -271,28 +282,28 @@ fn with_dying(pod: &Value, is_ready: bool, mut change: impl FnMut(&mut Value)) -
     }
     let (is, reason) = if is_ready { ("True", "") } else { ("False", "ContainersNotReady") };
     for condition in ["Ready", "ContainersReady"] {
-        set_condition(&mut status, condition, is, reason, "");
+        set_condition(&mut status, condition, is, reason, "", now);
     }
     status
 }
 
 /// Returns the report for a pod whose containers ended with this exit code.
-pub fn finished(pod: &Value, code: i64) -> Report {
-    ended(pod, code)
+pub fn finished(pod: &Value, code: i64, now: Timestamp) -> Report {
+    ended(pod, code, now)
 }
 
 /// Returns the report for a deleted pod whose containers were stopped. Services exit with code 0,
 /// and Jobs with code 143, which means SIGTERM. Returns `None` if the pod had already finished.
-pub fn stopped(pod: &Value) -> Option<Report> {
+pub fn stopped(pod: &Value, now: Timestamp) -> Option<Report> {
     let code = if is_task(pod) { 143 } else { 0 };
-    (!is_finished(pod)).then(|| ended(pod, code))
+    (!is_finished(pod)).then(|| ended(pod, code, now))
 }
 
-fn ended(pod: &Value, code: i64) -> Report {
-    let end = terminated(pod, code);
+fn ended(pod: &Value, code: i64, now: Timestamp) -> Report {
+    let end = terminated(pod, code, now);
     let over = |_: &Value| json!({"terminated": end});
     let phase = if code == 0 { "Succeeded" } else { "Failed" };
-    Report { status: status_of(pod, phase, false, &over), events: Vec::new() }
+    Report { status: status_of(pod, phase, false, &over, now), events: Vec::new() }
 }
 
 /// Returns the status of a running pod after a change of its resources. Returns `None` if the
@@ -321,7 +332,7 @@ pub fn stopping(pod: &Value) -> Vec<Event> {
     names(pod).map(|name| event(false, "Killing", format!("Stopping container {name}"))).collect()
 }
 
-fn terminated(pod: &Value, code: i64) -> Value {
+fn terminated(pod: &Value, code: i64, now: Timestamp) -> Value {
     let name = object::name(pod);
     let since = list(pod, &["status", "containerStatuses"])
         .first()
@@ -332,17 +343,23 @@ fn terminated(pod: &Value, code: i64) -> Value {
         137 => "OOMKilled",
         _ => "Error",
     };
-    json!({"exitCode": code, "reason": reason, "startedAt": since.unwrap_or_else(object::now), "finishedAt": object::now(),
+    json!({"exitCode": code, "reason": reason, "startedAt": since.unwrap_or_else(|| object::time(now)), "finishedAt": object::time(now),
         "containerID": format!("containerd://{:016x}", object::fnv(name.as_bytes()))})
 }
 
 /// Returns the status of a pod in this phase. `state` returns the state of each container.
-fn status_of(pod: &Value, phase: &str, ready: bool, state: &dyn Fn(&Value) -> Value) -> Value {
+fn status_of(
+    pod: &Value,
+    phase: &str,
+    ready: bool,
+    state: &dyn Fn(&Value) -> Value,
+    now: Timestamp,
+) -> Value {
     let mut status = pod["status"].clone();
     status["phase"] = json!(phase);
     status["observedGeneration"] = json!(object::generation(pod));
     if status["startTime"].is_null() {
-        status["startTime"] = json!(object::now());
+        status["startTime"] = json!(object::time(now));
     }
     let node = object::fnv(text(pod, &["spec", "nodeName"]).as_bytes());
     let own = object::fnv(object::uid(pod).as_bytes());
@@ -369,6 +386,7 @@ fn status_of(pod: &Value, phase: &str, ready: bool, state: &dyn Fn(&Value) -> Va
         if phase == "Running" { "True" } else { "False" },
         "",
         "",
+        now,
     );
     set_condition(
         &mut status,
@@ -376,10 +394,11 @@ fn status_of(pod: &Value, phase: &str, ready: bool, state: &dyn Fn(&Value) -> Va
         "True",
         if phase == "Succeeded" { "PodCompleted" } else { "" },
         "",
+        now,
     );
-    set_condition(&mut status, "Ready", is, reason, message);
-    set_condition(&mut status, "ContainersReady", is, reason, message);
-    set_condition(&mut status, "PodScheduled", "True", "", "");
+    set_condition(&mut status, "Ready", is, reason, message, now);
+    set_condition(&mut status, "ContainersReady", is, reason, message, now);
+    set_condition(&mut status, "PodScheduled", "True", "", "", now);
     let before = list(pod, &["status", "containerStatuses"]).to_vec();
     let shown: Vec<Value> = list(pod, &["spec", "containers"])
         .iter()
@@ -423,6 +442,11 @@ fn status_of(pod: &Value, phase: &str, ready: bool, state: &dyn Fn(&Value) -> Va
 
 /// Returns the log of a container. `query` returns the value of a request parameter, such as
 /// `tailLines`, or an empty text if it is missing. The error is the message of a real kubelet.
-pub fn read_log<'a>(pod: &Value, container: &str, query: impl Fn(&str) -> &'a str) -> Result<String, String> {
-    log::read(pod, container, query).map(|(text, _)| text).map_err(|failure| failure.message)
+pub fn read_log<'a>(
+    pod: &Value,
+    container: &str,
+    query: impl Fn(&str) -> &'a str,
+    now: Timestamp,
+) -> Result<String, String> {
+    log::read(pod, container, query, now).map(|(text, _)| text).map_err(|failure| failure.message)
 }

@@ -110,7 +110,7 @@ impl Store {
             return Ok(Gone::Now(self.commit(resource, Some(old), None)));
         }
         if !is_deleting(&old) {
-            let end = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(grace);
+            let end = self.now() + jiff::SignedDuration::from_secs(grace);
             set(
                 &mut new,
                 &["metadata", "deletionTimestamp"],

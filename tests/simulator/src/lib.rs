@@ -44,6 +44,7 @@ pub use pods::logs::PodLogs;
 pub use seed::{definition, node};
 
 use anyhow::Context;
+pub use clock::Clock;
 use cluster::{Cluster, State};
 use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -68,6 +69,8 @@ pub struct PracticeConfig {
     /// Folder for objects, the administrator's token and the audit log.
     /// `None` keeps everything in memory.
     pub data: Option<PathBuf>,
+    /// The time of the objects and of the controllers' timers.
+    pub clock: Clock,
 }
 
 impl Default for PracticeConfig {
@@ -79,6 +82,7 @@ impl Default for PracticeConfig {
             nodes: 3,
             port: 0,
             data: None,
+            clock: Clock::system(),
         }
     }
 }
@@ -93,8 +97,8 @@ impl Practice {
     /// Starts a cluster that contains only nodes and system namespaces.
     pub async fn start(config: PracticeConfig) -> anyhow::Result<Practice> {
         let mut state = State {
-            store: store::Store::default(),
-            work: controllers::Work::new(config.lag),
+            store: store::Store::new(config.clock.clone()),
+            work: controllers::Work::new(config.lag, config.clock),
             trail: audit::Trail::default(),
         };
         let mut token = access::auth::new_token();
@@ -201,6 +205,10 @@ impl Practice {
     /// unless its command contains `exit 1`.
     pub fn on_exec(&self, run: impl Fn(&Exec) -> Option<Executed> + Send + Sync + 'static) {
         self.cluster.programs.set(run);
+    }
+
+    pub fn clock(&self) -> &Clock {
+        &self.cluster.clock
     }
 
     pub fn faults(&self) -> &Faults {

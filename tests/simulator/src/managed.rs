@@ -2,6 +2,7 @@
 
 use crate::fields::{Fields, compare};
 use crate::object::{self, list, text};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -124,7 +125,14 @@ fn stated(new: &Value) -> Option<Vec<Manager>> {
 
 /// Updates the managers after a write other than server-side apply. The writer becomes the only
 /// manager of the changed fields.
-pub(crate) fn after_update(old: &Value, new: &mut Value, name: &str, subresource: &str, custom: bool) {
+pub(crate) fn after_update(
+    old: &Value,
+    new: &mut Value,
+    name: &str,
+    subresource: &str,
+    custom: bool,
+    now: Timestamp,
+) {
     // Clients cannot set the managers in a write to a subresource.
     let stated = if subresource.is_empty() { stated(new) } else { None };
     let mut managers = stated.unwrap_or_else(|| of(old, custom));
@@ -155,7 +163,7 @@ pub(crate) fn after_update(old: &Value, new: &mut Value, name: &str, subresource
             let before = manager.fields.0.len();
             manager.fields.add(&gained);
             if manager.time.is_empty() || manager.fields.0.len() != before || !gained.is_empty() {
-                manager.time = object::now();
+                manager.time = object::time(now);
             }
         } else {
             manager.fields.subtract(&difference.changed);

@@ -1,5 +1,6 @@
 //! Reads and changes Kubernetes objects in JSON.
 
+use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 const NOTHING: Value = Value::Null;
@@ -105,20 +106,20 @@ pub(crate) fn holds(object: &Value, kind: &str) -> bool {
     condition(object, kind).is_some_and(|condition| text(condition, &["status"]) == "True")
 }
 
-/// Returns the current time in whole seconds, as in most Kubernetes objects.
-pub(crate) fn now() -> String {
-    jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+/// Writes a time in whole seconds, as in most Kubernetes objects.
+pub(crate) fn time(at: Timestamp) -> String {
+    at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// Returns the current time in microseconds, as in leases and in the audit log.
-pub(crate) fn now_precise() -> String {
-    jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S.%6fZ").to_string()
+/// Writes a time in microseconds, as in leases and in the audit log.
+pub(crate) fn precise_time(at: Timestamp) -> String {
+    at.strftime("%Y-%m-%dT%H:%M:%S.%6fZ").to_string()
 }
 
 /// Returns the seconds since the time at a path, or `None` if there is no time.
-pub(crate) fn age_seconds(object: &Value, path: &[&str]) -> Option<i64> {
-    let then: jiff::Timestamp = text(object, path).parse().ok()?;
-    Some(jiff::Timestamp::now().as_second() - then.as_second())
+pub(crate) fn age_seconds(object: &Value, path: &[&str], now: Timestamp) -> Option<i64> {
+    let then: Timestamp = text(object, path).parse().ok()?;
+    Some(now.as_second() - then.as_second())
 }
 
 /// Returns the five random characters that a server appends to `generateName`.

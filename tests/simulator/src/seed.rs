@@ -4,6 +4,7 @@ use crate::object;
 use crate::pods::load;
 use crate::store::Store;
 use crate::write::Writer;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -49,15 +50,19 @@ pub(crate) fn system(store: &mut Store, nodes: u32) {
         ensure(store, json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}));
     }
     for index in 1..=nodes {
-        ensure(store, node(index));
+        ensure(store, node_at(index, store.now()));
     }
 }
 
 /// Returns a node that is ready.
 pub fn node(index: u32) -> Value {
+    node_at(index, crate::Clock::system().now())
+}
+
+pub(crate) fn node_at(index: u32, now: Timestamp) -> Value {
     let name = format!("node-{index}");
     let zone = ["a", "b", "c"][index as usize % 3];
-    let condition = |kind: &str, is: &str, reason: &str, message: &str| json!({"type": kind, "status": is, "reason": reason, "message": message, "lastHeartbeatTime": object::now(), "lastTransitionTime": object::now()});
+    let condition = |kind: &str, is: &str, reason: &str, message: &str| json!({"type": kind, "status": is, "reason": reason, "message": message, "lastHeartbeatTime": object::time(now), "lastTransitionTime": object::time(now)});
     let room = json!({"cpu": "16", "memory": "64Gi", "pods": "250", "ephemeral-storage": "100Gi"});
     json!({"apiVersion": "v1", "kind": "Node",
         "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64", "topology.kubernetes.io/zone": zone}},

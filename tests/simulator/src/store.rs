@@ -5,6 +5,8 @@ use crate::api::selector::Labels;
 use crate::object;
 use crate::persist::Log;
 use crate::resource::{Registry, Resource};
+use clock::Clock;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -51,6 +53,7 @@ pub(crate) struct Table {
 #[derive(Default)]
 pub(crate) struct Store {
     pub registry: Registry,
+    pub clock: Clock,
     tables: HashMap<Arc<str>, Table>,
     version: u64,
     /// The version when the process started. Watches cannot start earlier.
@@ -73,6 +76,14 @@ impl Default for Registry {
 }
 
 impl Store {
+    pub fn new(clock: Clock) -> Store {
+        Store { clock, ..Store::default() }
+    }
+
+    pub fn now(&self) -> Timestamp {
+        self.clock.now()
+    }
+
     pub fn version(&self) -> u64 {
         self.version
     }

@@ -11,6 +11,7 @@ use crate::object::{self, at, name, set, text};
 use crate::operators::admit_scaled_object;
 use crate::resource::Resource;
 use crate::store::Store;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -70,7 +71,7 @@ impl Store {
             let base: String = base.chars().take(58).collect();
             set(&mut new, &["metadata", "name"], json!(format!("{base}{}", object::random_suffix())));
         }
-        prepare_new(resource, namespace, &mut new);
+        prepare_new(resource, namespace, &mut new, self.now());
         self.mutate(&mut new, writer);
         if resource.is("pods") {
             limits::fill(self, namespace, &mut new);
@@ -90,7 +91,14 @@ impl Store {
         }
         if !writer.applied && !writer.manager.is_empty() {
             object::remove(&mut new, &["metadata", "managedFields"]);
-            managed::after_update(&json!({}), &mut new, writer.manager, writer.subresource, resource.custom);
+            managed::after_update(
+                &json!({}),
+                &mut new,
+                writer.manager,
+                writer.subresource,
+                resource.custom,
+                self.now(),
+            );
         }
         if writer.dry_run {
             return Ok(Arc::new(new));
@@ -175,7 +183,14 @@ impl Store {
             may_resize(self, resource, old, &new)?;
         }
         if !writer.applied && !writer.manager.is_empty() {
-            managed::after_update(old, &mut new, writer.manager, writer.subresource, resource.custom);
+            managed::after_update(
+                old,
+                &mut new,
+                writer.manager,
+                writer.subresource,
+                resource.custom,
+                self.now(),
+            );
         }
         let finished = object::is_deleting(&new)
             && object::list(&new, &["metadata", "finalizers"]).is_empty()
@@ -230,7 +245,7 @@ fn tidy(object: &mut Value) {
     }
 }
 
-fn prepare_new(resource: &Resource, namespace: &str, new: &mut Value) {
+fn prepare_new(resource: &Resource, namespace: &str, new: &mut Value, now: Timestamp) {
     new["apiVersion"] = json!(resource.api_version());
     new["kind"] = json!(resource.kind);
     for field in [
@@ -250,7 +265,7 @@ fn prepare_new(resource: &Resource, namespace: &str, new: &mut Value) {
         object::remove(new, &["metadata", "namespace"]);
     }
     set(new, &["metadata", "uid"], json!(uuid::Uuid::new_v4().to_string()));
-    set(new, &["metadata", "creationTimestamp"], json!(object::now()));
+    set(new, &["metadata", "creationTimestamp"], json!(object::time(now)));
     if resource.generation {
         set(new, &["metadata", "generation"], json!(1));
     }

@@ -120,7 +120,7 @@ impl Containers {
         let grace = last["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
         tokio::time::sleep(self.speed.min(Duration::from_secs(grace))).await;
         let last = pod.borrow().clone();
-        if let Some(report) = container::stopped(&last) {
+        if let Some(report) = container::stopped(&last, jiff::Timestamp::now()) {
             self.report(&last, report).await?;
         }
         let uid = last["metadata"]["uid"].as_str().map(str::to_owned);
@@ -154,25 +154,28 @@ impl Containers {
     async fn start(&self, mut changes: watch::Receiver<Value>) -> Result<()> {
         let pod = changes.borrow_and_update().clone();
         let behaviour = Behaviour::of(&pod);
-        let mut pod = self.report(&pod, container::creating(&pod)).await?;
+        let mut pod = self.report(&pod, container::creating(&pod, jiff::Timestamp::now())).await?;
         tokio::time::sleep(behaviour.delay(self.speed)).await;
         match behaviour {
             Behaviour::Missing => {
-                self.report(&pod, container::missing(&pod)).await?;
+                self.report(&pod, container::missing(&pod, jiff::Timestamp::now())).await?;
                 return std::future::pending().await;
             }
             Behaviour::Crash => self.record(&pod, container::started(&pod)).await?,
-            _ => pod = self.report(&pod, container::running(&pod)).await?,
+            _ => pod = self.report(&pod, container::running(&pod, jiff::Timestamp::now())).await?,
         }
         let fails = container::fails(&pod);
         let is_restarted = fails && container::is_restarted(&pod);
         if container::ends(&pod) && !is_restarted {
             tokio::time::sleep(self.speed).await;
-            return self.report(&pod, container::finished(&pod, fails.into())).await.map(drop);
+            return self
+                .report(&pod, container::finished(&pod, fails.into(), jiff::Timestamp::now()))
+                .await
+                .map(drop);
         }
         if behaviour == Behaviour::Crash || is_restarted {
             loop {
-                let (report, wait) = container::crashed(&pod);
+                let (report, wait) = container::crashed(&pod, jiff::Timestamp::now());
                 pod = self.report(&pod, report).await?;
                 tokio::time::sleep(wait).await;
             }

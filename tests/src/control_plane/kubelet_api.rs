@@ -56,6 +56,11 @@ async fn log(
         .await
         .map_err(|error| (StatusCode::NOT_FOUND, error.to_string()))?;
     let pod = serde_json::to_value(pod).expect("a pod is JSON");
-    simulator::container::read_log(&pod, &container, |name| query.get(name).map_or("", String::as_str))
-        .map_err(|message| (StatusCode::BAD_REQUEST, message))
+    simulator::container::read_log(
+        &pod,
+        &container,
+        |name| query.get(name).map_or("", String::as_str),
+        jiff::Timestamp::now(),
+    )
+    .map_err(|message| (StatusCode::BAD_REQUEST, message))
 }

@@ -1,5 +1,7 @@
 //! End-to-end tests with real processes, a real Postgres and a cluster.
 
+#![allow(clippy::disallowed_methods, reason = "the real programs run in real time")]
+
 mod advisories;
 mod apply;
 mod approvals;

@@ -51,6 +51,9 @@ impl Clusters {
         clusters.replace(configs);
         clusters
     }
+    pub fn now(&self) -> Timestamp {
+        self.2.now()
+    }
     /// Replaces all clusters. Unchanged clusters keep their connections.
     /// Returns true if the configuration has changed.
     pub fn replace(&self, configs: Vec<ClusterConfig>) -> bool {

@@ -151,7 +151,7 @@ pub async fn health(
     let Some(kind) = known.filter(|known| crate::objects::WORKLOADS.contains(&known.kind)) else {
         return Unknown(Unready::NoRollout(known.map_or(kind, |known| known.kind).into()));
     };
-    let change = ChangeContext { now: Timestamp::now(), changed_at: Some(changed_at), ..Default::default() };
+    let change = ChangeContext { now: cluster.now(), changed_at: Some(changed_at), ..Default::default() };
     let mut facts = Facts::about(ObjectRef::new(kind.api_version, kind.kind, namespace, name));
     facts.readiness(cluster, |facts| healthy(facts, &change)).await
 }

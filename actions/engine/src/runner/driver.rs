@@ -183,7 +183,7 @@ pub(super) async fn store_unwatched_versions(attempt: &Attempt<'_>) {
     let (ledger, mut seen) = (&attempt.runner.ledger, Vec::new());
     for object in steps.filter_map(Step::object).filter(|object| !watcher::is_watched(&object.kind)) {
         let live = cluster.get(object).await.ok();
-        seen.extend(live.and_then(|live| watcher::unwatched(cluster.name(), &live, ledger.keys())));
+        seen.extend(live.and_then(|live| watcher::unwatched(cluster, &live, ledger.keys())));
     }
     if seen.is_empty() {
         return;

@@ -82,7 +82,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let now = subject.replicas();
     let is_active = !scaler.is_paused && (now > 0 || scaler.starts_stopped_workload());
     let then = if is_active { range.apply(now) } else { now };
-    let (blast, risk) = scale::impact(&subject, now, then, jiff::Timestamp::now()).await?;
+    let (blast, risk) = scale::impact(&subject, now, then, context.cluster.now()).await?;
     let allows_fewer_pods = range.max < scaler.range.max || range.min < scaler.range.min;
     let risk = if allows_fewer_pods || asked.target.is_some() { risk.max(Risk::Medium) } else { risk };
     let summary = format!("set {title} of {} {}", subject.kind_and_name(), changes.join(", and "));

@@ -264,7 +264,7 @@ impl LiveTarget {
         }
         if blast.pods > 0 {
             warn_of_rollout(&self.workload, blast);
-            warn_of_lost_pods(&self.workload, pods, blast);
+            warn_of_lost_pods(&self.workload, pods, self.cluster.now(), blast);
         }
     }
 

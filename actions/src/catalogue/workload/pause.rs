@@ -111,7 +111,7 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
             ),
         );
         pod_impact::warn_of_rollout(&subject.workload, &mut blast);
-        pod_impact::warn_of_lost_pods(&subject.workload, &all_pods, &mut blast);
+        pod_impact::warn_of_lost_pods(&subject.workload, &all_pods, context.cluster.now(), &mut blast);
         quota::warn_of_surge(&subject.cluster, &subject.workload, &mut blast).await;
     }
     let draft = Draft {

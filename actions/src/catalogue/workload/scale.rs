@@ -211,7 +211,7 @@ async fn plan_bounds(
         true => format!("{what}, which scales {name}"),
         false => format!("scale {name} from {now} to {}: {what}", replica_count(wanted)),
     };
-    let (mut blast, risk) = impact(subject, now, wanted, Timestamp::now()).await?;
+    let (mut blast, risk) = impact(subject, now, wanted, context.cluster.now()).await?;
     let bounds = format!("{title}: {}, before {}", range_in_words(range), range_in_words(scaler.range));
     blast.facts.push(("Autoscaler".into(), bounds));
     let patch = scaler.range_patch(range);
@@ -243,7 +243,7 @@ async fn plan_bounds(
 async fn plan_replicas(context: PlanContext<'_>, subject: &LiveTarget, wanted: u32) -> Result<Plan> {
     let now = subject.replicas();
     let dry_run = Draft::new(subject, PatchKind::Merge, Replicas::patch(wanted));
-    let impact = impact(subject, now, wanted, Timestamp::now()).err_into::<PlanError>();
+    let impact = impact(subject, now, wanted, context.cluster.now()).err_into::<PlanError>();
     let ((blast, risk), draft) = try_join(impact, dry_run).await?;
     let stored = Replicas::of(&draft.after).or_default();
     if stored != wanted {

@@ -267,7 +267,7 @@ async fn the_end_of_a_temporary_change_keeps_a_workload_that_has_adopted_older_p
     env.practice.apply(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}));
     env.deployment("checkout", 1).await;
     // Creation times have whole seconds, and Petrel ignores a difference of one.
-    ledger::testing::later_by(2).await;
+    env.advance(std::time::Duration::from_secs(2));
     let id = env.ask("add-for-now deploy/checkout").await;
     let _runner = env.runner("w1").await;
     crate::runner::plans::paused(&env, id).await;

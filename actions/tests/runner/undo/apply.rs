@@ -271,7 +271,7 @@ async fn an_undo_keeps_a_workload_that_has_adopted_pods_during_the_run() {
     old["kind"] = json!("ReplicaSet");
     env.practice.apply(old);
     // Creation times have whole seconds, and Petrel ignores a difference of one.
-    ledger::testing::later_by(2).await;
+    env.advance(std::time::Duration::from_secs(2));
     // Delay the run, so that the test can adopt the ReplicaSet before the undo.
     env.practice.faults().latency(Duration::from_millis(100));
     let id = verifying(&env, &[deployment("web", 1, "crash")]).await;

@@ -39,7 +39,7 @@ async fn a_refused_statefulset_rollback_says_that_the_earlier_release_is_uncerta
         env.practice.apply(set("StatefulSet", image));
         env.practice.settled().await;
         // Kubernetes records the age of a revision in whole seconds.
-        ledger::testing::later_by(1).await;
+        env.advance(std::time::Duration::from_secs(1));
     }
     let _runner = env.runner("w1").await;
     env.ends(env.ask("set-image sts/db app=shop/db:nope").await, RequestState::RolledBack).await;

@@ -112,7 +112,7 @@ impl Agent {
             room: None,
             key: &key,
             text: line,
-            now: Timestamp::now(),
+            now: self.app.now(),
             sent_at: None,
         };
         answer_command(&self.app, incoming).await
@@ -120,7 +120,7 @@ impl Agent {
 
     /// Stores a dry run of a command and returns its plan.
     async fn plan(&self, command: &str) -> CommandResult {
-        let (app, now) = (&self.app, Timestamp::now());
+        let (app, now) = (&self.app, self.app.now());
         // Refuse files. The later request would need the file, but a dry run does not store it.
         if attached(command).file.is_some() {
             return Ok(error_reply("An agent cannot send files. Ask a person to send this one."));
@@ -172,7 +172,7 @@ impl Agent {
     /// Asks people to approve a planned change. Repeated calls for the same plan create only one
     /// request.
     async fn request(&self, plan: &str) -> CommandResult {
-        let (app, now) = (&self.app, Timestamp::now());
+        let (app, now) = (&self.app, self.app.now());
         let planned = match plan.trim().parse() {
             Ok(id) => app.ledger.requests().view(id).await?.map(|view| view.request),
             Err(_) => None,

@@ -51,7 +51,7 @@ pub async fn ensure_for_request(app: &App, request: &Request) -> Option<Picture>
     match tokio::time::timeout(PATIENCE, Box::pin(replay_of(source, request))).await {
         Ok(Ok(Some(review))) => {
             let chart = PlanChart::of(&terms.workload, review, TimeZone::UTC);
-            store_review(id, &app.ledger, chart, &Guard::request(request), Timestamp::now()).await
+            store_review(id, &app.ledger, chart, &Guard::request(request), app.now()).await
         }
         Ok(Ok(None)) => None,
         Ok(Err(error)) => {
@@ -94,7 +94,7 @@ pub(super) async fn store_sketch(
     guard: &Guard,
     sketch: Sketch,
 ) -> Option<Picture> {
-    draw_and_store(id, ledger, alt, guard, Timestamp::now(), move || {
+    draw_and_store(id, ledger, alt, guard, ledger.now(), move || {
         Ok((ChartData::sketch(&sketch).embedded_in(&sketch.adaptive_svg()?), sketch.png(Theme::Light)?))
     })
     .await

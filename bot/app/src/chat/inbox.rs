@@ -188,7 +188,7 @@ async fn give_up(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
     };
     let key = format!("{}:given-up", key(inbound));
     app.ledger.chat().post(&key, &inbound.room, Some(&inbound.actor), &draw::json(&card)).await?;
-    app.ledger.chat().give_up_event(inbound, &why, Timestamp::now()).await
+    app.ledger.chat().give_up_event(inbound, &why, app.now()).await
 }
 
 async fn through_outbox(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
@@ -280,7 +280,7 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
     if matches!(handled, InboxOutcome::Shown) {
         app.ledger.chat().mark_handled(inbound).await?;
     }
-    app.metrics.inbox_duration.observe(Timestamp::now().duration_since(inbound.at).as_secs_f64().max(0.0));
+    app.metrics.inbox_duration.observe(app.now().duration_since(inbound.at).as_secs_f64().max(0.0));
     Ok(handled)
 }
 

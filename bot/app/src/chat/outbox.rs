@@ -13,7 +13,6 @@ use crate::cards::{Card, Tone, draw, incident, request};
 use crate::shown::{Audience, card_for};
 use connect::trace;
 use futures::FutureExt;
-use jiff::Timestamp;
 use ledger::{CARD_EDIT_DELAY, CardSubject, Delivery, DeliveryLimits, LedgerError, Queue, Ticker, Wake};
 use model::{Actor, RequestId, RoomId, RunMessage};
 use serde_json::Value;
@@ -374,10 +373,10 @@ async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
         CardSubject::Request(id) => {
             let view = app.ledger.requests().view(*id).await.map_err(|error| error.to_string())?;
             let view = view.ok_or("its request does not exist")?;
-            Ok(request::with_picture(app, &view, Timestamp::now()).await)
+            Ok(request::with_picture(app, &view, app.now()).await)
         }
         CardSubject::Incident(id) => {
-            let card = incident::incident(app, *id, false, Timestamp::now()).await;
+            let card = incident::incident(app, *id, false, app.now()).await;
             let card = card.map_err(|error| error.to_string())?;
             card.ok_or_else(|| "its incident does not exist".into())
         }
@@ -387,7 +386,7 @@ async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
 
 /// Returns a card without the parts that the readers of a delivery may not see (G13).
 async fn for_readers(app: &App, delivery: &Delivery, card: Card) -> Result<Card, LedgerError> {
-    let (room, now) = (&delivery.room, Timestamp::now());
+    let (room, now) = (&delivery.room, app.now());
     let card = match (&delivery.only_for, &delivery.subject) {
         // A stored card was drawn for its recipient, so it needs no filtering.
         (Some(_), CardSubject::Fixed(_)) => return Ok(card),
@@ -419,7 +418,7 @@ async fn draw_fixed(app: &App, content: &Value) -> Result<Card, String> {
 /// Returns a card without the parts that this person may not see.
 async fn for_person(app: &App, actor: &Actor, card: Card) -> Result<Card, LedgerError> {
     let who = app.gate.who(actor).await?;
-    Ok(who.and_then(|who| app.card_for_person(&who, card, Timestamp::now())).unwrap_or_else(hidden))
+    Ok(who.and_then(|who| app.card_for_person(&who, card, app.now())).unwrap_or_else(hidden))
 }
 
 /// Returns the message that replaces a card which its reader may not see. It omits even the title,

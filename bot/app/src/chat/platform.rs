@@ -121,8 +121,7 @@ impl ChatPlatform for ConsoleRooms {
             // Do not store a card that contains a secret. The person's page has already shown the
             // secret once.
             let shown = if card.has_secret { &draw::shown_once() } else { card };
-            let posted =
-                self.0.chat().store_room_card(delivery, &draw::json(shown), jiff::Timestamp::now()).await;
+            let posted = self.0.chat().store_room_card(delivery, &draw::json(shown), self.0.now()).await;
             posted.map(|id| id.to_string()).map_err(DeliveryError::later)
         })
     }

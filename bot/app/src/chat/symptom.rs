@@ -2,7 +2,7 @@
 
 use crate::App;
 use crate::cards::cause::{readers, symptoms};
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use ledger::{CardSubject, Delivery, LedgerError};
 use model::IncidentId;
 use model::incident::{Group, Handling, Incident};
@@ -28,7 +28,7 @@ pub(super) async fn is_covered(app: &App, delivery: &Delivery) -> Result<bool, L
     let guard = readers(named.iter().chain([&parent]));
     let rooms = app.ledger.chat().shown_in(parent.id.0).await?;
     // A room of the console shows each person only the cards that they may read.
-    let (own, now) = (readers([&own]), Timestamp::now());
+    let (own, now) = (readers([&own]), app.now());
     let groups = app.config.room(&delivery.room).and_then(|room| room.groups.as_ref());
     let people = app.policy.current().readers(groups);
     let keeps_readers =
@@ -44,7 +44,7 @@ async fn diagnosed(app: &App, id: IncidentId) -> Result<Option<(Incident, Handli
     loop {
         let found = app.ledger.incidents().incident(id).await?;
         let waits = found.as_ref().is_some_and(|(incident, handling)| {
-            let age = Timestamp::now().duration_since(incident.times.detected);
+            let age = app.now().duration_since(incident.times.detected);
             let can_be_symptom = matches!(incident.group, Group::Workload { .. });
             can_be_symptom && handling.diagnosis.is_none() && incident.end.is_none() && age.abs() < PATIENCE
         });

@@ -49,8 +49,8 @@ pub(super) struct Turn {
 impl LateCommands {
     /// Records that a message has arrived. If it is late, all changes of the next moment belong to
     /// the backlog. So a recent correction cannot pass a late command that is still being stored.
-    pub fn note_arrival(&self, sent_at: Timestamp) {
-        if Timestamp::now().duration_since(sent_at) > LATE_AFTER {
+    pub fn note_arrival(&self, sent_at: Timestamp, now: Timestamp) {
+        if now.duration_since(sent_at) > LATE_AFTER {
             self.0.send_modify(|backlog| backlog.last_late_arrival = Some(Instant::now()));
         }
     }
@@ -62,10 +62,11 @@ impl LateCommands {
         sender: &Actor,
         sent_at: Option<Timestamp>,
         arrived_at: Timestamp,
+        now: Timestamp,
     ) -> (Timestamp, Option<Turn>) {
         let command =
             SentCommand { sender: sender.clone(), sent_at: sent_at.unwrap_or(arrived_at), arrived_at };
-        self.note_arrival(command.sent_at);
+        self.note_arrival(command.sent_at, now);
         let (mut time, mut turn) = (arrived_at, None);
         if self.0.borrow().last_late_arrival.is_some_and(|at| at.elapsed() < PAUSE) {
             self.0.send_modify(|backlog| backlog.commands.push(command.clone()));
@@ -107,9 +108,9 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_command_with_a_time_of_its_chat_gets_a_later_time() {
-        let (all, ann, now) = (LateCommands::default(), "slack:T1:U1".parse().unwrap(), Timestamp::now());
+        let (all, ann, now) = (LateCommands::default(), "slack:T1:U1".parse().unwrap(), model::examples::NOW);
         let ago = |seconds| now - SignedDuration::from_secs(seconds);
-        let time = async |sent_at, arrived_at| all.wait_for_turn(&ann, sent_at, arrived_at).await.0;
+        let time = async |sent_at, arrived_at| all.wait_for_turn(&ann, sent_at, arrived_at, now).await.0;
         let (first, second, button) =
             tokio::join!(time(Some(ago(60)), now), time(Some(ago(30)), ago(1)), time(None, ago(1)));
         assert_eq!((first, second, button), (now, now + SignedDuration::from_micros(1), ago(1)));

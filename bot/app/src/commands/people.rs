@@ -14,7 +14,7 @@ use crate::App;
 use crate::cards::{Card, CardField, Tone, draw};
 use actions::catalogue::quote;
 use engine::identity;
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use ledger::{CodeHash, LedgerError, LinkOffer, Passkey, RedeemOutcome};
 use model::{Actor, Person, RoomId};
 use rand::Rng;
@@ -114,7 +114,7 @@ async fn link_and_notify(app: &App, actor: &Actor, hash: CodeHash) -> Result<Rep
         return Ok(wrong(ONLY_CHATS));
     }
     // Do not use the time of the message, because a replayed message would revive an expired code.
-    let offer = match app.ledger.people().redeem_link(&hash, actor, Timestamp::now()).await? {
+    let offer = match app.ledger.people().redeem_link(&hash, actor, app.now()).await? {
         RedeemOutcome::Linked(offer) => offer,
         RedeemOutcome::Wrong => {
             return Ok(wrong(&format!(
@@ -135,7 +135,7 @@ async fn link_and_notify(app: &App, actor: &Actor, hash: CodeHash) -> Result<Rep
         }
     };
     if !identity::belongs_to(&app.policy.current(), &offer.actor, &offer.person) {
-        app.ledger.people().unlink(&offer.person, actor, actor, Timestamp::now()).await?;
+        app.ledger.people().unlink(&offer.person, actor, actor, app.now()).await?;
         return Ok(wrong("The identity that got this code has lost its place in the policy file."));
     }
     notify(app, &offer, actor, &hex::encode(hash)).await?;
@@ -303,7 +303,7 @@ async fn handle_code_from_known_identity(
     let hash = code_hash(&caller.actor, code);
     if app.policy.current().who(&caller.actor).is_none()
         && let RedeemOutcome::Linked(offer) =
-            app.ledger.people().redeem_link(&hash, &caller.actor, Timestamp::now()).await?
+            app.ledger.people().redeem_link(&hash, &caller.actor, app.now()).await?
     {
         notify(app, &offer, &caller.actor, &hex::encode(hash)).await?;
         return Ok(Reply::private(Card::titled(Tone::Good, title)));

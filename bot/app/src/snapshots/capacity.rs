@@ -27,7 +27,7 @@ pub struct CapacityForecast {
 
 /// Forecasts the capacity of a cluster. A cluster without a Prometheus has no shortages.
 pub async fn read(cluster: &Cluster, ledger: &Ledger) -> CapacityForecast {
-    let now = Timestamp::now();
+    let now = ledger.now();
     let (pools, volumes) = futures::join!(
         pools_that_run_out(cluster, Some(ledger), Duration::from_secs(DAYS * 86_400), now),
         volumes(cluster, now)

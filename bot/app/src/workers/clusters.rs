@@ -52,7 +52,7 @@ pub async fn report_unreachable(app: App) {
         };
         // Other alerts cover a database or a cluster that does not answer.
         let mut stale = watched.unwrap_or_default();
-        stale.retain(|one| misses_problems(one, Timestamp::now()));
+        stale.retain(|one| misses_problems(one, app.now()));
         let answering = clusters.iter().zip(answers).filter(|(_, answer)| answer.is_ok());
         answered_at.extend(answering.map(|(cluster, _)| (cluster.name().into(), Instant::now())));
         answered_at.retain(|_, at| at.elapsed() < SHORT_OUTAGE);

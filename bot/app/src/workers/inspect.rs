@@ -59,7 +59,7 @@ async fn recheck_regularly(app: &App) {
 
 /// Repeats the checks of findings that rules are fixing, so that a fix ends its finding soon.
 pub async fn recheck(app: &App, cluster: &Cluster) -> Result<(), InspectionError> {
-    let now = Timestamp::now();
+    let now = app.now();
     if let Some(selection) = checks_to_repeat(&app.healer, cluster.name(), now).await? {
         Box::pin(run(app, cluster, &selection, now)).await?;
     }
@@ -69,14 +69,14 @@ pub async fn recheck(app: &App, cluster: &Cluster) -> Result<(), InspectionError
 async fn run_when_due(app: &App) {
     let mut known_clusters = None;
     let mut done = LastRuns::new();
-    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop).following(&app.ledger);
     // Dropping the tasks stops them. An inspection that still runs skips its next scheduled time.
     let (mut tasks, mut running) = (JoinSet::new(), HashMap::<_, AbortHandle>::new());
     let mut locks = HashMap::<String, Arc<Mutex<()>>>::new();
     while ticker.next().await {
         let clusters = Some(app.clusters.names());
         if clusters != known_clusters {
-            match end_removed(&app.healer, Timestamp::now()).await {
+            match end_removed(&app.healer, app.now()).await {
                 Ok(_) => known_clusters = clusters,
                 Err(error) => {
                     tracing::warn!(%error, "cannot close the findings of removed clusters; trying again")
@@ -85,7 +85,9 @@ async fn run_when_due(app: &App) {
         }
         while tasks.try_join_next().is_some() {}
         running.retain(|_, task| !task.is_finished());
-        for (cluster, selection) in claim_due(app, &mut done, Utc::now()).await {
+        for (cluster, selection) in
+            claim_due(app, &mut done, std::time::SystemTime::from(app.now()).into()).await
+        {
             let key = (cluster.name().to_string(), selection.names());
             let lock = locks.entry(key.0.clone()).or_default().clone();
             running
@@ -99,7 +101,7 @@ async fn run_when_due(app: &App) {
 /// permit of [`InspectionTurns`].
 async fn run_scheduled(app: App, cluster: Cluster, selection: Selection, lock: Arc<Mutex<()>>) {
     let _locked = lock.lock().await;
-    if let Err(error) = run(&app, &cluster, &selection, Timestamp::now()).await {
+    if let Err(error) = run(&app, &cluster, &selection, app.now()).await {
         let cluster = cluster.name();
         tracing::warn!(%error, cluster, "cannot inspect a cluster; trying again at the next scheduled time");
     }

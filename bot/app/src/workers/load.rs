@@ -2,7 +2,6 @@
 
 use crate::App;
 use capacity::recorder::LoadRecorder;
-use jiff::Timestamp;
 use ledger::Ticker;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -21,7 +20,7 @@ pub async fn work(app: App) {
 }
 
 async fn record(app: &App) {
-    let (mut ticker, began) = (Ticker::new(PAUSES.0, &app.stop), Instant::now());
+    let (mut ticker, began) = (Ticker::new(PAUSES.0, &app.stop).following(&app.ledger), Instant::now());
     let mut recorders: HashMap<String, (LoadRecorder, Instant)> = HashMap::new();
     while ticker.next().await {
         for cluster in app.clusters.all().to_vec() {
@@ -31,7 +30,7 @@ async fn record(app: &App) {
                 continue;
             }
             let usual = (began.elapsed() / 4).clamp(PAUSES.0, PAUSES.1);
-            let pause = match Box::pin(recorder.turn(&app.ledger, &cluster, Timestamp::now())).await {
+            let pause = match Box::pin(recorder.turn(&app.ledger, &cluster, app.now())).await {
                 Ok(true) => BACKFILL_PAUSE,
                 Ok(false) => usual,
                 Err(error) => {

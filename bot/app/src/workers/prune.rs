@@ -21,11 +21,11 @@ pub async fn work(app: App) {
 async fn prune_regularly(app: &App) {
     // Create the partition for today's events, which is missing if Petrel did not run for days.
     rotate_events(app).await;
-    let mut ticker = Ticker::new(PRUNE_INTERVAL, &app.stop);
+    let mut ticker = Ticker::new(PRUNE_INTERVAL, &app.stop).following(&app.ledger);
     ticker.wait(FIRST);
     while ticker.next().await {
         rotate_events(app).await;
-        match prune(app, Timestamp::now()).await {
+        match prune(app, app.now()).await {
             Ok(0) => {}
             Ok(deleted) => tracing::info!(deleted, "deleted expired database rows"),
             Err(error) => {

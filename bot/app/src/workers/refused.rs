@@ -37,7 +37,7 @@ pub async fn tell(app: &App, what: &str, why: &str) -> Result<(), LedgerError> {
         ..Card::titled(Tone::Urgent, format!("Errors in the changed {what}"))
     };
     let errors = hex::encode(&Sha256::digest(why)[..8]);
-    let day = jiff::Timestamp::now().strftime("%F").to_string();
+    let day = app.now().strftime("%F").to_string();
     for room in app.config.rooms.iter().filter(|room| room.notices.contains(&Notice::Unknown)) {
         let key = format!("{NEWS}refused:{day}:{errors}:{}", room.id);
         app.ledger.chat().post(&key, &room.id, None, &draw::json(&card)).await?;

@@ -13,7 +13,6 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
-use jiff::Timestamp;
 
 /// Maximum size of a body in bytes. Typical interactions have a few kilobytes.
 const BODY: usize = 256 * 1024;
@@ -29,7 +28,7 @@ async fn receive_interaction(State(app): State<App>, headers: HeaderMap, body: B
         return (StatusCode::NOT_FOUND, why).into_response();
     };
     let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let now = Timestamp::now();
+    let now = app.now();
     let (signature, sent) = (header("x-signature-ed25519"), header("x-signature-timestamp"));
     if let Err(refused) = signature::verify(key, signature, sent, &body, now.as_second()) {
         return (StatusCode::UNAUTHORIZED, refused.to_string()).into_response();

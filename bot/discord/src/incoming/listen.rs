@@ -17,7 +17,6 @@ use app::cards::draw;
 use app::chat::inbox;
 use app::commands::files;
 use futures::future::join_all;
-use jiff::Timestamp;
 use ledger::{Arrival, ClaimedEvent, GatewaySession, Lease};
 use serde_json::Value;
 use std::sync::Arc;
@@ -209,7 +208,7 @@ impl gateway::Listener for GatewayListener {
     fn dispatch(&self, kind: &str, data: Value, seq: Option<u64>) {
         let is_input = matches!(kind, "INTERACTION_CREATE" | "MESSAGE_CREATE");
         if let Some(sent_at) = data["id"].as_str().filter(|_| is_input).and_then(snowflake::created_at) {
-            self.discord.app.late_commands.note_arrival(sent_at);
+            self.discord.app.late_commands.note_arrival(sent_at, self.discord.app.now());
         }
         match kind {
             "INTERACTION_CREATE" => {
@@ -240,7 +239,7 @@ async fn on_interaction(discord: &Discord, data: Value) {
         Err(error) => return tracing::warn!(%error, "cannot read an event from Discord"),
     };
     let (id, token) = (interaction.id.clone(), interaction.token.clone());
-    let received = match receive::receive(&discord.app, interaction, Timestamp::now()).await {
+    let received = match receive::receive(&discord.app, interaction, discord.app.now()).await {
         Ok(received) => received,
         // Without a response, Discord tells the person that the interaction failed.
         Err(error) => return tracing::warn!(%error, interaction.id = id, "cannot store an interaction"),
@@ -338,12 +337,12 @@ async fn store_message(discord: &Discord, written: &UserMessage) -> anyhow::Resu
     }
     let mut event = files::event(text.clone(), written.files.clone());
     if let Some(incident) = &incident {
-        app::chat::thread::complete(app, &actor, incident, &mut event, Timestamp::now()).await?;
+        app::chat::thread::complete(app, &actor, incident, &mut event, app.now()).await?;
     }
     let (room, thread) = incident.map_or((room, None), |(room, _)| (room, Some(from.channel.clone())));
     let sent_at = snowflake::created_at(id);
     let arrival = Arrival { key, actor, room, event, reply_to: None, sent_at, thread };
-    Ok(inbox::receive(app, &arrival, Timestamp::now()).await?)
+    Ok(inbox::receive(app, &arrival, app.now()).await?)
 }
 
 #[cfg(test)]

@@ -7,7 +7,6 @@ use actions::rights::{MissingRights, NeededRights};
 use app::settings::Config;
 use cluster::{Cluster, Clusters};
 use connect::outside::CallError;
-use jiff::Timestamp;
 
 pub async fn check(config: &Config, report: &mut CheckReport) {
     if config.clusters.is_empty() {
@@ -95,7 +94,7 @@ async fn rights(config: &Config, cluster: &Cluster, policy: &Policy, what: &str,
 async fn prometheus(cluster: &Cluster, report: &mut CheckReport) {
     let Ok(prometheus) = cluster.prometheus() else { return };
     let what = format!("Prometheus for cluster {}", cluster.name());
-    match prometheus.health(Timestamp::now()).await {
+    match prometheus.health(cluster.now()).await {
         Ok(look) if look.missing.is_empty() => {
             let latency = look.latency.as_millis();
             report.ok(

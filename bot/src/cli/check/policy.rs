@@ -7,7 +7,6 @@ use app::access::guard;
 use app::settings::{CallSettings, Config};
 use app::workers::on_call::shifts;
 use chrono::TimeDelta;
-use jiff::Timestamp;
 use model::Actor;
 use std::collections::BTreeSet;
 
@@ -124,7 +123,8 @@ fn readers(config: &Config, policy: &Policy, report: &CheckReport) {
         // Skip the console, which checks the permissions of each reader.
         for cluster in config.clusters.iter().filter(|_| room.id.platform() != "console") {
             let access = guard::requests(&cluster.name);
-            let may_read = |who| policy.may_query(who, &access, &cluster.labels, Timestamp::now()).is_ok();
+            let may_read =
+                |who| policy.may_query(who, &access, &cluster.labels, ledger::Clock::system().now()).is_ok();
             if let Some(who) = readers.iter().find(|who| !may_read(who)) {
                 let text = format!(
                     "the room shows only the titles of requests on {}, because policy does not let {} read them",

@@ -2,7 +2,6 @@
 
 use super::report::CheckReport;
 use connect::metric::Prometheus;
-use jiff::Timestamp;
 
 /// Maximum number of workloads to name for each product.
 const MAX_NAMED: usize = 5;
@@ -13,7 +12,7 @@ pub async fn check(prometheus: &Prometheus, report: &CheckReport) {
     if prometheus.config().watch_s == 0 {
         return report.ok(&what, "not watched after changes, because watch_s is 0");
     }
-    match prometheus.workloads_with_signals(Timestamp::now()).await {
+    match prometheus.workloads_with_signals(ledger::Clock::system().now()).await {
         Ok(found) if found.is_empty() => report.warn(
             &what,
             "none of the usual metrics counts requests, so only objectives, own queries and restarts judge changes",

@@ -9,7 +9,6 @@ use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
 use heal::intake::{self, AllowedClusters, IntakeContext};
 use heal::rules::{ConditionResult, Pack, RuleFacts, RuleFile, RuleHistory, Rules, Truth};
-use jiff::Timestamp;
 use language::{format, parse};
 use model::event::Event;
 use std::path::{Path, PathBuf};
@@ -158,7 +157,7 @@ impl TestArgs {
         let body = text::file::read(event).with_context(|| format!("cannot read {}", event.display()))?;
         let context = IntakeContext {
             scope: AllowedClusters::Any(self.cluster.as_deref()),
-            received: Timestamp::now(),
+            received: ledger::Clock::system().now(),
         };
         let batch = intake::read(body.as_bytes(), context)?;
         if let (Some(refused), true) = (batch.refused.first(), batch.events.is_empty()) {
@@ -181,8 +180,12 @@ impl TestArgs {
             .collect();
         let past = RuleHistory::default();
         for rule in rules.all() {
-            let known =
-                RuleFacts { answers: &answers, past: &past, replicas: self.replicas, now: Timestamp::now() };
+            let known = RuleFacts {
+                answers: &answers,
+                past: &past,
+                replicas: self.replicas,
+                now: ledger::Clock::system().now(),
+            };
             let judgement = rule.judge(event, known);
             print(&judgement.to_string())?;
             if judgement.verdict != heal::rules::RuleVerdict::NoMatch {

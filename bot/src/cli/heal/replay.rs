@@ -64,7 +64,7 @@ impl Replay {
         let Some(rules) = rules::load(&rules::files(&folder)?)? else { return Ok(ExitCode::FAILURE) };
         let clusters = Clusters::new(config.clusters.clone());
         let database = database::open_once(&config.database).await?;
-        let since = Timestamp::now() - SignedDuration::try_from(self.since)?;
+        let since = ledger::Clock::system().now() - SignedDuration::try_from(self.since)?;
         let played = self.play(&database.ledger, &clusters, &rules, since).await;
         database.close().await?;
         played

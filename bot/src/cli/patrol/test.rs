@@ -50,7 +50,14 @@ impl Test {
             rest.extend_from_slice(&chunk[..length]);
             next = if length == 0 { AfterInput::End } else { AfterInput::More };
             let framing = Framing::Container;
-            let input = ReadChunk { bytes: &rest, framing, file: 0, offset, next, now: Timestamp::now() };
+            let input = ReadChunk {
+                bytes: &rest,
+                framing,
+                file: 0,
+                offset,
+                next,
+                now: ledger::Clock::system().now(),
+            };
             let done = engine.read(&mut log, input, &mut found);
             rest.drain(..done);
             offset += done as u64;

@@ -9,7 +9,6 @@ use anyhow::{Context, Result, bail, ensure};
 use app::cards::visible;
 use app::workers::audit::checkpoint;
 use clap::{Args, Subcommand};
-use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode, time::Duration};
 use web::api::proof;
@@ -143,7 +142,7 @@ impl ApprovalCommand {
         };
         let file = verify.proof.display();
         let proof = text::file::read(&verify.proof).with_context(|| format!("cannot read {file}"))?;
-        let claims = match proof::verify(&proof, &verify.key, Timestamp::now()) {
+        let claims = match proof::verify(&proof, &verify.key, ledger::Clock::system().now()) {
             Ok(claims) => claims,
             Err(why) => bail!("cannot accept the proof of approval: {why}"),
         };

@@ -13,7 +13,6 @@ use axum::Json;
 use axum::extract::rejection::{JsonRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
-use jiff::Timestamp;
 use ledger::{RequestView, Ticker, Wake};
 use model::{Refusal, RequestState, Verdict, action_name};
 use serde::{Deserialize, Serialize};
@@ -119,7 +118,7 @@ pub(super) async fn approval(
         Ticker::new(LOOK_EVERY, &app.stop).woken_by(app.ledger.subscribe(), changes, LOOK_AT_MOST_EVERY);
     loop {
         let goes_on = ticker.next().await;
-        let view = app.view_for(&who(&app, &actor).await?, id, Timestamp::now()).await?;
+        let view = app.view_for(&who(&app, &actor).await?, id, app.now()).await?;
         let view = view.filter(is_external).ok_or(Refusal::NoSuchRequest)?;
         if view.request.state.is_final() || !goes_on || Instant::now() >= until {
             return Ok(Json(Approval::of(&app, &view)?));
@@ -155,7 +154,7 @@ impl Approval {
             // The cancellation came after the runner's last check.
             RequestState::Succeeded if request.cancel.is_some() => "cancelled",
             // A freeze or a cap can delay the result beyond the end of the approval.
-            RequestState::Succeeded if Timestamp::now().as_second() >= claims(view).exp => "expired",
+            RequestState::Succeeded if app.now().as_second() >= claims(view).exp => "expired",
             RequestState::Succeeded => "approved",
             state if state.is_final() => state.as_str(),
             _ => "waiting",

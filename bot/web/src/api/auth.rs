@@ -11,7 +11,6 @@ use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
-use jiff::Timestamp;
 use model::Actor;
 use std::time::Instant;
 use tokio::sync::oneshot;
@@ -36,7 +35,7 @@ impl FromRequestParts<App> for Bearer {
         let actor: Actor = match bearer::find(&app.config.api, |known| &known.token, token) {
             // The configuration allows only names that are valid in identities.
             Some(known) => format!("api:{}", known.name).parse().map_err(|_| unknown())?,
-            None => bearer::session(app, token, Timestamp::now()).await?.ok_or_else(unknown)?.actor,
+            None => bearer::session(app, token, app.now()).await?.ok_or_else(unknown)?.actor,
         };
         admit(app, &actor, 1, "")?;
         KnownSender::confirm(&parts.extensions, actor.as_str());
@@ -58,7 +57,7 @@ pub async fn check_session_after_body(State(app): State<App>, request: Request, 
     };
     let (refuse, mut refusal) = oneshot::channel();
     let check = stream::once(async move {
-        let problem = match bearer::session(&app, &token, Timestamp::now()).await {
+        let problem = match bearer::session(&app, &token, app.now()).await {
             Ok(Some(_)) => return Ok(Bytes::new()),
             Ok(None) => unknown(),
             Err(error) => error.into(),

@@ -72,7 +72,7 @@ async fn post_regularly(app: &App, backoffs: &mut HashMap<RequestId, NextAttempt
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     let mut outage = Outage::default();
     while ticker.next().await && !outage.is_long() {
-        if let Err(error) = post_round(app, backoffs, &mut outage, Timestamp::now()).await {
+        if let Err(error) = post_round(app, backoffs, &mut outage, app.now()).await {
             tracing::warn!(%error, "cannot read the pending approval callbacks; trying again");
         }
     }
@@ -95,7 +95,7 @@ async fn post_round(
                 let error = format!("{error:#}");
                 tracing::warn!(request.id = %id, error, "cannot send an approval callback; trying again");
                 // Count from the failure, because a slow receiver can outlast the whole delay.
-                NextAttempt::after_failure(backoffs.get(&id), Timestamp::now())
+                NextAttempt::after_failure(backoffs.get(&id), app.now())
             }
         };
         backoffs.insert(id, backoff);
@@ -122,7 +122,7 @@ async fn post(app: &App, id: RequestId) -> Result<()> {
     let call = http.post(address).header("Content-Type", "application/json");
     webhook::send(call.header("Petrel-Signature", signature).body(body), "").await.map_err(Error::msg)?;
     let entry = json!({ "state": approval.state });
-    app.ledger.audit().record(POSTED, "petrel", Some(id), &entry, Timestamp::now()).await?;
+    app.ledger.audit().record(POSTED, "petrel", Some(id), &entry, app.now()).await?;
     Ok(())
 }
 

@@ -4,7 +4,6 @@ use super::auth::{Bearer, who};
 use super::problem::ApiProblem;
 use app::App;
 use axum::{Json, body::Bytes, extract::State};
-use jiff::Timestamp;
 use ledger::MAX_CHARTS;
 use serde_json::{Value, json};
 
@@ -23,7 +22,7 @@ pub(super) async fn push(
     if !archive.starts_with(&[0x1f, 0x8b]) {
         return Err(ApiProblem::bad("This is not a packed chart. `helm package FOLDER` makes one."));
     }
-    let stored = app.ledger.requests().store_chart(&who.person, &archive, Timestamp::now()).await?;
+    let stored = app.ledger.requests().store_chart(&who.person, &archive, app.now()).await?;
     let id = stored.ok_or_else(|| {
         ApiProblem::bad(&format!("You have reached the limit of {MAX_CHARTS} uploaded charts. Try again later: Petrel deletes each after a day."))
     })?;

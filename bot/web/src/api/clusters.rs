@@ -5,7 +5,6 @@ use super::problem::ApiProblem;
 use super::wire::ApiCluster;
 use app::App;
 use axum::{Json, extract::State};
-use jiff::Timestamp;
 
 /// Returns the clusters that you may see, with their health.
 #[utoipa::path(get, path = "/api/v1/clusters", responses((status = 200, body = Vec<ApiCluster>)))]
@@ -14,6 +13,6 @@ pub(super) async fn clusters(
     Bearer(actor): Bearer,
 ) -> Result<Json<Vec<ApiCluster>>, ApiProblem> {
     let who = who(&app, &actor).await?;
-    let health = app.health_for(&who, Timestamp::now()).await;
+    let health = app.health_for(&who, app.now()).await;
     Ok(Json(health.into_iter().map(ApiCluster::from).collect()))
 }

@@ -30,7 +30,7 @@ pub(super) async fn runbook(
     Bearer(actor): Bearer,
     Path(id): Path<String>,
 ) -> Result<Json<RunbookDraft>, ApiProblem> {
-    let (who, now) = (who(&app, &actor).await?, Timestamp::now());
+    let (who, now) = (who(&app, &actor).await?, app.now());
     let candidates = match id.parse::<IncidentId>() {
         Ok(id) => vec![id],
         Err(_) => app.ledger.incidents().find_incident(&id).await?,

@@ -8,7 +8,6 @@ use app::workers::drill;
 use app::workers::drill::DrillReport;
 use axum::Json;
 use axum::extract::{Path, State};
-use jiff::Timestamp;
 
 /// Returns the report of a drill by the id of its request. 404 until the drill has started.
 #[utoipa::path(get, path = "/api/v1/drills/{id}", params(("id" = String, Path, description = "The whole id of the request")),
@@ -19,6 +18,6 @@ pub(super) async fn drill(
     Path(id): Path<String>,
 ) -> Result<Json<DrillReport>, ApiProblem> {
     let id = readable(&app, &actor, &id).await?;
-    let report = drill::report_for(&app, &who(&app, &actor).await?, id, Timestamp::now()).await?;
+    let report = drill::report_for(&app, &who(&app, &actor).await?, id, app.now()).await?;
     Ok(Json(report.ok_or(model::Refusal::NoSuchRequest)?))
 }

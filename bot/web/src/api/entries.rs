@@ -8,7 +8,6 @@ use app::App;
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use jiff::Timestamp;
 use ledger::EntryFilter;
 
 /// Returns entries of the audit log, newest first.
@@ -30,6 +29,6 @@ pub(super) async fn entries(
     let limit = query.limit.unwrap_or(50).clamp(1, 500);
     let (actor, kind, before) = (query.actor, query.kind, query.before);
     let filter = EntryFilter { request, actor, kind, before, limit, ..EntryFilter::default() };
-    let found = app.entries_for(&who, filter, Timestamp::now()).await?;
+    let found = app.entries_for(&who, filter, app.now()).await?;
     Ok(Json(Entries { entries: found.rows.into_iter().map(ApiEntry::from).collect(), older: found.older }))
 }

@@ -64,7 +64,7 @@ pub async fn forecast(
 ) -> Result<Json<ApiForecast>, ApiProblem> {
     let who = who(&app, &actor).await?;
     let Query(query) = query?;
-    let now = Timestamp::now();
+    let now = app.now();
     let scope = Scope::of(Some(&query.namespace));
     let access = Access { query: permission::FORECAST.into(), cluster: query.cluster.clone(), scope };
     let cluster = app.client_for(&who, &access, now)?;

@@ -6,7 +6,6 @@ use app::App;
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use utoipa::IntoParams;
@@ -30,7 +29,7 @@ pub(super) async fn latest(
     query: Result<Query<InspectionQuery>, QueryRejection>,
 ) -> Result<Json<Value>, ApiProblem> {
     let who = who(&app, &actor).await?;
-    let (Query(query), now) = (query?, Timestamp::now());
+    let (Query(query), now) = (query?, app.now());
     let mut all = json!({});
     for cluster in app.clusters_for(&who, now).listed {
         if query.cluster.as_ref().is_none_or(|only| *only == cluster) {

@@ -61,7 +61,7 @@ pub(super) async fn ask(
         room: None,
         key: &key,
         text: &line,
-        now: Timestamp::now(),
+        now: app.now(),
         sent_at: None,
     };
     let reply = answer_command(&app, incoming).await?;
@@ -69,14 +69,14 @@ pub(super) async fn ask(
         // The caller has just made this request, and so may read it.
         Reply::Request(new) if new.id == id => {
             let view = read(&app, &actor, id).await?;
-            let card = request::request_with_warnings(&app, &view, Timestamp::now()).await;
+            let card = request::request_with_warnings(&app, &view, app.now()).await;
             Ok(Json(CommandResponse { request: Some(ApiRequest::full(&view, &card)), card: None }))
         }
         Reply::Request(request) => {
             // For a repeated idempotency key, check that the caller may still read the existing
             // request.
             if request.ask.key == key && request.state != RequestState::Refused {
-                let earlier = app.view_for(&who(&app, &actor).await?, request.id, Timestamp::now()).await?;
+                let earlier = app.view_for(&who(&app, &actor).await?, request.id, app.now()).await?;
                 earlier.ok_or_else(|| Refusal::Policy {
                     reason: "A request with this Idempotency-Key exists, but you may not read it.".into(),
                 })?;
@@ -122,7 +122,7 @@ pub(super) async fn requests(
         limit: query.limit.unwrap_or(50).clamp(1, 200),
         ..RequestFilter::default()
     };
-    let found = app.requests_for(&who, filter, Timestamp::now()).await?;
+    let found = app.requests_for(&who, filter, app.now()).await?;
     let older = found.older.and_then(|at| Timestamp::from_microsecond(at).ok()).map(|at| at.to_string());
     Ok(Json(Requests { requests: found.rows.iter().map(ApiRequest::brief).collect(), older }))
 }
@@ -157,7 +157,7 @@ pub(super) async fn vote(
     let request = named(&app, &actor, &id).await?;
     let VoteBody { verdict, reason, typed, digest } = body;
     let ballot = Ballot { request, actor, verdict: verdict.into(), digest, reason, typed, passkey_for: None };
-    let now = Timestamp::now();
+    let now = app.now();
     let voted = app.gate.vote(&ballot, now).await?;
     decided(&app, &ballot.actor, request, voted, now).await
 }
@@ -181,7 +181,7 @@ pub(super) async fn answer(
     let Json(AnswerBody { choice, reason, digest }) = body?;
     let request = named(&app, &actor, &id).await?;
     let seen = digest.map(|text| text.parse().map_err(|_| Refusal::Answered)).transpose()?;
-    let now = Timestamp::now();
+    let now = app.now();
     let given = RunAnswer {
         request,
         actor: &actor,
@@ -211,7 +211,7 @@ pub(super) async fn cancel(
 ) -> Result<Response, ApiProblem> {
     let Json(CancelBody { reason, undo }) = body?;
     let request = named(&app, &actor, &id).await?;
-    let now = Timestamp::now();
+    let now = app.now();
     let cancelled = match undo {
         true => app.gate.cancel_and_undo(request, &actor, reason.as_deref(), now).await?,
         false => app.gate.cancel(request, &actor, reason.as_deref(), now).await?,
@@ -249,7 +249,7 @@ async fn named(app: &App, actor: &Actor, id: &str) -> Result<RequestId, ApiProbl
 
 /// Finds a request by its complete or short id, among those that the identity may read.
 pub(crate) async fn readable(app: &App, actor: &Actor, id: &str) -> Result<RequestId, ApiProblem> {
-    let (who, now) = (who(app, actor).await?, Timestamp::now());
+    let (who, now) = (who(app, actor).await?, app.now());
     let named = match id.parse::<RequestId>() {
         Ok(id) => vec![id],
         Err(_) => app.ledger.requests().find_request(id).await?,
@@ -278,12 +278,12 @@ pub(crate) async fn readable(app: &App, actor: &Actor, id: &str) -> Result<Reque
 /// identity may read the request itself.
 async fn read(app: &App, actor: &Actor, id: RequestId) -> Result<RequestView, ApiProblem> {
     let view = app.ledger.requests().view(id).await?.ok_or(Refusal::NoSuchRequest)?;
-    Ok(app.without_hidden_events(&who(app, actor).await?, view, Timestamp::now()))
+    Ok(app.without_hidden_events(&who(app, actor).await?, view, app.now()))
 }
 
 async fn view(app: &App, actor: &Actor, id: RequestId) -> Result<ApiRequest, ApiProblem> {
     let view = read(app, actor, id).await?;
-    Ok(ApiRequest::full(&view, &Box::pin(request::request_with_warnings(app, &view, Timestamp::now())).await))
+    Ok(ApiRequest::full(&view, &Box::pin(request::request_with_warnings(app, &view, app.now())).await))
 }
 
 fn timestamp(what: &str, text: Option<&str>) -> Result<Option<Timestamp>, ApiProblem> {

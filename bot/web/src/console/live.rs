@@ -119,7 +119,7 @@ pub(super) async fn events(
     // Subscribe before reading, so that the page misses no change.
     let wakes = app.ledger.subscribe();
     let (out, events) = mpsc::channel(16);
-    let seen = seen.unwrap_or_else(Timestamp::now);
+    let seen = seen.unwrap_or_else(|| app.now());
     let feed = PageStream { app, viewer, page, seen, last_incident: None, wakes, out };
     tokio::spawn(async move {
         feed.run().await;
@@ -134,7 +134,7 @@ pub(super) async fn events(
 
 /// Returns the page that `query` selects. Fails if the viewer may not see it.
 async fn open_page(app: &App, viewer: &Viewer, query: &StreamQuery) -> Result<OpenPage, ErrorPage> {
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let page = match (&query.room, query.request, query.incident) {
         (Some(room), None, None) => OpenPage::Room(rooms::room_id(app, viewer, room)?),
         (None, Some(request), None) => {
@@ -187,7 +187,7 @@ impl PageStream {
     /// The browser then reconnects and gets the missed changes.
     async fn run(mut self) {
         let stop = self.app.stop.clone();
-        let left = self.viewer.expires.duration_since(Timestamp::now());
+        let left = self.viewer.expires.duration_since(self.app.now());
         let session_end = tokio::time::sleep(Duration::try_from(left).unwrap_or_default());
         let out = self.out.clone();
         tokio::select! {
@@ -297,7 +297,7 @@ impl PageStream {
             let sent = match self.app.ledger.chat().room_message(id, &actor).await? {
                 // The message was deleted, or only somebody else may see it.
                 None => self.send_html(self.seen, message::removed(id).into_string()).await,
-                Some(one) => match message_for(&self.app, &actor, &who, one, Timestamp::now()) {
+                Some(one) => match message_for(&self.app, &actor, &who, one, self.app.now()) {
                     None => continue,
                     Some(one) => self.send_message(&one).await,
                 },
@@ -330,12 +330,12 @@ impl PageStream {
         let Some(html) = requests::live(&self.app, &self.viewer, id, None).await? else {
             return Ok(Browser::Connected);
         };
-        Ok(self.send_html(Timestamp::now(), html.into_string()).await)
+        Ok(self.send_html(self.app.now(), html.into_string()).await)
     }
 
     async fn send_incident(&mut self) -> Result<Browser, LedgerError> {
         let OpenPage::Incident(id) = self.page else { return Ok(Browser::Connected) };
-        let now = Timestamp::now();
+        let now = self.app.now();
         let shown = incidents::read(&self.app, &self.viewer, id, now).await?;
         let Some(fresh) = shown.filter(|fresh| self.last_incident.as_ref() != Some(fresh)) else {
             return Ok(Browser::Connected);
@@ -347,7 +347,7 @@ impl PageStream {
 
     async fn send_menu(&mut self) -> Result<Browser, LedgerError> {
         let Viewer { actor, menu, .. } = &self.viewer;
-        let fresh = Menu::read(&self.app, actor, &self.viewer.who(), Timestamp::now()).await?;
+        let fresh = Menu::read(&self.app, actor, &self.viewer.who(), self.app.now()).await?;
         if fresh == *menu {
             return Ok(Browser::Connected);
         }

@@ -131,7 +131,7 @@ async fn answer(
     let cluster =
         server.app.clusters.get(&server.config.cluster).map_err(|error| unavailable(error.to_string()))?;
     let ForecastOptions { metric, ahead, quantile } = &selected.options;
-    let now = Timestamp::now();
+    let now = server.app.now();
     let question =
         PeakQuestion { namespace, target: &selected.workload, metric, horizon: *ahead, quantile: *quantile };
     let forecast =

@@ -67,7 +67,7 @@ impl Submissions {
                 () = stop.cancelled() => return Ok(None),
                 turn = turn.lock() => turn,
             };
-            let (actor, key, text, now) = (&actor, &key, &text, Timestamp::now());
+            let (actor, key, text, now) = (&actor, &key, &text, app.now());
             // The time in the id comes from Petrel's clock, unlike `creationTimestamp`.
             let sent_at = id.created_at();
             let incoming = IncomingCommand { id, actor, room: None, key, text, now, sent_at };
@@ -125,7 +125,7 @@ async fn poll_regularly(app: &App, cluster: &str) {
     let mut outage = Outage::default();
     // Keep the lease while only this replica knows a refusal. The next holder would submit again.
     while ticker.next().await && !(outage.is_long() && submissions.refusals.is_empty()) {
-        let error = reconcile_all(app, cluster, Timestamp::now() - MAX_AGE, &mut submissions)
+        let error = reconcile_all(app, cluster, app.now() - MAX_AGE, &mut submissions)
             .await
             .err()
             .map(|error| without_token(app, cluster, &error.to_string()));
@@ -295,7 +295,7 @@ fn key_of(operation: &Operation) -> String {
 
 /// Cancels the request of a deleted object. Returns the status of the object.
 async fn follow_request(app: &App, request: &Request, is_deleted: bool) -> Result<Value> {
-    let now = Timestamp::now();
+    let now = app.now();
     if is_deleted && !request.state.is_final() && request.cancel.is_none() {
         // Cancel in Petrel's own name, because Petrel does not know who deleted the object.
         let why = Some("somebody deleted its Operation");

@@ -97,6 +97,7 @@ impl ReloadingAcceptor {
     }
 
     /// Performs the TLS handshake. Returns `None` if it fails or takes too long.
+    #[expect(clippy::disallowed_methods, reason = "this only paces a line in the log")]
     pub async fn handshake(
         self,
         stream: TcpStream,

@@ -14,7 +14,6 @@ use axum::{
 };
 use heal::intake::ReadError;
 use http_body_util::LengthLimitError;
-use jiff::Timestamp;
 use ledger::LedgerError;
 use std::error::Error as _;
 use std::time::{Duration, Instant};
@@ -112,7 +111,7 @@ pub(super) async fn accept(
         refusal
     })?;
     if let Proof::Hmac(keys) = &intake.proof
-        && !keys.iter().any(|key| is_valid(&headers, &body, key, Timestamp::now()))
+        && !keys.iter().any(|key| is_valid(&headers, &body, key, app.now()))
     {
         return Err(WebhookRefusal::unauthorized());
     }

@@ -66,7 +66,7 @@ async fn follow(app: &App, name: &str, stop: &CancellationToken) {
     while ticker.next().await {
         let intakes = app.reloaded_intakes.load_full();
         let Some(intake) = intakes.iter().find(|intake| intake.name == name) else { continue };
-        let corrected = correct_alerts(app, intake, &mut follower, Timestamp::now());
+        let corrected = correct_alerts(app, intake, &mut follower, app.now());
         if let Some(Err(error)) = stop.run_until_cancelled(corrected).await {
             tracing::warn!(
                 intake = intake.name,
@@ -93,7 +93,7 @@ pub async fn correct_alerts(
 
 /// Checks that Petrel can read the list.
 pub async fn check(intake: &Intake, clusters: &Clusters, api: &AlertmanagerApi) -> Result<(), String> {
-    read(intake, clusters, api, None, TIMEOUT, Timestamp::now()).await.map(drop)
+    read(intake, clusters, api, None, TIMEOUT, clusters.now()).await.map(drop)
 }
 
 /// Removes the ends of alerts that Alertmanager still lists. Keeps them if it does not answer,

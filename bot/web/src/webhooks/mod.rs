@@ -25,7 +25,6 @@ use heal::intake::{
     Batch, Deduplicate, IntakeContext, RefusalKind, RefusedEvent, StoredEvents, alertmanager, cloud_event,
     store_events,
 };
-use jiff::Timestamp;
 use patrol::report::RuleSet;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -104,7 +103,7 @@ async fn store_body(
     headers: &HeaderMap,
     body: &[u8],
 ) -> Result<Value, Box<WebhookRefusal>> {
-    let now = Timestamp::now();
+    let now = app.now();
     let configured = app.clusters.names();
     let scope = intake.scope(&configured);
     let context = IntakeContext { scope, received: now };

@@ -19,7 +19,6 @@ use heal::intake::{
     IntakeContext,
     otlp::{self, Encoding, OtlpMessage, RejectedRecords, Signal},
 };
-use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use std::{io::Read, time::Instant};
 use text::compute::in_queue_of;
@@ -90,7 +89,7 @@ async fn store(
     let message = OtlpMessage::read(signal, encoding, body).map_err(unreadable)?;
     let configured = app.clusters.names();
     let scope = intake.scope(&configured);
-    let context = IntakeContext { scope, received: Timestamp::now() };
+    let context = IntakeContext { scope, received: app.now() };
     let received = otlp::receive(&app.healer, &intake.name, &mut logs, message, id, context);
     let rejected = in_queue_of(&queue_name(intake), received).await.map_err(unavailable)?;
     if rejected.count > 0 {

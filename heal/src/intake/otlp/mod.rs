@@ -48,9 +48,9 @@ pub async fn receive(
 /// Ends findings and alerts when no more data arrives. Runs until the process stops.
 /// Several replicas can do this at the same time.
 pub async fn work(healer: Healer) {
-    let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
+    let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop).following(&healer.ledger);
     while ticker.next().await {
-        if let Err(error) = settle(&healer, Timestamp::now()).await {
+        if let Err(error) = settle(&healer, healer.now()).await {
             tracing::warn!(%error, "cannot close expired findings from OpenTelemetry data; trying again");
         }
     }

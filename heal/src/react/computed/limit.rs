@@ -6,7 +6,6 @@ use cluster::is_dns_label;
 use cluster::views::core::Container;
 use cluster::views::{Bound, Pod, units};
 use connect::metric::{MetricScope, Reading};
-use jiff::Timestamp;
 use model::Target;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -65,7 +64,7 @@ async fn memory_peak(at: &StepTarget, container: &str) -> Option<f64> {
     let series = format!(r#"{{$labels namespace="$namespace",pod=~"$pods",container="{container}"}}"#);
     let template = format!("max(max_over_time(container_memory_working_set_bytes{series}[7d]))");
     let query = prometheus.query(&template, scope, Duration::ZERO);
-    match Box::pin(prometheus.value(&query, Timestamp::now())).await.ok()?.data {
+    match Box::pin(prometheus.value(&query, at.cluster.now())).await.ok()?.data {
         Reading::Value(bytes) => Some(bytes),
         _ => None,
     }

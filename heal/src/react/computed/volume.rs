@@ -5,7 +5,6 @@ use actions::catalogue::PlanError;
 use actions::nodes::volume::{VolumeOutlook, outlook};
 use cluster::views::core::PersistentVolumeClaim;
 use cluster::views::{View, amount_of, units};
-use jiff::Timestamp;
 use language::EXPAND_VOLUMES;
 use serde::Deserialize;
 use serde_json::json;
@@ -22,7 +21,7 @@ pub(super) async fn expand(at: &StepTarget, asked: ExpansionArguments) -> Result
     let (namespace, name) = (at.target.namespace.as_deref().unwrap_or_default(), &at.target.name);
     // Without metrics, the share alone still helps.
     let expected = match asked.forecast {
-        true => Box::pin(outlook(&at.cluster, namespace, name, Timestamp::now())).await.ok().flatten(),
+        true => Box::pin(outlook(&at.cluster, namespace, name, at.cluster.now())).await.ok().flatten(),
         false => None,
     };
     let (wanted, basis) = grown(size, asked.by, expected);

@@ -114,7 +114,7 @@ pub(crate) fn answer(
         }
     }
     if table::is_wanted(&call.accept) {
-        let table = table::table(resource, &metadata, items.into_iter().map(|object| &**object));
+        let table = table::table(resource, &metadata, items.into_iter().map(|object| &**object), store.now());
         return Ok(table.to_string().into_bytes());
     }
     Ok(write(resource, &metadata, &items))

@@ -49,7 +49,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
         status["conditions"] = conditions.clone();
     }
     let (is, reason) = if allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
-    pod::set_condition(&mut status, "DisruptionAllowed", is, reason, "");
+    pod::set_condition(&mut status, "DisruptionAllowed", is, reason, "", control.now);
     let condition = status["conditions"]
         .as_array_mut()
         .into_iter()

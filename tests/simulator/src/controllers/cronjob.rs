@@ -150,7 +150,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
         && let Some(schedule) = Schedule::parse(text(&cron, &["spec", "schedule"]))
     {
         let zone = TimeZone::get(text(&cron, &["spec", "timeZone"])).unwrap_or(TimeZone::UTC);
-        let now = Timestamp::now();
+        let now = control.now;
         let last: Option<Timestamp> = text(&status, &["lastScheduleTime"])
             .parse()
             .ok()

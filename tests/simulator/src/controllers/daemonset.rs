@@ -120,7 +120,8 @@ fn roll(control: &mut Control<'_>, daemons: &Value, wanted: &BTreeSet<String>, h
             unavailable += 1;
             continue;
         };
-        let is_available = pod::until_available(&pod, min_ready).is_some_and(|wait| wait.is_zero());
+        let is_available =
+            pod::until_available(&pod, min_ready, control.now).is_some_and(|wait| wait.is_zero());
         match object::labels(&pod)[revision::LABEL] == hash {
             true => unavailable += i64::from(!is_available),
             false if is_available => outdated.push(pod),
@@ -147,7 +148,9 @@ fn roll_with_surge(
     most: i64,
 ) {
     let min_ready = number(daemons, &["spec", "minReadySeconds"]).unwrap_or(0);
-    let is_available = |pod: &Value| pod::until_available(pod, min_ready).is_some_and(|wait| wait.is_zero());
+    let now = control.now;
+    let is_available =
+        |pod: &Value| pod::until_available(pod, min_ready, now).is_some_and(|wait| wait.is_zero());
     let (mut surging, mut started, mut outdated) = (0, Vec::new(), Vec::new());
     for (node, pods) in by_node(control, daemons, wanted) {
         let living = pods.into_iter().filter(|pod| !is_deleting(pod));
@@ -198,7 +201,7 @@ fn write_status(
         }
         scheduled += 1;
         updated += i64::from(object::labels(one)[revision::LABEL] == hash);
-        match pod::until_available(one, min_ready) {
+        match pod::until_available(one, min_ready, control.now) {
             Some(wait) if wait.is_zero() => (ready, available) = (ready + 1, available + 1),
             Some(wait) => {
                 ready += 1;

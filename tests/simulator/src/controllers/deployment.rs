@@ -5,6 +5,7 @@ use super::{Control, Task, event, replicaset};
 use crate::object::{self, annotation, at, condition, is_deleting, map_at, number, remove, set, text};
 use crate::store::Place;
 use crate::write::Writer;
+use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +46,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     if is_deleting(&deployment) {
         return write_status(control, &deployment, draft, false);
     }
-    update_pause_condition(&mut draft);
+    update_pause_condition(&mut draft, control.now);
     let sets = find(control, &deployment);
     update_current_set(control, &deployment, &mut draft, &sets);
     if write_revision_and_conditions(control, &deployment, &draft) {
@@ -134,7 +135,7 @@ pub(crate) fn revision_of(object: &Value) -> i64 {
     annotation(object, REVISION).and_then(|revision| revision.parse().ok()).unwrap_or(0)
 }
 
-fn update_pause_condition(draft: &mut Value) {
+fn update_pause_condition(draft: &mut Value, now: Timestamp) {
     let paused = draft["spec"]["paused"] == true;
     let reason = condition(draft, "Progressing")
         .map(|condition| text(condition, &["reason"]).to_owned())
@@ -144,9 +145,9 @@ fn update_pause_condition(draft: &mut Value) {
         return;
     }
     if paused && reason != "DeploymentPaused" {
-        set_progressing(draft, "Unknown", "DeploymentPaused", "Deployment is paused");
+        set_progressing(draft, "Unknown", "DeploymentPaused", "Deployment is paused", now);
     } else if !paused && reason == "DeploymentPaused" {
-        set_progressing(draft, "Unknown", "DeploymentResumed", "Deployment is resumed");
+        set_progressing(draft, "Unknown", "DeploymentResumed", "Deployment is resumed", now);
     }
 }
 
@@ -162,6 +163,7 @@ fn update_current_set(control: &mut Control<'_>, deployment: &Value, draft: &mut
             "True",
             "FoundNewReplicaSet",
             &format!("Found new replica set \"{}\"", object::name(new)),
+            control.now,
         );
     }
 }
@@ -222,11 +224,12 @@ pub(crate) fn ensure_new(
                 "True",
                 "NewReplicaSetCreated",
                 &format!("Created new replica set \"{}\"", object::name(&new)),
+                control.now,
             );
             Some(new)
         }
         Err(failure) => {
-            set_progressing(draft, "False", "ReplicaSetCreateError", &failure.message);
+            set_progressing(draft, "False", "ReplicaSetCreateError", &failure.message, control.now);
             None
         }
     }
@@ -290,12 +293,12 @@ pub(crate) fn clean_up(control: &mut Control<'_>, deployment: &Value) {
     }
 }
 
-fn set_progressing(draft: &mut Value, status: &str, reason: &str, message: &str) {
-    set_condition(draft, "Progressing", status, reason, message);
+fn set_progressing(draft: &mut Value, status: &str, reason: &str, message: &str, now: Timestamp) {
+    set_condition(draft, "Progressing", status, reason, message, now);
 }
 
 /// Sets a condition and its `lastUpdateTime`, unless status and reason stay the same.
-fn set_condition(draft: &mut Value, kind: &str, status: &str, reason: &str, message: &str) {
+fn set_condition(draft: &mut Value, kind: &str, status: &str, reason: &str, message: &str, now: Timestamp) {
     if condition(draft, kind).is_some_and(|old| old["status"] == status && old["reason"] == reason) {
         return;
     }
@@ -303,10 +306,10 @@ fn set_condition(draft: &mut Value, kind: &str, status: &str, reason: &str, mess
     if draft_status.is_null() {
         draft_status = json!({});
     }
-    super::pod::set_condition(&mut draft_status, kind, status, reason, message);
+    super::pod::set_condition(&mut draft_status, kind, status, reason, message, now);
     draft["status"] = draft_status;
     if let Some(new) = condition_mut(draft, kind) {
-        new["lastUpdateTime"] = json!(object::now());
+        new["lastUpdateTime"] = json!(object::time(now));
     }
 }
 
@@ -355,6 +358,7 @@ fn write_status(control: &mut Control<'_>, deployment: &Arc<Value>, mut draft: V
             "True",
             "MinimumReplicasAvailable",
             "Deployment has minimum availability.",
+            control.now,
         );
     } else {
         set_condition(
@@ -363,6 +367,7 @@ fn write_status(control: &mut Control<'_>, deployment: &Arc<Value>, mut draft: V
             "False",
             "MinimumReplicasUnavailable",
             "Deployment does not have minimum availability.",
+            control.now,
         );
     }
     let done = updated == wanted && replicas == wanted && available == wanted;
@@ -414,29 +419,33 @@ fn update_progress(
             "True",
             "NewReplicaSetAvailable",
             &format!("{what} \"{name}\" has successfully progressed."),
+            control.now,
         );
     } else if moved {
         let message = format!("{what} \"{name}\" is progressing.");
-        set_progressing(draft, "True", "ReplicaSetUpdated", &message);
+        set_progressing(draft, "True", "ReplicaSetUpdated", &message, control.now);
         if let Some(condition) = condition_mut(draft, "Progressing") {
-            (condition["message"], condition["lastUpdateTime"]) = (json!(message), json!(object::now()));
+            (condition["message"], condition["lastUpdateTime"]) =
+                (json!(message), json!(object::time(control.now)));
         }
     } else if let Some(condition) = condition(draft, "Progressing")
         && reason != TIMED_OUT
     {
-        let seconds_left = deadline - object::age_seconds(condition, &["lastUpdateTime"]).unwrap_or(0);
+        let seconds_left =
+            deadline - object::age_seconds(condition, &["lastUpdateTime"], control.now).unwrap_or(0);
         if seconds_left <= 0 {
             set_progressing(
                 draft,
                 "False",
                 TIMED_OUT,
                 &format!("{what} \"{name}\" has timed out progressing."),
+                control.now,
             );
         }
     }
     if !done {
         let seconds_left = condition(draft, "Progressing")
-            .and_then(|condition| object::age_seconds(condition, &["lastUpdateTime"]))
+            .and_then(|condition| object::age_seconds(condition, &["lastUpdateTime"], control.now))
             .map_or(deadline, |age| deadline - age)
             .max(0);
         if text(condition(draft, "Progressing").unwrap_or(&Value::Null), &["reason"]) != TIMED_OUT {

@@ -23,7 +23,7 @@ pub(crate) fn record(
     let namespace = if object::namespace(about).is_empty() { "default" } else { object::namespace(about) };
     let number_of = object::fnv(format!("{}|{source}|{reason}|{message}", object::uid(about)).as_bytes());
     let name = format!("{}.{number_of:016x}", object::name(about));
-    let now = object::now();
+    let now = object::time(control.now);
     if let Some(old) = control.store.get("events", namespace, &name) {
         let mut new = (*old).clone();
         set(&mut new, &["count"], json!(number(&old, &["count"]).unwrap_or(1) + 1));
@@ -71,7 +71,9 @@ pub(crate) fn sweep(control: &mut Control<'_>) {
     let old: Vec<_> = control
         .store
         .list("events", "")
-        .filter(|event| object::age_seconds(event, &["lastTimestamp"]).is_some_and(|age| age > LIFE))
+        .filter(|event| {
+            object::age_seconds(event, &["lastTimestamp"], control.now).is_some_and(|age| age > LIFE)
+        })
         .cloned()
         .collect();
     for event in old {

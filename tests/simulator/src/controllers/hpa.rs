@@ -10,7 +10,6 @@ use crate::store::{Place, Store};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
 const SOURCE: &str = "horizontal-pod-autoscaler";
 const PERIOD: Duration = Duration::from_secs(15);
@@ -36,6 +35,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
             "False",
             "FailedGetScale",
             "the HPA controller was unable to get the target's current scale",
+            control.now,
         );
         control.store.put_status(&resource, &hpa, status);
         return;
@@ -46,6 +46,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
         "True",
         "ReadyForNewScale",
         "recommended size matches current size",
+        control.now,
     );
     let current = number(&workload, &["spec", "replicas"]).unwrap_or(1);
     status["currentReplicas"] = json!(current);
@@ -81,6 +82,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
                 "False",
                 "ScalingDisabled",
                 "scaling is disabled since the replica count of the target is zero",
+                control.now,
             );
             0
         }
@@ -91,6 +93,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
                 "False",
                 "FailedGetResourceMetric",
                 "the HPA was unable to compute the replica count: no metrics",
+                control.now,
             );
             // The bounds hold without metrics.
             let bound = |field: &str| number(&hpa, &["spec", field]).unwrap_or(1);
@@ -103,19 +106,21 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
                 "True",
                 "ValidMetricFound",
                 "the HPA was able to successfully calculate a replica count from cpu resource utilization (percentage of request)",
+                control.now,
             );
             limit(control, place, &hpa, &mut status, wanted)
         }
     };
     status["desiredReplicas"] = json!(desired);
     if desired != current {
-        status["lastScaleTime"] = json!(object::now());
+        status["lastScaleTime"] = json!(object::time(control.now));
         pod::set_condition(
             &mut status,
             "AbleToScale",
             "True",
             "SucceededRescale",
             &format!("the HPA controller was able to update the target scale to {desired}"),
+            control.now,
         );
         let mut new = (*workload).clone();
         object::set(&mut new, &["spec", "replicas"], json!(desired));
@@ -125,7 +130,14 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
             json!(object::generation(&workload).unwrap_or(0) + 1),
         );
         // Become the manager of `replicas`, so that an apply with another number conflicts.
-        managed::after_update(&workload, &mut new, "kube-controller-manager", "scale", of.custom);
+        managed::after_update(
+            &workload,
+            &mut new,
+            "kube-controller-manager",
+            "scale",
+            of.custom,
+            control.now,
+        );
         control.store.commit(&of, Some(workload.clone()), Some(new));
         let why = if desired > current {
             "cpu resource utilization (percentage of request) above target"
@@ -148,7 +160,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
 fn judge(store: &Store, metric: &Value, pods: &[Arc<Value>], current: i64) -> Option<(i64, Value)> {
     let resource = text(metric, &["resource", "name"]);
     let target = at(metric, &["resource", "target"]);
-    let now = jiff::Timestamp::now().as_second() as f64;
+    let now = store.now().as_second() as f64;
     let (mut used, mut asked) = (0.0, 0.0);
     for (pod, container) in pods
         .iter()
@@ -182,7 +194,7 @@ fn limit(control: &mut Control<'_>, place: &Place, hpa: &Value, status: &mut Val
     let window = number(hpa, &["spec", "behavior", "scaleDown", "stabilizationWindowSeconds"])
         .unwrap_or(300)
         .max(0) as u64;
-    let now = Instant::now();
+    let now = control.store.clock.instant();
     let lately = control.work.recommendations.entry(place.clone()).or_default();
     lately.retain(|(at, _)| now.duration_since(*at) <= Duration::from_secs(window));
     lately.push((now, wanted));
@@ -201,6 +213,7 @@ fn limit(control: &mut Control<'_>, place: &Place, hpa: &Value, status: &mut Val
             "True",
             "TooManyReplicas",
             "the desired replica count is more than the maximum replica count",
+            control.now,
         ),
         bounded if bounded > calm => pod::set_condition(
             status,
@@ -208,6 +221,7 @@ fn limit(control: &mut Control<'_>, place: &Place, hpa: &Value, status: &mut Val
             "True",
             "TooFewReplicas",
             "the desired replica count is less than the minimum replica count",
+            control.now,
         ),
         _ => pod::set_condition(
             status,
@@ -215,6 +229,7 @@ fn limit(control: &mut Control<'_>, place: &Place, hpa: &Value, status: &mut Val
             "False",
             "DesiredWithinRange",
             "the desired count is within the acceptable range",
+            control.now,
         ),
     }
     bounded

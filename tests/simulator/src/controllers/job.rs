@@ -37,10 +37,10 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     }
     let suspended = job["spec"]["suspend"] == true;
     if status["startTime"].is_null() && !suspended {
-        status["startTime"] = json!(object::now());
+        status["startTime"] = json!(object::time(control.now));
     }
     let late = field("activeDeadlineSeconds")
-        .zip(object::age_seconds(&json!({"t": status["startTime"]}), &["t"]))
+        .zip(object::age_seconds(&json!({"t": status["startTime"]}), &["t"], control.now))
         .is_some_and(|(deadline, age)| age >= deadline);
     let completions = field("completions");
     let enough = completions.map_or(succeeded > 0 && active.is_empty(), |wanted| succeeded >= wanted);
@@ -55,8 +55,8 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     if let Some((reason, message)) = trouble {
         end(control, &job, &active);
         now_active = 0;
-        pod::set_condition(&mut status, "FailureTarget", "True", reason, message);
-        pod::set_condition(&mut status, "Failed", "True", reason, message);
+        pod::set_condition(&mut status, "FailureTarget", "True", reason, message, control.now);
+        pod::set_condition(&mut status, "Failed", "True", reason, message, control.now);
         event::record(control, &job, SOURCE, true, reason, message);
     } else if enough {
         end(control, &job, &active);
@@ -67,6 +67,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
             "True",
             "CompletionsReached",
             "Reached expected number of succeeded pods",
+            control.now,
         );
         pod::set_condition(
             &mut status,
@@ -74,16 +75,17 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
             "True",
             "CompletionsReached",
             "Reached expected number of succeeded pods",
+            control.now,
         );
-        status["completionTime"] = json!(object::now());
+        status["completionTime"] = json!(object::time(control.now));
         event::record(control, &job, SOURCE, false, "Completed", "Job completed");
     } else if suspended {
         end(control, &job, &active);
         now_active = 0;
-        pod::set_condition(&mut status, "Suspended", "True", "JobSuspended", "Job suspended");
+        pod::set_condition(&mut status, "Suspended", "True", "JobSuspended", "Job suspended", control.now);
     } else {
         if condition(&job, "Suspended").is_some() {
-            pod::set_condition(&mut status, "Suspended", "False", "JobResumed", "Job resumed");
+            pod::set_condition(&mut status, "Suspended", "False", "JobResumed", "Job resumed", control.now);
         }
         let wanted =
             field("parallelism").unwrap_or(1).min(completions.map_or(i64::MAX, |wanted| wanted - succeeded));
@@ -141,7 +143,7 @@ fn expire(control: &mut Control<'_>, place: &Place, job: &Value) {
     else {
         return;
     };
-    let left = life - object::age_seconds(done, &["lastTransitionTime"]).unwrap_or(0);
+    let left = life - object::age_seconds(done, &["lastTransitionTime"], control.now).unwrap_or(0);
     if left > 0 {
         return control.work.after(Duration::from_secs(left as u64), Task::Job(place.clone()), false);
     }

@@ -61,7 +61,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     if control.work.runs.get(place).is_some_and(|run| run.uid != object::uid(&pod)) {
         control.work.runs.remove(place);
     }
-    let now = Instant::now();
+    let now = control.store.clock.instant();
     if is_deleting(&pod) {
         return stop(control, place, &pod, now);
     }
@@ -87,12 +87,12 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
         Stage::Finishing if due => finished(control, place, &pod),
         Stage::Crashed if due => crash(control, place, &pod),
         Stage::Dying if due => {
-            let (report, wait) = container::died(&pod);
+            let (report, wait) = container::died(&pod, control.now);
             let pod = write(control, &pod, report);
             enter(control, place, &pod, Stage::Dead, wait);
         }
         Stage::Dead if due => {
-            let pod = write(control, &pod, container::revived(&pod));
+            let pod = write(control, &pod, container::revived(&pod, control.now));
             enter(control, place, &pod, Stage::Dying, container::DIES_AFTER);
         }
         Stage::Starting | Stage::Finishing | Stage::Crashed | Stage::Dying | Stage::Dead => {
@@ -109,14 +109,18 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
 
 fn set_ready(control: &mut Control<'_>, pod: &Arc<Value>, is: &str) {
     let mut status = pod["status"].clone();
-    pod::set_condition(&mut status, "Ready", is, "", "");
+    pod::set_condition(&mut status, "Ready", is, "", "", control.now);
     let resource = control.resource("pods");
     control.store.put_status(&resource, pod, status);
 }
 
 fn enter(control: &mut Control<'_>, place: &Place, pod: &Value, stage: Stage, wait: Duration) {
-    let run =
-        Run { uid: object::uid(pod).to_owned(), stage, until: Instant::now() + wait, images: images(pod) };
+    let run = Run {
+        uid: object::uid(pod).to_owned(),
+        stage,
+        until: control.store.clock.instant() + wait,
+        images: images(pod),
+    };
     control.work.runs.insert(place.clone(), run);
     if !wait.is_zero() {
         control.work.after(wait, Task::Kubelet(place.clone()), stage.ends());
@@ -138,7 +142,7 @@ fn start(control: &mut Control<'_>, place: &Place, pod: &Arc<Value>) {
     if wait.is_zero() {
         return started(control, place, pod);
     }
-    write(control, pod, container::creating(pod));
+    write(control, pod, container::creating(pod, control.now));
 }
 
 /// Ends the start-up of a pod: the pod runs, or reports its error.
@@ -146,14 +150,14 @@ fn started(control: &mut Control<'_>, place: &Place, pod: &Arc<Value>) {
     match Behaviour::of(pod) {
         Behaviour::Missing => {
             enter(control, place, pod, Stage::Stuck, Duration::ZERO);
-            write(control, pod, container::missing(pod));
+            write(control, pod, container::missing(pod, control.now));
         }
         Behaviour::Crash => {
             record(control, pod, container::started(pod));
             crash(control, place, pod);
         }
         _ => {
-            let pod = write(control, pod, container::running(pod));
+            let pod = write(control, pod, container::running(pod, control.now));
             if container::ends(&pod) {
                 enter(control, place, &pod, Stage::Finishing, control.speed);
                 if control.speed.is_zero() {
@@ -174,7 +178,7 @@ fn finished(control: &mut Control<'_>, place: &Place, pod: &Arc<Value>) {
         return crash(control, place, pod);
     }
     control.work.runs.remove(place);
-    write(control, pod, container::finished(pod, code));
+    write(control, pod, container::finished(pod, code, control.now));
 }
 
 /// Returns the exit code of a Job's pod.
@@ -198,7 +202,7 @@ fn exit_code(control: &Control<'_>, pod: &Value) -> i64 {
 
 /// Reports a crash of the pod and schedules its restart.
 fn crash(control: &mut Control<'_>, place: &Place, pod: &Arc<Value>) {
-    let (report, wait) = container::crashed(pod);
+    let (report, wait) = container::crashed(pod, control.now);
     let pod = write(control, pod, report);
     enter(control, place, &pod, Stage::Crashed, wait);
 }
@@ -223,7 +227,7 @@ fn stop(control: &mut Control<'_>, place: &Place, pod: &Arc<Value>, now: Instant
             }
         }
         Some(until) if now >= until => {
-            let Some(report) = container::stopped(pod) else { return };
+            let Some(report) = container::stopped(pod, control.now) else { return };
             let pod = write(control, pod, report);
             stop(control, place, &pod, now);
         }
@@ -240,7 +244,7 @@ fn resize(control: &mut Control<'_>, pod: &Arc<Value>) {
         status = pod["status"].clone();
         status["observedGeneration"] = object::generation(pod).into();
         let why = "Node didn't have enough capacity: cpu";
-        pod::set_condition(&mut status, "PodResizePending", "True", "Infeasible", why);
+        pod::set_condition(&mut status, "PodResizePending", "True", "Infeasible", why, control.now);
     }
     let resource = control.resource("pods");
     control.store.put_status(&resource, pod, status);

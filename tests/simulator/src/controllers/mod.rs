@@ -33,10 +33,10 @@ use crate::persist;
 use crate::pods::exec::Programs;
 use crate::resource::Resource;
 use crate::store::{Change, Key, Place, Store};
+use jiff::Timestamp;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// A task of a controller, usually an object to reconcile.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -92,6 +92,7 @@ impl Task {
 pub(crate) struct Control<'a> {
     pub store: &'a mut Store,
     pub work: &'a mut Work,
+    pub now: Timestamp,
     pub speed: Duration,
     pub programs: &'a Programs,
 }
@@ -131,10 +132,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let mut state = cluster.lock();
             (0..AT_ONCE)
                 .all(|_| step(&mut state, &cluster))
-                .then(Instant::now)
+                .then(|| cluster.clock.instant())
                 .or_else(|| state.store.unseen.is_empty().then(|| state.work.next_timer()).flatten())
         };
-        let now = Instant::now();
+        let now = cluster.clock.instant();
         if next.is_some_and(|next| next <= now) {
             tokio::task::yield_now().await;
             continue;
@@ -142,7 +143,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         cluster.rest.send_modify(|times| *times += 1);
         let timer = async {
             match next {
-                Some(at) => tokio::time::sleep_until(at).await,
+                Some(at) => cluster.clock.reach(at).await,
                 None => std::future::pending().await,
             }
         };
@@ -159,10 +160,11 @@ pub(crate) fn step(state: &mut State, cluster: &Cluster) -> bool {
     for change in std::mem::take(&mut state.store.unseen) {
         route(&state.store, &mut state.work, &change);
     }
-    let Some(task) = state.work.next(Instant::now()) else { return false };
+    let Some(task) = state.work.next(cluster.clock.instant()) else { return false };
     let mut control = Control {
         store: &mut state.store,
         work: &mut state.work,
+        now: cluster.now(),
         speed: cluster.speed,
         programs: &cluster.programs,
     };

@@ -4,6 +4,7 @@ use super::{Control, Task, event};
 use crate::delete::Options;
 use crate::object::{self, at, condition, holds, is_deleting, list, set, text};
 use crate::write::Writer;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,14 +25,14 @@ pub(crate) fn is_ready(pod: &Value) -> bool {
 
 /// Returns the time until a ready pod counts as available. It is zero if the pod is available.
 /// Returns `None` if the pod is not ready.
-pub(crate) fn until_available(pod: &Value, min_ready_seconds: i64) -> Option<Duration> {
+pub(crate) fn until_available(pod: &Value, min_ready_seconds: i64, now: Timestamp) -> Option<Duration> {
     if !is_ready(pod) {
         return None;
     }
     if min_ready_seconds == 0 {
         return Some(Duration::ZERO);
     }
-    let ready_for = object::age_seconds(condition(pod, "Ready")?, &["lastTransitionTime"])?;
+    let ready_for = object::age_seconds(condition(pod, "Ready")?, &["lastTransitionTime"], now)?;
     Some(Duration::from_secs((min_ready_seconds - ready_for).max(0) as u64))
 }
 
@@ -104,8 +105,15 @@ pub(crate) fn delete(control: &mut Control<'_>, owner: &Value, pod: &Value, sour
 }
 
 /// Sets a condition. Changes `lastTransitionTime` only if the condition's status changes.
-pub(crate) fn set_condition(status: &mut Value, kind: &str, is: &str, reason: &str, message: &str) {
-    let mut new = json!({"type": kind, "status": is, "lastTransitionTime": object::now()});
+pub(crate) fn set_condition(
+    status: &mut Value,
+    kind: &str,
+    is: &str,
+    reason: &str,
+    message: &str,
+    now: Timestamp,
+) {
+    let mut new = json!({"type": kind, "status": is, "lastTransitionTime": object::time(now)});
     if !reason.is_empty() {
         new["reason"] = json!(reason);
     }

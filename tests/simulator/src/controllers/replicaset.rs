@@ -67,7 +67,7 @@ fn write_status(control: &mut Control<'_>, place: &Place, set: &Arc<Value>) {
     .unwrap_or_default();
     let (mut ready, mut available) = (0, 0);
     for one in &pods {
-        match pod::until_available(one, min_ready) {
+        match pod::until_available(one, min_ready, control.now) {
             Some(wait) if wait.is_zero() => (ready, available) = (ready + 1, available + 1),
             Some(wait) => {
                 ready += 1;

@@ -37,7 +37,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     let mut new = (*pod).clone();
     if let Some((_, node)) = best {
         set(&mut new, &["spec", "nodeName"], json!(node));
-        pod::set_condition(&mut new["status"], "PodScheduled", "True", "", "");
+        pod::set_condition(&mut new["status"], "PodScheduled", "True", "", "", control.now);
         let bound = control.store.commit(&resource, Some(pod), Some(new));
         event::record(
             control,
@@ -54,7 +54,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
         "0/{nodes} nodes are available: {}. preemption: 0/{nodes} nodes are available: {nodes} No preemption victims found for incoming pod.",
         why.join(", ")
     );
-    pod::set_condition(&mut new["status"], "PodScheduled", "False", "Unschedulable", &message);
+    pod::set_condition(&mut new["status"], "PodScheduled", "False", "Unschedulable", &message, control.now);
     control.work.wait_for_room(place);
     if new != *pod {
         let pod: Arc<Value> = control.store.commit(&resource, Some(pod), Some(new));

@@ -4,6 +4,7 @@ use super::{Control, Task, pod, revision};
 use crate::object::{self, is_deleting, list, number, text};
 use crate::store::Place;
 use crate::write::Writer;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -66,9 +67,9 @@ fn ordinals(set: &Value) -> Range<i64> {
 fn is_rolling(set: &Value) -> bool {
     text(set, &["spec", "updateStrategy", "type"]) == "RollingUpdate"
 }
-fn is_available(set: &Set, pod: &Value) -> bool {
+fn is_available(set: &Set, pod: &Value, now: Timestamp) -> bool {
     let min_ready = number(&set.object, &["spec", "minReadySeconds"]).unwrap_or(0);
-    !is_deleting(pod) && pod::until_available(pod, min_ready).is_some_and(|wait| wait.is_zero())
+    !is_deleting(pod) && pod::until_available(pod, min_ready, now).is_some_and(|wait| wait.is_zero())
 }
 fn revision_of(pod: &Value) -> &str {
     object::labels(pod)[revision::LABEL].as_str().unwrap_or("")
@@ -86,7 +87,7 @@ fn replicas(control: &mut Control<'_>, set: &Set) -> bool {
             Some(one) if pod::is_finished(one) && !is_deleting(one) => {
                 pod::delete(control, &set.object, one, SOURCE)
             }
-            Some(one) if is_available(set, one) => continue,
+            Some(one) if is_available(set, one, control.now) => continue,
             Some(_) => {}
         }
         if in_order {
@@ -113,7 +114,7 @@ fn update_one(control: &mut Control<'_>, set: &Set) {
         if revision_of(one) != set.update && !is_deleting(one) {
             return pod::delete(control, &set.object, one, SOURCE);
         }
-        if !is_available(set, one) {
+        if !is_available(set, one, control.now) {
             return;
         }
     }
@@ -174,7 +175,7 @@ fn write_status(control: &mut Control<'_>, place: &Place, set: &Set) {
     let living: Vec<&Arc<Value>> = set.pods.values().filter(|pod| !is_deleting(pod)).collect();
     let (mut ready, mut available) = (0, 0);
     for one in &living {
-        match pod::until_available(one, min_ready) {
+        match pod::until_available(one, min_ready, control.now) {
             Some(wait) if wait.is_zero() => (ready, available) = (ready + 1, available + 1),
             Some(wait) => {
                 ready += 1;

@@ -91,7 +91,7 @@ pub(crate) fn node(control: &mut Control<'_>, name: &str) {
     for (key, applies) in wanted {
         let is_tainted = taints.iter().any(|taint| taint["key"] == key);
         if applies && !is_tainted {
-            taints.push(json!({"key": key, "effect": "NoSchedule", "timeAdded": object::now()}));
+            taints.push(json!({"key": key, "effect": "NoSchedule", "timeAdded": object::time(control.now)}));
         } else if !applies {
             taints.retain(|taint| taint["key"] != key);
         }
@@ -138,7 +138,7 @@ fn stage(control: &mut Control<'_>, node: &Arc<Value>) {
                 "KubeletHasInsufficientMemory" => "kubelet has insufficient memory available",
                 _ => "kubelet has sufficient memory available",
             };
-            pod::set_condition(&mut status, kind, is, reason, words);
+            pod::set_condition(&mut status, kind, is, reason, words, control.now);
         }
     }
     if status != node["status"] {
@@ -161,13 +161,21 @@ pub(crate) fn definition(control: &mut Control<'_>, name: &str) {
     if status.is_null() {
         status = json!({});
     }
-    pod::set_condition(&mut status, "NamesAccepted", "True", "NoConflicts", "no conflicts found");
+    pod::set_condition(
+        &mut status,
+        "NamesAccepted",
+        "True",
+        "NoConflicts",
+        "no conflicts found",
+        control.now,
+    );
     pod::set_condition(
         &mut status,
         "Established",
         "True",
         "InitialNamesAccepted",
         "the initial names have been accepted",
+        control.now,
     );
     status["acceptedNames"] = definition["spec"]["names"].clone();
     let stored: Vec<&Value> = list(&definition, &["spec", "versions"])

@@ -9,6 +9,7 @@ use crate::quantity;
 use crate::resource::Resource;
 use crate::store::{Change, Place, Store};
 use crate::write::Writer;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -54,7 +55,7 @@ pub(super) fn claim(control: &mut Control<'_>, place: &Place) {
         set(&mut new, &["spec", "volumeName"], json!(object::name(&volume)));
         new["status"] = json!({"phase": "Bound", "accessModes": bound["spec"]["accessModes"],
             "capacity": bound["spec"]["capacity"]});
-        store(control, VOLUMES, volume, in_phase(bound, "Bound"));
+        store(control, VOLUMES, volume, in_phase(bound, "Bound", control.now));
     }
     store(control, CLAIMS, claim, new);
 }
@@ -116,7 +117,7 @@ pub(super) fn volume(control: &mut Control<'_>, name: &str) {
     let is_reclaimed = volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
         && annotation(&volume, PROVISIONED_BY).is_some();
     if volume["status"]["phase"] != phase {
-        store(control, VOLUMES, volume.clone(), in_phase((*volume).clone(), phase));
+        store(control, VOLUMES, volume.clone(), in_phase((*volume).clone(), phase, control.now));
     } else if is_deleting(&volume) && is_protected && phase != "Bound" {
         control.store.finalized(&resource, &volume, PROTECTION);
     } else if phase == "Released" && is_reclaimed {
@@ -124,9 +125,9 @@ pub(super) fn volume(control: &mut Control<'_>, name: &str) {
     }
 }
 
-fn in_phase(mut volume: Value, phase: &str) -> Value {
+fn in_phase(mut volume: Value, phase: &str, now: Timestamp) -> Value {
     if volume["status"]["phase"] != phase {
-        volume["status"] = json!({"phase": phase, "lastPhaseTransitionTime": object::now()});
+        volume["status"] = json!({"phase": phase, "lastPhaseTransitionTime": object::time(now)});
     }
     volume
 }

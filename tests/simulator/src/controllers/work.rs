@@ -5,6 +5,7 @@ use super::kubelet::Run;
 use crate::object::text;
 use crate::quantity;
 use crate::store::{Change, Key, Place};
+use clock::Clock;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -21,6 +22,7 @@ pub(crate) struct Used {
 pub(crate) struct Work {
     /// The delay from [`crate::PracticeConfig::lag`].
     lag: Duration,
+    clock: Clock,
     ready: VecDeque<Task>,
     queued: HashSet<Task>,
     timers: BTreeMap<(Instant, u64), (Task, bool)>,
@@ -40,8 +42,8 @@ pub(crate) struct Work {
 }
 
 impl Work {
-    pub fn new(lag: Duration) -> Work {
-        Work { lag, ..Work::default() }
+    pub fn new(lag: Duration, clock: Clock) -> Work {
+        Work { lag, clock, ..Work::default() }
     }
 
     /// Queues a task after the delay [`crate::PracticeConfig::lag`].
@@ -63,7 +65,7 @@ impl Work {
         if delay.is_zero() {
             return self.push(task);
         }
-        let mut at = Instant::now() + delay;
+        let mut at = self.clock.instant() + delay;
         if let Some(armed) = self.armed.get(&task).copied() {
             // The task already has a timer. Keep only the earlier one.
             at = at.min(armed.0);
@@ -92,7 +94,7 @@ impl Work {
 
     pub fn next_timer(&self) -> Option<Instant> {
         if !self.ready.is_empty() {
-            return Some(Instant::now());
+            return Some(self.clock.instant());
         }
         self.timers.first_key_value().map(|(key, _)| key.0)
     }

@@ -66,7 +66,7 @@ pub(super) fn sync(control: &mut Control<'_>, place: &Key, es: &Arc<Value>) {
     }
     let mut status = es["status"].clone();
     let is_done = if phase == "Ready" { "True" } else { "False" };
-    pod::set_condition(&mut status, "ReconciliationComplete", is_done, "", "");
+    pod::set_condition(&mut status, "ReconciliationComplete", is_done, "", "", control.now);
     status["phase"] = json!(phase);
     status["health"] = json!(if nodes == 0 {
         "unknown"

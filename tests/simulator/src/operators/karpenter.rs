@@ -40,7 +40,7 @@ pub(super) fn pool(control: &mut Control<'_>, place: &Key, pool: &Arc<Value>) {
     }
     let mut status = pool["status"].clone();
     status["nodes"] = json!(nodes);
-    pod::set_condition(&mut status, "Ready", "True", "Ready", "The pool is valid");
+    pod::set_condition(&mut status, "Ready", "True", "Ready", "The pool is valid", control.now);
     report(control, place, status);
 }
 
@@ -68,7 +68,7 @@ pub(super) fn claim(control: &mut Control<'_>, place: &Key, claim: &Arc<Value>) 
     node(control, &place.name, json!({POOL: pool}), json!({}), Some(owner));
     let mut status = json!({"nodeName": place.name, "providerID": format!("practice:///{}", place.name)});
     for condition in ["Launched", "Registered", "Initialized", "Ready"] {
-        pod::set_condition(&mut status, condition, "True", condition, "");
+        pod::set_condition(&mut status, condition, "True", condition, "", control.now);
     }
     report(control, place, status);
 }

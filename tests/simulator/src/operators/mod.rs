@@ -175,7 +175,7 @@ fn report(control: &mut Control<'_>, key: &Key, status: Value) {
 /// Returns whether a simulated operation that began at `since` has had time to finish. If not,
 /// schedules another check of the object for when it has.
 fn has_lasted(control: &mut Control<'_>, key: &Key, since: &str) -> bool {
-    let age = object::age_seconds(&json!({"since": since}), &["since"]).unwrap_or(0).max(0);
+    let age = object::age_seconds(&json!({"since": since}), &["since"], control.now).unwrap_or(0).max(0);
     let left = control.speed.as_secs().saturating_sub(age as u64);
     if left > 0 {
         control.work.after(Duration::from_secs(left), Task::Operator(key.clone()), true);
@@ -185,7 +185,7 @@ fn has_lasted(control: &mut Control<'_>, key: &Key, since: &str) -> bool {
 
 /// Creates a node that is ready. It is a [`seed::node`] with other labels.
 fn node(control: &mut Control<'_>, name: &str, labels: Value, annotations: Value, owner: Option<Value>) {
-    let mut node = seed::node(0);
+    let mut node = seed::node_at(0, control.now);
     object::set(&mut node, &["metadata", "labels", "kubernetes.io/hostname"], json!(name));
     for (label, value) in labels.as_object().into_iter().flatten() {
         object::set(&mut node, &["metadata", "labels", label], value.clone());

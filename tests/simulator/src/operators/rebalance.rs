@@ -41,7 +41,8 @@ pub(super) fn sync(control: &mut Control<'_>, place: &Key, rebalance: &Arc<Value
     };
     let Some(next) = next else { return };
     let mut status = rebalance["status"].clone();
-    let mut condition = json!({"type": next, "status": "True", "lastTransitionTime": object::now()});
+    let mut condition =
+        json!({"type": next, "status": "True", "lastTransitionTime": object::time(control.now)});
     match next {
         "ProposalReady" => match trouble(control, &kafka, rebalance) {
             Some((reason, message)) => {

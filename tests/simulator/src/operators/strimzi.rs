@@ -77,9 +77,9 @@ pub(super) fn kafka(control: &mut Control<'_>, key: &Key, kafka: &Arc<Value>) {
     status["conditions"] = json!([]);
     if !kept.is_empty() {
         let why = format!("Reverting scale-down of {} because brokers {kept:?} are not empty", key.name);
-        pod::set_condition(&mut status, "Warning", "True", "ScaleDownPreventionCheck", &why);
+        pod::set_condition(&mut status, "Warning", "True", "ScaleDownPreventionCheck", &why, control.now);
     }
-    pod::set_condition(&mut status, ready, "True", reason, &message);
+    pod::set_condition(&mut status, ready, "True", reason, &message, control.now);
     // Keep the old times, so that an unchanged status is not written again.
     for (new, old) in
         status["conditions"].as_array_mut().into_iter().flatten().zip(list(kafka, &["status", "conditions"]))

@@ -6,6 +6,7 @@ use crate::fields::{Fields, Path, compare, key_of, print};
 use crate::managed::{self, Manager};
 use crate::object;
 use crate::schema::{self, Shape};
+use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 /// Who applies an object, and the options of the call.
@@ -18,7 +19,12 @@ pub(crate) struct Applier<'a> {
 
 /// Returns the new object with its managers.
 /// `live` is the current object, or an empty one if it does not exist yet.
-pub(crate) fn apply(live: &Value, config: &Value, who: &Applier<'_>) -> Result<Value, Failure> {
+pub(crate) fn apply(
+    live: &Value,
+    config: &Value,
+    who: &Applier<'_>,
+    now: Timestamp,
+) -> Result<Value, Failure> {
     if !object::at(config, &["metadata", "managedFields"]).is_null() {
         return Err(Failure::bad_request("metadata.managedFields must be nil"));
     }
@@ -58,7 +64,7 @@ pub(crate) fn apply(live: &Value, config: &Value, who: &Applier<'_>) -> Result<V
             take_away(&mut merged, path, &mut Vec::new(), who.custom);
         }
         if before != stated {
-            managers[index].time = object::now();
+            managers[index].time = object::time(now);
         }
         managers[index].api_version = api_version;
         managers[index].fields = stated;
@@ -68,7 +74,7 @@ pub(crate) fn apply(live: &Value, config: &Value, who: &Applier<'_>) -> Result<V
             applies: true,
             api_version,
             subresource: who.subresource.to_owned(),
-            time: object::now(),
+            time: object::time(now),
             fields: stated,
         });
     }
@@ -186,17 +192,19 @@ mod tests {
 
     #[test]
     fn an_apply_removes_dropped_fields_but_not_those_of_others() {
-        let first = apply(&json!({}), &deployment(json!({"replicas": 2, "template": {"spec": {"containers": [{"name": "a", "image": "a:1"}, {"name": "b", "image": "b:1"}]}}})), &as_manager("one", false)).unwrap();
+        let first = apply(&json!({}), &deployment(json!({"replicas": 2, "template": {"spec": {"containers": [{"name": "a", "image": "a:1"}, {"name": "b", "image": "b:1"}]}}})), &as_manager("one", false), Timestamp::UNIX_EPOCH).unwrap();
         let second = apply(
             &first,
             &deployment(json!({"template": {"spec": {"containers": [{"name": "b", "image": "b:1"}]}}})),
             &as_manager("two", false),
+            Timestamp::UNIX_EPOCH,
         )
         .unwrap();
         let third = apply(
             &second,
             &json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "a"}, "spec": {}}),
             &as_manager("one", false),
+            Timestamp::UNIX_EPOCH,
         )
         .unwrap();
         assert_eq!(
@@ -208,16 +216,21 @@ mod tests {
 
     #[test]
     fn a_conflict_names_manager_and_field_and_force_takes_over() {
-        let first =
-            apply(&json!({}), &deployment(json!({"replicas": 2})), &as_manager("one", false)).unwrap();
+        let first = apply(
+            &json!({}),
+            &deployment(json!({"replicas": 2})),
+            &as_manager("one", false),
+            Timestamp::UNIX_EPOCH,
+        )
+        .unwrap();
         let config = deployment(json!({"replicas": 5}));
-        let refused = apply(&first, &config, &as_manager("two", false)).unwrap_err();
+        let refused = apply(&first, &config, &as_manager("two", false), Timestamp::UNIX_EPOCH).unwrap_err();
         assert_eq!(refused.message, r#"Apply failed with 1 conflict: conflict with "one": .spec.replicas"#);
         assert_eq!(
             refused.details,
             json!({"causes": [{"reason": "FieldManagerConflict", "message": "conflict with \"one\"", "field": ".spec.replicas"}]})
         );
-        let forced = apply(&first, &config, &as_manager("two", true)).unwrap();
+        let forced = apply(&first, &config, &as_manager("two", true), Timestamp::UNIX_EPOCH).unwrap();
         assert_eq!(forced["spec"]["replicas"], 5);
         let owners: Vec<String> = managed::read(&forced)
             .into_iter()
@@ -230,9 +243,12 @@ mod tests {
     #[test]
     fn the_same_value_is_shared_without_conflict_and_applying_twice_changes_nothing() {
         let config = deployment(json!({"replicas": 2}));
-        let first = apply(&json!({}), &config, &as_manager("one", false)).unwrap();
-        let second = apply(&first, &config, &as_manager("two", false)).unwrap();
+        let first = apply(&json!({}), &config, &as_manager("one", false), Timestamp::UNIX_EPOCH).unwrap();
+        let second = apply(&first, &config, &as_manager("two", false), Timestamp::UNIX_EPOCH).unwrap();
         assert_eq!(managed::read(&second).len(), 2);
-        assert_eq!(apply(&second, &config, &as_manager("two", false)).unwrap(), second);
+        assert_eq!(
+            apply(&second, &config, &as_manager("two", false), Timestamp::UNIX_EPOCH).unwrap(),
+            second
+        );
     }
 }

@@ -5,6 +5,7 @@ use crate::{
     object::{self, at, list, text},
     routes::log::read,
 };
+use jiff::Timestamp;
 use serde_json::Value;
 use std::{
     collections::HashMap,
@@ -31,7 +32,7 @@ impl PodLogs {
     /// Appends the log lines since the last call, and deletes the logs of deleted pods.
     pub fn write(&mut self, cluster: &Practice) -> io::Result<()> {
         let pods: Vec<_> = cluster.cluster.lock().store.list("pods", "").cloned().collect();
-        let now = jiff::Timestamp::now().as_second();
+        let now = cluster.clock().now().as_second();
         let mut before = std::mem::take(&mut self.written);
         for pod in &pods {
             let name = format!("{}_{}_{}", object::namespace(pod), object::name(pod), object::uid(pod));
@@ -42,11 +43,26 @@ impl PodLogs {
                 let (last, mut since) = before.remove(&folder).unwrap_or((restarts, 0));
                 fs::create_dir_all(&folder)?;
                 if last != restarts {
-                    append(&folder.join(format!("{last}.log")), pod, container, true, since, i64::MAX)?;
+                    append(
+                        &folder.join(format!("{last}.log")),
+                        pod,
+                        container,
+                        true,
+                        since,
+                        i64::MAX,
+                        cluster.clock().now(),
+                    )?;
                     since = 0;
                 }
-                let next =
-                    append(&folder.join(format!("{restarts}.log")), pod, container, false, since, now)?;
+                let next = append(
+                    &folder.join(format!("{restarts}.log")),
+                    pod,
+                    container,
+                    false,
+                    since,
+                    now,
+                    cluster.clock().now(),
+                )?;
                 self.written.insert(folder, (restarts, next));
             }
         }
@@ -64,15 +80,21 @@ fn append(
     container: &str,
     previous: bool,
     since: i64,
-    now: i64,
+    until: i64,
+    now: Timestamp,
 ) -> io::Result<i64> {
     let since_time = jiff::Timestamp::from_second(since).unwrap_or_default().to_string();
-    let log = read(pod, container, |option| match option {
-        "timestamps" => "true",
-        "previous" if previous => "true",
-        "sinceTime" => &since_time,
-        _ => "",
-    });
+    let log = read(
+        pod,
+        container,
+        |option| match option {
+            "timestamps" => "true",
+            "previous" if previous => "true",
+            "sinceTime" => &since_time,
+            _ => "",
+        },
+        now,
+    );
     // A container that has not started has no log.
     let Ok((log, has_ended)) = log else { return Ok(since) };
     let mut file = File::options().create(true).append(true).open(path)?;
@@ -81,7 +103,7 @@ fn append(
         let Some((time, line)) = line.split_once(' ') else { continue };
         let written = time.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second);
         // Skip the current second for now, because more lines may still be added to it.
-        if written >= now && !has_ended {
+        if written >= until && !has_ended {
             break;
         }
         writeln!(file, "{time} stdout F {line}")?;

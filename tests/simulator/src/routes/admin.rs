@@ -51,7 +51,7 @@ pub(crate) fn answer(
             Ok(Answer::Json(200, json!(entries)))
         }
         ("GET", Some("metrics")) => {
-            let now = jiff::Timestamp::now().as_millisecond() as f64 / 1000.0;
+            let now = cluster.now().as_millisecond() as f64 / 1000.0;
             Ok(Answer::Text(exposition::page(cluster, now)))
         }
         _ => Err(Failure::no_resource()),

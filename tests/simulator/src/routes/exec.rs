@@ -57,7 +57,7 @@ pub(crate) fn begin(cluster: &Arc<Cluster>, call: &Call, command: Vec<String>) -
     let (user, impersonated_user) = call.user.audited();
     cluster.lock().trail.record(Audited {
         seq: 0,
-        at: object::now_precise(),
+        at: object::precise_time(cluster.now()),
         user,
         impersonated_user,
         field_manager: call.manager(),

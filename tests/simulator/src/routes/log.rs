@@ -19,7 +19,7 @@ pub(crate) fn answer(cluster: &Arc<Cluster>, call: &Call, target: &Target) -> Re
     let pod = verbs::find(&cluster.lock().store, target)?;
     let name = choose(&pod, call.query("container"), &target.name)?;
     reach_node(cluster, &pod)?;
-    let (out, ended) = read(&pod, &name, |option| call.query(option))?;
+    let (out, ended) = read(&pod, &name, |option| call.query(option), cluster.now())?;
     if call.query("follow") != "true" || ended {
         return Ok(Answer::Text(out));
     }
@@ -42,12 +42,13 @@ pub(crate) fn read<'a>(
     pod: &Value,
     container: &str,
     query: impl Fn(&str) -> &'a str,
+    now: Timestamp,
 ) -> Result<(String, bool), Failure> {
-    let (from, to, crashed) = life(pod, container, object::name(pod), query("previous") == "true")?;
+    let (from, to, crashed) = life(pod, container, object::name(pod), query("previous") == "true", now)?;
     let number = |field: &str| query(field).parse::<i64>().ok();
-    let mut lines = load::log(pod, container, from, to.unwrap_or_else(now), crashed);
+    let mut lines = load::log(pod, container, from, to.unwrap_or(now.as_second()), crashed);
     if let Some(seconds) = number("sinceSeconds") {
-        lines.retain(|line| line.at >= now() - seconds);
+        lines.retain(|line| line.at >= now.as_second() - seconds);
     }
     if let Ok(since) = query("sinceTime").parse::<Timestamp>() {
         lines.retain(|line| line.at >= since.as_second());
@@ -89,13 +90,19 @@ pub(crate) fn choose(pod: &Value, asked: &str, called: &str) -> Result<String, F
 
 /// Returns the Unix times when a container started and ended, and whether it crashed. The end is
 /// `None` if the container still runs.
-fn life(pod: &Value, name: &str, called: &str, previous: bool) -> Result<(i64, Option<i64>, bool), Failure> {
+fn life(
+    pod: &Value,
+    name: &str,
+    called: &str,
+    previous: bool,
+    now: Timestamp,
+) -> Result<(i64, Option<i64>, bool), Failure> {
     let status = list(pod, &["status", "containerStatuses"])
         .iter()
         .chain(list(pod, &["status", "initContainerStatuses"]))
         .find(|status| text(status, &["name"]) == name);
     let seconds = |value: &Value, field: &str| {
-        text(value, &[field]).parse::<Timestamp>().map(Timestamp::as_second).unwrap_or_else(|_| now())
+        text(value, &[field]).parse::<Timestamp>().map(Timestamp::as_second).unwrap_or(now.as_second())
     };
     let ended = |state: &Value| {
         (seconds(state, "startedAt"), Some(seconds(state, "finishedAt")), at(state, &["exitCode"]) != 0)
@@ -162,7 +169,7 @@ fn follow(
         subresource: String::new(),
     };
     tokio::spawn(async move {
-        let mut seen = now();
+        let mut seen = cluster.now().as_second();
         let mut next = first;
         loop {
             if !next.is_empty() && out.send(Ok(std::mem::take(&mut next).into())).await.is_err() {
@@ -176,7 +183,7 @@ fn follow(
             if verbs::find(&cluster.lock().store, &target).is_err() {
                 return;
             }
-            let until = now();
+            let until = cluster.now().as_second();
             next = load::log(&pod, &container, i64::MIN / 2, until, false)
                 .iter()
                 .filter(|line| line.at > seen)
@@ -186,8 +193,4 @@ fn follow(
         }
     });
     Answer::Stream { content_type: "text/plain", body: Box::pin(ReceiverStream::new(stream)) }
-}
-
-fn now() -> i64 {
-    Timestamp::now().as_second()
 }

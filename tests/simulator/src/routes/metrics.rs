@@ -10,6 +10,7 @@ use crate::pods::load;
 use crate::resource::Resource;
 use crate::store::Store;
 use http::Method;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 
@@ -43,7 +44,9 @@ pub(crate) fn answer(cluster: &Cluster, call: &Call, rest: &[&str]) -> Result<An
     let filter = Filter::read(call, &resource, namespace)?;
     let used = (plural == "nodes").then(|| usage_by_node(store));
     let measured = |object: &Value| match &used {
-        Some(used) => Some(node(object, used.get(object::name(object)).copied().unwrap_or(IDLE_NODE))),
+        Some(used) => {
+            Some(node(object, used.get(object::name(object)).copied().unwrap_or(IDLE_NODE), cluster.now()))
+        }
         None => pod(store, object),
     };
     if !name.is_empty() {
@@ -68,7 +71,7 @@ pub(crate) fn answer(cluster: &Cluster, call: &Call, rest: &[&str]) -> Result<An
 
 /// Returns the cores and the bytes of memory that a container uses now.
 fn usage(store: &Store, pod: &Value, container: &Value) -> (f64, f64) {
-    let uses = load::Meter::read(store, pod, container).at(jiff::Timestamp::now().as_second() as f64);
+    let uses = load::Meter::read(store, pod, container).at(store.now().as_second() as f64);
     (uses.cores, uses.bytes)
 }
 
@@ -84,7 +87,7 @@ fn pod(store: &Store, pod: &Value) -> Option<Value> {
             json!({"name": container["name"], "usage": amounts(used)})
         })
         .collect();
-    Some(with_meta("PodMetrics", pod, json!({"containers": containers})))
+    Some(with_meta("PodMetrics", pod, json!({"containers": containers}), store.now()))
 }
 
 fn usage_by_node(store: &Store) -> HashMap<&str, (f64, f64)> {
@@ -99,16 +102,16 @@ fn usage_by_node(store: &Store) -> HashMap<&str, (f64, f64)> {
     nodes
 }
 
-fn node(node: &Value, used: (f64, f64)) -> Value {
-    with_meta("NodeMetrics", node, json!({"usage": amounts(used)}))
+fn node(node: &Value, used: (f64, f64), now: Timestamp) -> Value {
+    with_meta("NodeMetrics", node, json!({"usage": amounts(used)}), now)
 }
 
 fn amounts((cpu, memory): (f64, f64)) -> Value {
     json!({"cpu": format!("{}n", (cpu * 1e9) as u64), "memory": format!("{}Ki", (memory / 1024.0) as u64)})
 }
 
-fn with_meta(kind: &str, of: &Value, mut value: Value) -> Value {
-    let mut metadata = json!({"name": object::name(of), "creationTimestamp": object::now()});
+fn with_meta(kind: &str, of: &Value, mut value: Value, now: Timestamp) -> Value {
+    let mut metadata = json!({"name": object::name(of), "creationTimestamp": object::time(now)});
     if !object::namespace(of).is_empty() {
         metadata["namespace"] = json!(object::namespace(of));
     }
@@ -118,7 +121,7 @@ fn with_meta(kind: &str, of: &Value, mut value: Value) -> Value {
     value["kind"] = json!(kind);
     value["apiVersion"] = json!("metrics.k8s.io/v1beta1");
     value["metadata"] = metadata;
-    value["timestamp"] = json!(object::now());
+    value["timestamp"] = json!(object::time(now));
     value["window"] = json!("15s");
     value
 }

@@ -59,6 +59,7 @@ pub(crate) fn evict(
             "True",
             "EvictionByEvictionAPI",
             "Eviction API: evicting",
+            store.now(),
         );
         let told = store.put_status(&target.resource, &pod, status);
         // The status update changed the pod's `resourceVersion`, so update the client's
@@ -107,7 +108,7 @@ fn take_from(store: &mut Store, budget: &Arc<Value>, pod: &Value, dry_run: bool)
     }
     let mut new = budget["status"].clone();
     set(&mut new, &["disruptionsAllowed"], json!(status("disruptionsAllowed") - 1));
-    set(&mut new, &["disruptedPods", object::name(pod)], json!(object::now()));
+    set(&mut new, &["disruptedPods", object::name(pod)], json!(object::time(store.now())));
     let resource = store.registry.of_id("poddisruptionbudgets.policy").expect("built in");
     store.put_status(&resource, budget, new);
     Ok(())

@@ -79,7 +79,7 @@ pub(crate) fn patch(
     let spec = &target.resource.scale.as_ref().expect("checked by the caller").spec;
     set(&mut config, &path(spec), body["spec"]["replicas"].clone());
     let who = Applier { manager, subresource: "scale", force, custom: target.resource.custom };
-    let new = apply(&old, &config, &who)?;
+    let new = apply(&old, &config, &who, store.now())?;
     let object = store.replace(&target.resource, &old, new, &Writer { applied: true, ..*writer })?;
     Ok(answer(&target.resource, object))
 }

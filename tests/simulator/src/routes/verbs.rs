@@ -40,7 +40,10 @@ pub(crate) fn get(cluster: &Cluster, call: &Call, target: &Target) -> Result<Ans
     let object = find(&cluster.lock().store, target)?;
     if table::is_wanted(&call.accept) {
         let metadata = json!({"resourceVersion": object::version(&object)});
-        return Ok(Answer::Json(200, table::table(&target.resource, &metadata, std::iter::once(&*object))));
+        return Ok(Answer::Json(
+            200,
+            table::table(&target.resource, &metadata, std::iter::once(&*object), cluster.now()),
+        ));
     }
     Ok(Answer::Json(200, target.resource.converted((*object).clone())))
 }
@@ -79,7 +82,7 @@ pub(crate) fn mutate(
     let (user, impersonated_user) = call.user.audited();
     state.trail.record(Audited {
         seq: 0,
-        at: object::now_precise(),
+        at: object::precise_time(cluster.now()),
         user,
         impersonated_user,
         field_manager: manager,
@@ -348,7 +351,7 @@ fn applied(
     let writer = Writer { applied: true, ..*writer };
     match store.get(&resource.id(), &target.namespace, &target.name) {
         Some(old) => {
-            let mut new = patch::apply::apply(&old, &config, &who)?;
+            let mut new = patch::apply::apply(&old, &config, &who, store.now())?;
             if new["metadata"]["resourceVersion"].is_null() {
                 new["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"].clone();
             }
@@ -366,7 +369,7 @@ fn applied(
                     ),
                 ));
             }
-            let new = patch::apply::apply(&json!({}), &config, &who)?;
+            let new = patch::apply::apply(&json!({}), &config, &who, store.now())?;
             store.create(resource, &target.namespace, new, &writer).map(|object| Done::object(201, object))
         }
     }

@@ -13,8 +13,8 @@ pub(super) fn called(object: &Value) -> (&'static str, Value) {
     ("Name", json!(name(object)))
 }
 
-pub(super) fn age(object: &Value) -> (&'static str, Value) {
-    ("Age", json!(since(object, &["metadata", "creationTimestamp"])))
+pub(super) fn age(object: &Value, now: Timestamp) -> (&'static str, Value) {
+    ("Age", json!(since(object, &["metadata", "creationTimestamp"], now)))
 }
 
 pub(super) fn count(of: &Value, field: &str) -> Value {
@@ -51,9 +51,9 @@ pub(super) fn first(most: usize, texts: impl Iterator<Item = String>, none: &str
 }
 
 /// Returns the time since a timestamp, such as `45s`, `5m10s`, `3h` or `12d`.
-pub(super) fn since(object: &Value, path: &[&str]) -> String {
+pub(super) fn since(object: &Value, path: &[&str], now: Timestamp) -> String {
     match text(object, path).parse::<Timestamp>() {
-        Ok(then) => duration(Timestamp::now().as_second() - then.as_second()),
+        Ok(then) => duration(now.as_second() - then.as_second()),
         Err(_) => "<unknown>".into(),
     }
 }

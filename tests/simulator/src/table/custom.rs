@@ -3,6 +3,7 @@
 use super::cell::since;
 use crate::object::text;
 use crate::resource::Resource;
+use jiff::Timestamp;
 use jsonpath_rust::JsonPath;
 use serde_json::{Value, json};
 
@@ -19,24 +20,24 @@ pub(super) fn columns(resource: &Resource) -> Vec<Value> {
     std::iter::once(name).chain(declared).collect()
 }
 
-pub(super) fn cells(resource: &Resource, object: &Value) -> Vec<Value> {
+pub(super) fn cells(resource: &Resource, object: &Value, now: Timestamp) -> Vec<Value> {
     let declared = resource.columns.iter().map(|column| {
         let path = standard(text(column, &["jsonPath"]));
         let found = object.query(&path).ok().and_then(|found| found.first().copied());
-        found.map_or(Value::Null, |value| cell(text(column, &["type"]), value))
+        found.map_or(Value::Null, |value| cell(text(column, &["type"]), value, now))
     });
     std::iter::once(object["metadata"]["name"].clone()).chain(declared).collect()
 }
 
 /// Returns the cell for a value, or null if the value does not have the type of its column.
-fn cell(kind: &str, value: &Value) -> Value {
+fn cell(kind: &str, value: &Value, now: Timestamp) -> Value {
     match (kind, value) {
         ("string", Value::String(_)) | ("boolean", Value::Bool(_)) | ("number", Value::Number(_)) => {
             value.clone()
         }
         ("string", value) => json!(value.to_string()),
         ("integer", Value::Number(number)) => json!(number.as_f64().map(|number| number as i64)),
-        ("date", Value::String(_)) => json!(since(value, &[])),
+        ("date", Value::String(_)) => json!(since(value, &[], now)),
         _ => Value::Null,
     }
 }

@@ -9,6 +9,7 @@ mod workload;
 
 use crate::object::text;
 use crate::resource::Resource;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 /// Returns whether a client prefers a table, with an `Accept` header such as
@@ -25,11 +26,12 @@ pub(crate) fn table<'a>(
     resource: &Resource,
     metadata: &Value,
     objects: impl Iterator<Item = &'a Value>,
+    now: Timestamp,
 ) -> Value {
     let row = |object: &Value| {
         let cells: Vec<Value> = match resource.custom {
-            true => custom::cells(resource, object),
-            false => printers::cells(resource, object).into_iter().map(|(_, cell)| cell).collect(),
+            true => custom::cells(resource, object, now),
+            false => printers::cells(resource, object, now).into_iter().map(|(_, cell)| cell).collect(),
         };
         let metadata = &object["metadata"];
         let mut row = json!({"cells": cells, "object": {"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": metadata}});

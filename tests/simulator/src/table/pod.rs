@@ -2,10 +2,11 @@
 
 use super::cell::{Cells, age, called, or, since};
 use crate::object::{at, holds, is_deleting, list, number, text};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
-pub(super) fn cells(pod: &Value) -> Cells {
-    let Summary { ready, status, restarts } = summary(pod);
+pub(super) fn cells(pod: &Value, now: Timestamp) -> Cells {
+    let Summary { ready, status, restarts } = summary(pod, now);
     let gates = list(pod, &["spec", "readinessGates"]);
     let open = gates.iter().filter(|gate| holds(pod, text(gate, &["conditionType"]))).count();
     let gates = if gates.is_empty() { "<none>".into() } else { format!("{open}/{}", gates.len()) };
@@ -14,7 +15,7 @@ pub(super) fn cells(pod: &Value) -> Cells {
         ("Ready", json!(ready)),
         ("Status", json!(status)),
         ("Restarts", json!(restarts)),
-        age(pod),
+        age(pod, now),
         ("*IP", or(pod, &["status", "podIP"], "<none>")),
         ("*Node", or(pod, &["spec", "nodeName"], "<none>")),
         ("*Nominated Node", or(pod, &["status", "nominatedNodeName"], "<none>")),
@@ -47,7 +48,7 @@ impl<'a> Restarts<'a> {
     }
 }
 
-fn summary(pod: &Value) -> Summary {
+fn summary(pod: &Value, now: Timestamp) -> Summary {
     let phase = text(pod, &["status", "phase"]);
     let mut status = match text(pod, &["status", "reason"]) {
         "" => phase.to_owned(),
@@ -128,7 +129,7 @@ fn summary(pod: &Value) -> Summary {
         restarts: match restarts {
             Restarts { count, last: "" } => count.to_string(),
             Restarts { count: 0, .. } => "0".into(),
-            Restarts { count, last } => format!("{count} ({} ago)", since(&json!(last), &[])),
+            Restarts { count, last } => format!("{count} ({} ago)", since(&json!(last), &[], now)),
         },
     }
 }
@@ -147,7 +148,8 @@ mod tests {
 
     #[track_caller]
     fn check(spec: &Value, status: Value, shown: [&str; 3]) {
-        let Summary { ready, status, restarts } = summary(&json!({"spec": spec, "status": status}));
+        let Summary { ready, status, restarts } =
+            summary(&json!({"spec": spec, "status": status}), Timestamp::UNIX_EPOCH);
         assert_eq!([ready, status, restarts], shown);
     }
 
@@ -167,7 +169,8 @@ mod tests {
         check(&spec, json!({"phase": "Pending"}), ["0/2", "Pending", "0"]);
         check(&spec, json!({"phase": "Failed", "reason": "Evicted"}), ["0/2", "Evicted", "0"]);
         let long_ago = json!({"restartCount": 2, "state": {"running": {}}, "lastState": {"terminated": {"finishedAt": "2000-01-01T00:00:00Z"}}});
-        let restarts = summary(&json!({"status": runs(json!([long_ago]))})).restarts;
+        let restarts =
+            summary(&json!({"status": runs(json!([long_ago]))}), crate::Clock::system().now()).restarts;
         assert!(restarts.starts_with("2 (2") && restarts.ends_with("y ago)"), "{restarts}");
     }
 

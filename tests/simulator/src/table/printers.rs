@@ -4,12 +4,13 @@ use super::cell::{Cells, age, called, count, first, labels, or, selector, since}
 use super::{pod, workload};
 use crate::object::{at, holds, is_deleting, list, number, text};
 use crate::resource::Resource;
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 pub(super) fn columns(resource: &Resource) -> Vec<Value> {
     // The columns do not depend on the object.
-    let columns = cells(resource, &Value::Null).into_iter().map(|(name, cell)| {
+    let columns = cells(resource, &Value::Null, Timestamp::UNIX_EPOCH).into_iter().map(|(name, cell)| {
         let kind = match cell {
             Value::Number(_) => "integer",
             Value::Bool(_) => "boolean",
@@ -24,15 +25,15 @@ pub(super) fn columns(resource: &Resource) -> Vec<Value> {
 
 /// Returns the columns of a kind with the cells of an object. Clients show columns that start with
 /// `*` only on request (`kubectl get -o wide`).
-pub(super) fn cells(resource: &Resource, object: &Value) -> Cells {
+pub(super) fn cells(resource: &Resource, object: &Value, now: Timestamp) -> Cells {
     if resource.is("pods") {
-        return pod::cells(object);
+        return pod::cells(object, now);
     }
-    if let Some(cells) = workload::cells(&resource.id(), object) {
+    if let Some(cells) = workload::cells(&resource.id(), object, now) {
         return cells;
     }
     let (spec, status) = (at(object, &["spec"]), at(object, &["status"]));
-    let (called, age) = (called(object), age(object));
+    let (called, age) = (called(object), age(object, now));
     match resource.id().as_str() {
         "nodes" => {
             let address = |kind: &str| {
@@ -79,7 +80,7 @@ pub(super) fn cells(resource: &Resource, object: &Value) -> Cells {
         "networkpolicies.networking.k8s.io" => {
             vec![called, ("Pod-Selector", selector(&spec["podSelector"])), age]
         }
-        "events" => event(object),
+        "events" => event(object, now),
         "endpoints" => {
             let subsets = list(object, &["subsets"]).iter().flat_map(|subset| {
                 let ports = list(subset, &["ports"]).iter().map(|port| number(port, &["port"]).unwrap_or(0));
@@ -192,15 +193,15 @@ pub(super) fn cells(resource: &Resource, object: &Value) -> Cells {
     }
 }
 
-fn event(event: &Value) -> Cells {
+fn event(event: &Value, now: Timestamp) -> Cells {
     let since_first = match text(event, &["firstTimestamp"]) {
-        "" => since(event, &["eventTime"]),
-        _ => since(event, &["firstTimestamp"]),
+        "" => since(event, &["eventTime"], now),
+        _ => since(event, &["firstTimestamp"], now),
     };
     let since_last = match (&event["series"], text(event, &["lastTimestamp"])) {
         (Value::Null, "") => since_first.clone(),
-        (Value::Null, _) => since(event, &["lastTimestamp"]),
-        (series, _) => since(series, &["lastObservedTime"]),
+        (Value::Null, _) => since(event, &["lastTimestamp"], now),
+        (series, _) => since(series, &["lastObservedTime"], now),
     };
     let about = at(event, &["involvedObject"]);
     let object = format!("{}/{}", text(about, &["kind"]).to_lowercase(), text(about, &["name"]));

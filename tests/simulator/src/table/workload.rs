@@ -6,9 +6,9 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 /// Returns the cells of an object, or `None` for other kinds.
-pub(super) fn cells(id: &str, object: &Value) -> Option<Cells> {
+pub(super) fn cells(id: &str, object: &Value, now: Timestamp) -> Option<Cells> {
     let (spec, status) = (at(object, &["spec"]), at(object, &["status"]));
-    let (called, age) = (called(object), age(object));
+    let (called, age) = (called(object), age(object, now));
     let ready =
         || json!(format!("{}/{}", count(status, "readyReplicas"), number(spec, &["replicas"]).unwrap_or(0)));
     let each = |of: &Value, field: &str| {
@@ -64,7 +64,7 @@ pub(super) fn cells(id: &str, object: &Value) -> Option<Cells> {
             called,
             ("Status", json!(job_status(object))),
             ("Completions", json!(completions(object))),
-            ("Duration", json!(job_duration(status))),
+            ("Duration", json!(job_duration(status, now))),
             age,
             names,
             images,
@@ -74,7 +74,7 @@ pub(super) fn cells(id: &str, object: &Value) -> Option<Cells> {
             let job = at(spec, &["jobTemplate", "spec"]);
             let last = match text(status, &["lastScheduleTime"]) {
                 "" => "<none>".into(),
-                _ => since(status, &["lastScheduleTime"]),
+                _ => since(status, &["lastScheduleTime"], now),
             };
             vec![
                 called,
@@ -141,10 +141,10 @@ fn completions(job: &Value) -> String {
     }
 }
 
-fn job_duration(status: &Value) -> String {
+fn job_duration(status: &Value, now: Timestamp) -> String {
     let time = |field: &str| text(status, &[field]).parse::<Timestamp>().ok();
     let Some(start) = time("startTime") else { return String::new() };
-    let end = time("completionTime").unwrap_or_else(Timestamp::now);
+    let end = time("completionTime").unwrap_or(now);
     duration(end.as_second() - start.as_second())
 }
 

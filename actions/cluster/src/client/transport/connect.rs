@@ -106,6 +106,7 @@ struct Connection {
 }
 
 impl Connection {
+    #[expect(clippy::disallowed_methods, reason = "the API server judges the credential by its own time")]
     async fn send(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, kube::Error> {
         let (parts, body) = request.into_parts();
         let again = body.try_clone().map(|body| Request::from_parts(parts.clone(), body));

@@ -245,7 +245,7 @@ async fn why_undo_stops_all_pods(attempt: &Attempt<'_>, step: &Step, seen: &Valu
         .filter(|workload| workload.strategy == Strategy::Recreate)?;
     let pods = workload.pods(&attempt.cluster).await.ok()?.items;
     let mut blast = BlastRadius::default();
-    warn_of_lost_pods(&workload, &pods, &mut blast);
+    warn_of_lost_pods(&workload, &pods, attempt.cluster.now(), &mut blast);
     blast.approval_reason
 }
 

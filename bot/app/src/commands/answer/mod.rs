@@ -174,7 +174,7 @@ async fn execute(
     let (mut caller, mut _turn) = (caller.clone(), None);
     if change.is_some() {
         (caller.now, _turn) =
-            app.late_commands.wait_for_turn(&caller.actor, caller.sent_at, caller.now).await;
+            app.late_commands.wait_for_turn(&caller.actor, caller.sent_at, caller.now, app.now()).await;
     }
     let caller = &caller;
     match command {

@@ -4,7 +4,6 @@
 use super::hold;
 use crate::App;
 use crate::metrics::Metrics;
-use jiff::Timestamp;
 use ledger::{Head, Ledger, LedgerError, LossEvidence, Queue, Ticker};
 use std::time::Duration;
 
@@ -47,7 +46,7 @@ pub(crate) async fn report_if_lost(
     if known.seq == 0 || ledger.audit().hash_at(known.seq).await?.is_some_and(|hash| hash == known.hash) {
         return Ok(false);
     }
-    let now = Timestamp::now();
+    let now = ledger.now();
     // Write the entry first. That fails on a standby, which may only be behind with its replay.
     if !ledger.audit().record_loss(known, now).await? {
         return Ok(false);
@@ -69,7 +68,7 @@ mod tests {
         let (url, _) = test_database("audit_not_lost").await.unwrap();
         let ledger =
             Ledger::connect(&ConnectSettings { url, connections: 2, keys: test_keys() }).await.unwrap();
-        let now = Timestamp::now();
+        let now = ledger.now();
         for _ in 0..3 {
             ledger.audit().record("test", "petrel", None, &serde_json::json!({}), now).await.unwrap();
         }

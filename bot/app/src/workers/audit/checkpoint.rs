@@ -107,7 +107,7 @@ pub async fn write(
 /// start notices a restore of any older database.
 pub async fn write_last(ledger: &Ledger, audit: &Audit) -> Result<()> {
     let last = CheckpointStore::open(&audit.place).await?.last_signed().map_or(0, |(_, last)| last.seq);
-    write(ledger, audit, last, Timestamp::now()).await.map(drop)
+    write(ledger, audit, last, ledger.now()).await.map(drop)
 }
 
 /// Records a new signing key in the audit log, so that this key has a position to sign.
@@ -180,7 +180,7 @@ async fn write_regularly(ledger: &Ledger, audit: &Audit, metrics: &Metrics, stop
                 (own_position, newest) = (0, None);
                 ledger.audit().seal().await?;
             }
-            write(ledger, audit, own_position, Timestamp::now()).await
+            write(ledger, audit, own_position, ledger.now()).await
         };
         let written = written.await;
         ticker.wait(match written {
@@ -241,7 +241,7 @@ mod tests {
             signing_key_file: folder.path().join("key"),
             every: Duration::from_secs(3600),
         };
-        let now = Timestamp::now();
+        let now = ledger.now();
         ledger.audit().record("test", "test:x", None, &json!({}), now).await.unwrap();
         ledger.audit().seal().await.unwrap();
         write(&ledger, &audit, 0, now).await.unwrap();
@@ -275,7 +275,7 @@ mod tests {
             let ledger = connect().await;
             ledger
                 .audit()
-                .record("test", "test:x", None, &serde_json::json!({}), Timestamp::now())
+                .record("test", "test:x", None, &serde_json::json!({}), ledger.now())
                 .await
                 .unwrap();
             ledger.audit().seal().await.unwrap();
@@ -304,7 +304,7 @@ mod tests {
         let (url, _) = test_database("checkpoint_failures").await.unwrap();
         let keys = model::examples::test_keys();
         let ledger = Ledger::connect(&ConnectSettings { url, connections: 2, keys }).await.unwrap();
-        ledger.audit().record("test", "test:x", None, &json!({}), Timestamp::now()).await.unwrap();
+        ledger.audit().record("test", "test:x", None, &json!({}), ledger.now()).await.unwrap();
         ledger.audit().seal().await.unwrap();
         let folder = tempfile::tempdir().unwrap();
         let audit = Audit {
@@ -342,7 +342,7 @@ mod tests {
         for (name, entries, has_lost) in [("checkpoint_primary", 5, false), ("checkpoint_standby", 1, true)] {
             let (ledger, _) = ledger::testing::fresh(name).await;
             for _ in 0..entries {
-                ledger.audit().record("test", "test:x", None, &json!({}), Timestamp::now()).await.unwrap();
+                ledger.audit().record("test", "test:x", None, &json!({}), ledger.now()).await.unwrap();
             }
             ledger.audit().seal().await.unwrap();
             let (metrics, stop) = (Arc::new(Metrics::default()), CancellationToken::new());

@@ -83,7 +83,7 @@ async fn forgotten_change(app: &App) -> Result<Option<LossEvidence>, LedgerError
     let lists = stream::iter(lists).buffer_unordered(LISTS_AT_ONCE).take_until(sleep(EVIDENCE_TIMEOUT));
     let mut objects: HashMap<RequestId, Target> = lists.concat().await.into_iter().collect();
     let ids: Vec<RequestId> = objects.keys().copied().collect();
-    let forgotten = app.ledger.replicas().forgotten_author(&ids, down_since, Timestamp::now()).await?;
+    let forgotten = app.ledger.replicas().forgotten_author(&ids, down_since, app.now()).await?;
     Ok(forgotten
         .and_then(|request| Some(LossEvidence::Object { object: objects.remove(&request)?, request })))
 }
@@ -104,7 +104,7 @@ async fn authors(
 
 /// Begins the hold, and tells people.
 pub(super) async fn begin(app: &App, evidence: &LossEvidence) -> Result<(), LedgerError> {
-    app.ledger.replicas().begin_hold(evidence, Timestamp::now()).await?;
+    app.ledger.replicas().begin_hold(evidence, app.now()).await?;
     match app.ledger.replicas().hold().await? {
         Some(held) => announce(app, &held).await,
         None => Ok(()),

@@ -53,7 +53,7 @@ pub async fn call(app: &App, pager: Option<&Pager>, now: Timestamp) -> Result<()
             Some(RETRY)
         });
         // Read the clock again, because the paging service may have responded slowly.
-        let again = again.map(|wait| Timestamp::now().saturating_add(wait).unwrap_or(Timestamp::MAX));
+        let again = again.map(|wait| app.now().saturating_add(wait).unwrap_or(Timestamp::MAX));
         app.ledger.incidents().schedule_call_check(due, again).await?;
     }
     Ok(())

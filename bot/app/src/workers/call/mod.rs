@@ -10,7 +10,6 @@ mod pager;
 pub(super) use on_call::tell_on_call;
 
 use crate::App;
-use jiff::Timestamp;
 use ledger::{Queue, Ticker};
 use pager::Pager;
 use std::time::Duration;
@@ -31,9 +30,9 @@ pub async fn work(app: App) {
 }
 
 async fn call_approvers(app: &App, stop: &CancellationToken) {
-    let mut ticker = Ticker::new(APPROVERS_EVERY, stop);
+    let mut ticker = Ticker::new(APPROVERS_EVERY, stop).following(&app.ledger);
     while ticker.next().await {
-        if let Err(error) = approvers::call(app, Timestamp::now()).await {
+        if let Err(error) = approvers::call(app, app.now()).await {
             tracing::warn!(%error, "cannot send direct messages to approvers; trying again");
         }
     }
@@ -44,7 +43,7 @@ async fn call_about_incidents(app: &App, stop: &CancellationToken) {
     let pager = Pager::new(app);
     let mut ticker = Ticker::new(POLL_INTERVAL, stop).only_when_due(&app.ledger, Queue::Calls);
     while ticker.next().await {
-        if let Err(error) = incidents::call(app, pager.as_ref(), Timestamp::now()).await {
+        if let Err(error) = incidents::call(app, pager.as_ref(), app.now()).await {
             tracing::warn!(%error, "cannot read incidents that need people; trying again");
         }
         if pager.as_ref().is_some_and(Pager::has_long_outage) {

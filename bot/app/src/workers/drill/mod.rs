@@ -29,7 +29,7 @@ pub async fn work(app: App) {
     let mut waiting = 0;
     while ticker.next().await {
         // Read past the drills that still wait. A forged run can make a drill wait forever (G10).
-        match store_batch(&app, BATCH + waiting, Timestamp::now()).await {
+        match store_batch(&app, BATCH + waiting, app.now()).await {
             Ok(count) => waiting = count,
             Err(error) => tracing::warn!(%error, "cannot store reports of drills; trying again"),
         }

@@ -96,6 +96,7 @@ impl<'a> ModelClient<'a> {
         timeout_at(until, self.post(body)).await.unwrap_or_else(late)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "`Retry-After` names a real time")]
     async fn post(&self, body: &str) -> Result<ModelResponse, ModelFailure> {
         let call = self.http.post(self.address("chat/completions"));
         let mut answer =

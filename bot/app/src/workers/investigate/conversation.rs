@@ -8,7 +8,7 @@ use crate::settings::{AgentLimits, LanguageModel};
 use crate::{App, address};
 use actions::policy::Principal;
 use cluster::by_word;
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use ledger::{Investigation, LedgerError, ModelUsage};
 use model::{Actor, Request};
 use serde_json::{Map, Value, json};
@@ -147,7 +147,7 @@ impl ModelConversation<'_> {
         client: &ModelClient<'_>,
         lease: Duration,
     ) -> Result<Conclusion, LedgerError> {
-        let left = self.model.within - Timestamp::now().duration_since(self.asked.asked_at);
+        let left = self.model.within - self.app.now().duration_since(self.asked.asked_at);
         let left = Duration::try_from(left).unwrap_or_default();
         let until = Instant::now() + left;
         let incident = Map::from_iter([("id".to_string(), self.asked.incident.to_string().into())]);
@@ -208,7 +208,7 @@ impl ModelConversation<'_> {
         if self.used.tokens + size > self.model.tokens {
             return Ok(Some(format!("The model reached the limit of {} tokens.", self.model.tokens)));
         }
-        let day = Timestamp::now() - SignedDuration::from_hours(24);
+        let day = self.app.now() - SignedDuration::from_hours(24);
         let is_spent = self.app.ledger.incidents().investigation_cost(day).await? >= self.model.cost_per_day;
         Ok((is_spent && self.model.has_prices()).then(|| {
             let most = self.app.config.prices.words(self.model.cost_per_day);
@@ -250,7 +250,7 @@ impl ModelConversation<'_> {
         let card = match is_error {
             false => card,
             // The guard of this error would hide the model's answer from the person who asked.
-            true if !self.app.may_read(&self.who, &card.guard, Timestamp::now()) => {
+            true if !self.app.may_read(&self.who, &card.guard, self.app.now()) => {
                 Card::titled(Tone::Bad, "This call failed. You may not read the reason.")
             }
             true => without_suggestions(card),
@@ -275,7 +275,7 @@ impl ModelConversation<'_> {
     /// Requires readers of the model's answer to see each cluster that a failed call or its error
     /// names. Refusals and errors of the parser have no guard, but can name freezes and clusters.
     fn guard_clusters_in(&mut self, text: &str) {
-        let clusters = self.app.clusters_for(&self.who, Timestamp::now()).listed;
+        let clusters = self.app.clusters_for(&self.who, self.app.now()).listed;
         let named = clusters.iter().filter(|name| text.contains(name.as_str()));
         self.guard.needs.extend(named.map(|name| guard::cluster(name)));
     }
@@ -284,7 +284,7 @@ impl ModelConversation<'_> {
     /// the result that were hidden from the model require no permission.
     fn extend_guard(&mut self, guard: Guard) {
         let parts = Vec::from_iter(guard.parts().map(|(_, access)| access.clone()));
-        let now = Timestamp::now();
+        let now = self.app.now();
         self.guard
             .needs
             .extend(parts.into_iter().filter(|access| self.app.may_query(&self.who, access, now).is_ok()));

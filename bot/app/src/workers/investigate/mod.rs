@@ -12,7 +12,6 @@ use crate::settings::LanguageModel;
 use crate::shown::answer_for_asker;
 use client::ModelClient;
 use conversation::{Conclusion, investigate};
-use jiff::Timestamp;
 use ledger::{Investigation, LedgerError, ModelUsage, Queue, Ticker, Wake};
 use serde_json::json;
 use std::{pin::pin, time::Duration};
@@ -111,7 +110,7 @@ async fn answer(
 ) -> Result<(), LedgerError> {
     let found = investigate(app, model, asked, used, LEASE).await?;
     let card = card::card(app, model, asked.incident, &found);
-    let (now, proposal) = (Timestamp::now(), found.proposal.as_ref().map(|request| request.id));
+    let (now, proposal) = (app.now(), found.proposal.as_ref().map(|request| request.id));
     if let (Some(request), Some(room)) = (proposal, &asked.room) {
         if is_direct_channel(room) {
             // Name the recipient, so that the card shows what that person may read.

@@ -129,6 +129,7 @@ async fn redraw_undecided(app: &App) -> Result<(), LedgerError> {
 }
 
 /// Returns the current shifts of a schedule, and those that begin within the time `ahead`.
+#[expect(clippy::disallowed_methods, reason = "the rotation is kept by others, in real time")]
 async fn read(
     schedule: &Schedule,
     people: &[(Person, String)],
@@ -146,7 +147,8 @@ async fn read(
         Schedule::PagerDuty { url, .. } => client_for(url),
     };
     let http = builder.timeout(WITHIN).build().map_err(failed)?;
-    let (now, until) = (Utc::now(), Utc::now() + ahead);
+    let now = Utc::now();
+    let until = now + ahead;
     let request = match schedule {
         Schedule::Calendar(address) => http.get(address.expose_secret()).header("user-agent", USER_AGENT),
         // https://developer.pagerduty.com/api-reference/list-all-of-the-on-calls

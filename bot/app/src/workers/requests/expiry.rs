@@ -2,7 +2,6 @@
 //! expiry time themselves (G2).
 
 use crate::App;
-use jiff::Timestamp;
 use ledger::{Queue, Ticker};
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ const BATCH: u32 = 100;
 pub async fn work(app: App) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop).only_when_due(&app.ledger, Queue::Expiries);
     while ticker.next().await {
-        match app.ledger.requests().expire(Timestamp::now(), BATCH).await {
+        match app.ledger.requests().expire(app.now(), BATCH).await {
             Ok(0) => {}
             Ok(expired) => tracing::info!(expired, "requests expired"),
             Err(error) => tracing::warn!(%error, "cannot expire requests; trying again"),

@@ -1,7 +1,6 @@
 //! Reads the announced maintenance windows for the policy of this replica.
 
 use crate::App;
-use jiff::Timestamp;
 use ledger::{Queue, Ticker, Wake};
 use std::time::Duration;
 
@@ -18,7 +17,7 @@ pub async fn work(app: App) {
         GATHER,
     );
     while ticker.next().await {
-        if let Err(error) = app.refresh_maintenance(Timestamp::now()).await {
+        if let Err(error) = app.refresh_maintenance(app.now()).await {
             tracing::warn!(%error, "cannot read the announced maintenance; trying again");
         }
     }

@@ -40,7 +40,7 @@ async fn ask_regularly(app: &App) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop).only_when_due(&app.ledger, Queue::NextClusters);
     let mut done = HashSet::new();
     while ticker.next().await {
-        if let Err(error) = ask_all(app, &mut done, Timestamp::now()).await {
+        if let Err(error) = ask_all(app, &mut done, app.now()).await {
             tracing::warn!(%error, "cannot ask for a change on the next cluster; trying again");
         }
     }

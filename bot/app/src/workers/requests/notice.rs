@@ -10,7 +10,7 @@ use crate::settings::Notice;
 use crate::workers::call::tell_on_call;
 use engine::runner::is_known_only_elsewhere;
 use heal::react::{escalation, incident_of};
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use ledger::{CardDestination, DueNotice, LedgerError, Queue, RequestView, Ticker, Wake};
 use model::incident::Incident;
 use model::{Actor, Phase, Request, RequestState, RoomId, Run, action_name};
@@ -101,7 +101,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
         // Post a new message, also in the rooms that show the request. A person must act, and
         // chats notify nobody when Petrel edits a card.
         Notice::Unknown => {
-            let alarm = draw::alarm(&view, &app.labels(cluster), Timestamp::now());
+            let alarm = draw::alarm(&view, &app.labels(cluster), app.now());
             let (key, card) = (format!("unknown:{}:{}", due.request, due.revision), draw::json(&alarm));
             let shown = rooms_that_show(app, request.id.0).await?;
             for room in rooms.into_iter().chain(&request.ask.room).chain(&shown).collect::<BTreeSet<_>>() {
@@ -117,7 +117,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
 /// Tells the people on call that a request has left its target in an unknown state. If the request
 /// is the fix of a rule, also escalates its incident (G14).
 async fn escalate(app: &App, request: &Request, key: &str, card: &Card) -> Result<(), LedgerError> {
-    let now = Timestamp::now();
+    let now = app.now();
     if let Some(incident) = incident_of(request) {
         escalation::after_unknown_result(&app.healer, incident, now).await?;
     }
@@ -143,7 +143,7 @@ async fn post_question(app: &App, due: &DueNotice, view: &RequestView) -> Result
     let request = &view.request;
     let cluster = &request.plan.target.cluster;
     let asked = view.run.as_ref().and_then(Run::asks).map(|asked| asked.digest().to_string());
-    let question = draw::question(view, &app.labels(cluster), Timestamp::now());
+    let question = draw::question(view, &app.labels(cluster), app.now());
     let card = draw::json(&question);
     let key = format!("question:{}:{}", due.request, asked.as_deref().unwrap_or_default());
     let shown = rooms_that_show(app, request.id.0).await?;
@@ -236,7 +236,7 @@ pub async fn tell_rooms(app: &App, about: Uuid, key: &str, line: &Value) -> Resu
 
 /// Sends a direct message to possible approvers who already have the request's card.
 async fn tell_approvers(app: &App, view: &RequestView, key: &str, card: &Card) -> Result<(), LedgerError> {
-    let now = Timestamp::now();
+    let now = app.now();
     for CardDestination { room, only_for } in app.ledger.chat().shown_in(view.request.id.0).await? {
         let Some(actor) = only_for else { continue };
         let Some(who) = app.gate.who(&actor).await? else { continue };
@@ -264,7 +264,7 @@ pub(crate) async fn tell_requester(
         return Ok(());
     }
     let Some(who) = app.gate.who(&request.ask.actor).await? else { return Ok(()) };
-    let Some(card) = app.card_for_person(&who, card, Timestamp::now()) else { return Ok(()) };
+    let Some(card) = app.card_for_person(&who, card, app.now()) else { return Ok(()) };
     let shown = app.ledger.chat().shown_in(request.id.0).await?;
     let mut rooms = shown.iter().filter_map(|destination| app.config.room(&destination.room));
     let is_in_console = rooms.any(|room| room.id.platform() == "console" && room.has(&who.groups));

@@ -17,7 +17,7 @@ pub const MERGE: &str = "git:merge";
 pub async fn work(app: App) {
     let Ok(merge) = MERGE.parse::<Actor>() else { return };
     let poll = async {
-        let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
+        let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop).following(&app.ledger);
         while ticker.next().await {
             if let Err(error) = poll_pull_requests(&app, &merge).await {
                 tracing::warn!(%error, "cannot check open pull requests; trying again");
@@ -26,9 +26,9 @@ pub async fn work(app: App) {
     };
     // This loop is separate, so that it does not wait for a slow Git host.
     let end_changes = async {
-        let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
+        let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop).following(&app.ledger);
         while ticker.next().await {
-            if let Err(error) = end_merged_changes(&app, &merge, Timestamp::now()).await {
+            if let Err(error) = end_merged_changes(&app, &merge, app.now()).await {
                 tracing::warn!(%error, "cannot end the temporary changes of merged pull requests; trying again");
             }
         }
@@ -61,7 +61,7 @@ async fn poll_one(app: &App, merge: &Actor, id: RequestId, known: PullRequest) -
         return Ok(());
     }
     let changed = PullRequest { state: pull.state, ..known };
-    app.ledger.requests().store_pull_request(id, &changed, merge.as_str(), Timestamp::now()).await?;
+    app.ledger.requests().store_pull_request(id, &changed, merge.as_str(), app.now()).await?;
     Ok(())
 }
 

@@ -59,12 +59,12 @@ async fn run_all(app: &App) {
 
 async fn run_when_due(app: &App, schedules: Vec<&ScheduledCommand>) {
     let mut done: HashMap<String, DateTime<Utc>> = HashMap::new();
-    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop).following(&app.ledger);
     while ticker.next().await {
-        let now = Utc::now();
+        let now = DateTime::<Utc>::from(std::time::SystemTime::from(app.now()));
         for scheduled in &schedules {
             let Some(tick) = due(scheduled, now, done.get(&scheduled.name).copied()) else { continue };
-            match run(app, scheduled, tick, Timestamp::now()).await {
+            match run(app, scheduled, tick, app.now()).await {
                 Ok(()) => drop(done.insert(scheduled.name.clone(), tick)),
                 Err(error) => {
                     tracing::warn!(%error, schedule = scheduled.name, "cannot run a scheduled command; trying again");

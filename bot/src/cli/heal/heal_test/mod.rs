@@ -187,7 +187,7 @@ impl Simulation {
             room: None,
             key: &id.to_string(),
             text: &line,
-            now: Timestamp::now(),
+            now: self.app.now(),
             sent_at: None,
         };
         let reply = answer_command(&self.app, incoming).await?;
@@ -242,7 +242,7 @@ impl Simulation {
     }
 
     async fn answer_open_question(&self, view: &RequestView, tester: &Actor) -> Result<()> {
-        let (id, now) = (view.request.id, Timestamp::now());
+        let (id, now) = (view.request.id, self.app.now());
         let asked = view.run.as_ref().and_then(Run::asks);
         let question = asked.map(RunQuestion::digest);
         match asked.map(|asked| &asked.asks) {

@@ -3,7 +3,6 @@
 use anyhow::Result;
 use arc_swap::ArcSwap;
 use axum::{Json, Router, extract::Query};
-use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -25,7 +24,7 @@ pub(super) async fn start(answers: Answers) -> Result<String> {
 fn response(query: &str, answers: &BTreeMap<String, f64>) -> Value {
     let samples = match answers.iter().find(|(part, _)| query.contains(part.as_str())) {
         Some((_, value)) => {
-            json!([{"metric": {}, "value": [Timestamp::now().as_second(), value.to_string()]}])
+            json!([{"metric": {}, "value": [ledger::Clock::system().now().as_second(), value.to_string()]}])
         }
         None => json!([]),
     };

@@ -248,7 +248,7 @@ pub(crate) fn cookie_of<'a>(app: &App, headers: &'a HeaderMap) -> Option<&'a str
 
 /// Returns the user of a session cookie, or `None` if the cookie is not valid.
 pub(crate) async fn user_of(app: &App, cookie: &str) -> Result<Option<SessionUser>, ErrorPage> {
-    let now = Timestamp::now();
+    let now = app.now();
     if let Some(ledger::Session { actor, expires, .. }) = bearer::browser(app, cookie, now).await? {
         let csrf = hex::encode(Sha256::digest(format!("form {cookie}")));
         return Ok(Some(SessionUser { actor, csrf, session: bearer::browser_id(cookie), expires }));
@@ -276,7 +276,7 @@ impl FromRequestParts<App> for Viewer {
         };
         let SessionUser { actor, csrf, session, expires } = holder;
         let menu = match wants_page(parts) {
-            true => Menu::read(app, &actor, &who, Timestamp::now()).await?,
+            true => Menu::read(app, &actor, &who, app.now()).await?,
             false => Menu::default(),
         };
         Ok(Viewer { actor, name: who.person.0, groups: who.groups, csrf, session, expires, menu })

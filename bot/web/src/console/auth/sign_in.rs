@@ -237,7 +237,7 @@ pub(crate) async fn submit(
     if failures.too_many(network(client), Instant::now()) {
         return Ok(too_many_failures(&app, to));
     }
-    let now = Timestamp::now();
+    let now = app.now();
     let current = current.ok();
     let person = match &form.instead {
         Some(proof) => session::verify_token_proof(&app, current.as_ref(), proof, now),

@@ -10,7 +10,6 @@ use crate::server::bearer;
 use app::App;
 use app::cards::visible;
 use axum::extract::{Query, State};
-use jiff::Timestamp;
 use ledger::Session;
 use maud::{Html, html};
 use model::entry_kind;
@@ -57,7 +56,7 @@ pub(crate) async fn allow(
     VerifiedForm(viewer, terminal): VerifiedForm<Terminal>,
 ) -> Result<Html, ErrorPage> {
     check_rate(&app, &viewer, "")?;
-    let (code, now) = (terminal.code()?, Timestamp::now());
+    let (code, now) = (terminal.code()?, app.now());
     let groups = app.ledger.people().session_groups(&viewer.actor, now).await?;
     let token = bearer::sign_in_proof(&app, &viewer.actor);
     let session = Session { actor: viewer.actor, groups, expires: viewer.expires, token };

@@ -51,7 +51,7 @@ pub(crate) async fn page(
     values.retain(|name, _| !CONFIRMATIONS.contains(&name.as_str()));
     let mut wrong = None;
     if let Some(target) = edited(&values).filter(|_| name == action_name::APPLY) {
-        match versions::manifest(&app, &caller(&viewer, None), &target).await? {
+        match versions::manifest(&app, &caller(&app, &viewer, None), &target).await? {
             Ok((version, manifest)) => {
                 let origin = EditOrigin { target, opened: version, seen: version }.to_string();
                 values.extend([(MANIFESTS.to_string(), manifest), (EditOrigin::OPTION.to_string(), origin)]);
@@ -74,8 +74,8 @@ fn named_object(values: &FieldValues) -> Option<Target> {
     Some(Target::new(values.get("cluster")?, Some(values.get("namespace")?), object.kind, object.name))
 }
 
-fn caller(viewer: &Viewer, room: Option<RoomId>) -> Caller {
-    let (actor, now) = (viewer.actor.clone(), Timestamp::now());
+fn caller(app: &App, viewer: &Viewer, room: Option<RoomId>) -> Caller {
+    let (actor, now) = (viewer.actor.clone(), app.now());
     Caller { actor, who: viewer.who(), room, key: String::new(), now, sent_at: None }
 }
 
@@ -88,7 +88,7 @@ pub(crate) async fn send(
     let text = grammar::line(&app.grammar, &name, &values).ok_or(NONE)?;
     let given = |name: &str| values.get(name).map(String::as_str).unwrap_or_default();
     let room = rooms::room_id(&app, &viewer, given(ROOM))?;
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let clusters = app.clusters_for(&who, now);
     let parsed = grammar::parse(&text, &line::context(&app, Some(&room), &clusters));
     let parsed = match parsed {
@@ -143,7 +143,7 @@ async fn conflict(
     if line.target.cluster != origin.target.cluster {
         return Ok(None);
     }
-    in_queue_of(viewer.actor.as_str(), edit::conflict(app, &caller(viewer, None), origin, file)).await
+    in_queue_of(viewer.actor.as_str(), edit::conflict(app, &caller(app, viewer, None), origin, file)).await
 }
 
 /// Plans a dry run and posts nothing in a room. Returns the card of the error, or that of the plan.
@@ -183,7 +183,7 @@ async fn draw(
     let chosen = rooms.iter().find(|room| values.get(ROOM).is_some_and(|name| name == room.name()));
     const CLOSED: ErrorPage = ErrorPage::NotFound("None of your rooms allows this command.");
     let room = *chosen.or(rooms.first()).ok_or(CLOSED)?;
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let clusters = app.clusters_for(&who, now);
     let context = line::context(app, Some(&room.id), &clusters);
     // In commands without a namespace, `cluster` is a filter and needs no default.
@@ -206,7 +206,7 @@ async fn draw(
     let workload = workload(app, &who, &values, now).await?;
     let mut without_why = values.clone();
     without_why.retain(|name, _| name != WHY && name != DRY_RUN);
-    let caller = caller(viewer, Some(room.id.clone()));
+    let caller = caller(app, viewer, Some(room.id.clone()));
     let versions = match named_object(&values).filter(|_| name == action_name::RESTORE) {
         Some(target) => versions::table(app, &caller, &target).await?,
         None => None,

@@ -9,7 +9,6 @@ use app::commands::line;
 use app::commands::suggest::completion::{self, Completion};
 use axum::Json;
 use axum::extract::{Query, State};
-use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize)]
@@ -38,7 +37,7 @@ pub(crate) async fn words(
     Query(typed): Query<CompletionQuery>,
 ) -> Result<Json<Vec<OfferedWord>>, ErrorPage> {
     let room = rooms::room_id(&app, &viewer, &typed.room)?;
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let clusters = app.clusters_for(&who, now);
     let context = line::context(&app, Some(&room), &clusters);
     // Include the text after the cursor, which can name the cluster and the namespace.

@@ -10,7 +10,6 @@ use app::commands::line;
 use axum::{Json, extract::State};
 use cluster::schema;
 use cluster::schema::FieldSuggestion;
-use jiff::Timestamp;
 use maud::{Html, html};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -40,7 +39,7 @@ pub(crate) async fn help(
         let hint = html! { p.small { "The file is larger than 1 MB. Split it into several requests." } };
         return Ok(answer(&[], hint));
     }
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let room = rooms::room_id(&app, &viewer, &room)?;
     let clusters = app.clusters_for(&who, now);
     let of_room = line::context(&app, Some(&room), &clusters).cluster;

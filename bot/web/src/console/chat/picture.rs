@@ -7,7 +7,6 @@ use app::access::guard::Guard;
 use axum::extract::{Path, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use jiff::Timestamp;
 
 pub(crate) async fn file(
     State(app): State<App>,
@@ -18,7 +17,7 @@ pub(crate) async fn file(
     let (id, ending) = file.split_once('.').ok_or_else(none)?;
     let picture = app.ledger.chat().picture(id.parse().map_err(|_| none())?).await?.ok_or_else(none)?;
     let guard = serde_json::from_value(picture.guard).unwrap_or_else(|_| Guard::everything());
-    if !app.may_read(&viewer.who(), &guard, Timestamp::now()) {
+    if !app.may_read(&viewer.who(), &guard, app.now()) {
         return Err(none());
     }
     let (kind, bytes) = match ending {

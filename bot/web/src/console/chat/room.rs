@@ -94,7 +94,7 @@ async fn draw_room(
 ) -> Result<Html, ErrorPage> {
     let room_id = room_id(app, viewer, room)?;
     // Take the time before reading, so that live updates include changes during the read.
-    let since = Timestamp::now();
+    let since = app.now();
     let (messages, older) = messages(app, viewer, &room_id, before, since).await?;
     if let Some(newest) = messages.last().filter(|_| before.is_none()) {
         app.ledger.chat().mark_read_up_to(&room_id, &viewer.actor, newest.id).await?;
@@ -257,7 +257,7 @@ async fn answer_in_place(
     // The answer can have buttons of its own, for example with a field for a missing reason.
     let shown = |card: &Card| json!({ "notice": html! { div.answer { (notice(card)) (commands(card, &clicks)) } }.into_string() });
     let opened = |id: RequestId| json!({ "location": format!("/requests/{id}") });
-    let now = Timestamp::now();
+    let now = app.now();
     if Catalogue::QUERIES.iter().any(|query| text.split(' ').next() == Some(query.name())) {
         check_length(text)?;
         check_rate(app, viewer, text)?;
@@ -310,7 +310,7 @@ pub(crate) async fn send(
     check_length(text)?;
     let (app, viewer, room, text) = (app.clone(), viewer.clone(), room.clone(), text.to_string());
     in_own_task(async move {
-        let now = Timestamp::now();
+        let now = app.now();
         let event = ChatEvent::Line { text: text.clone() };
         let inbound = receive(&app, &viewer, &key, &room, &event, now).await?;
         // Show the command before its answer. The key prevents a second message after a retry.
@@ -375,7 +375,7 @@ pub(crate) async fn click(
     let private = {
         let (app, viewer) = (app.clone(), viewer.clone());
         in_own_task(async move {
-            let inbound = receive(&app, &viewer, &key, &room, &event, Timestamp::now()).await?;
+            let inbound = receive(&app, &viewer, &key, &room, &event, app.now()).await?;
             handle(&app, &viewer, inbound).await
         })
         .await?

@@ -17,6 +17,7 @@ pub struct HomePage<'a> {
     pub viewer: &'a Viewer,
     pub incidents: &'a IncidentList,
     pub silences: &'a [Silence],
+    pub now: jiff::Timestamp,
     /// Requests that wait for an approval by anybody.
     pub waiting: &'a [ListedRequest],
     /// The number of such requests that the page does not list.
@@ -76,7 +77,7 @@ impl HomePage<'_> {
                 @if self.incidents.rows.is_empty() { p.empty { "No open incidents." } }
                 ol.requests {
                     @for (one, handling) in &self.incidents.rows {
-                        (incident::row(one, handling, is_production(one), self.awaiting, self.silences))
+                        (incident::row(one, handling, is_production(one), self.awaiting, self.silences, self.now))
                     }
                 }
                 @if let Some(more) = self.incidents.more_text() { p.small { a href="/incidents" { (more) } } }

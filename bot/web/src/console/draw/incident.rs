@@ -19,12 +19,12 @@ pub fn row(
     production: bool,
     awaiting: &[RequestId],
     silences: &[Silence],
+    now: Timestamp,
 ) -> Html {
     let id = incident.id;
     let needs_approval = handling.request.is_some_and(|request| awaiting.contains(&request));
     let (state, words) = draw::tone_and_status(incident, handling, needs_approval);
-    let silence = Silence::of_incident(silences, incident, handling, Timestamp::now())
-        .filter(|_| incident.end.is_none());
+    let silence = Silence::of_incident(silences, incident, handling, now).filter(|_| incident.end.is_none());
     html! {
         li.request data-incident=(id) {
             a.main href={ "/incidents/" (id) } {
@@ -46,7 +46,7 @@ pub fn row(
 }
 
 /// Draws the timeline, the fixes and the active alerts.
-pub fn incident(story: &Story, alerts: &[(Alert, Event)]) -> Html {
+pub fn incident(story: &Story, alerts: &[(Alert, Event)], now: Timestamp) -> Html {
     let (lines, asked) = (story.timeline(), &story.asked);
     let pause =
         |place: usize| Some(lines[place].at.duration_since(lines[place.checked_sub(1)?].at).as_secs());
@@ -76,7 +76,7 @@ pub fn incident(story: &Story, alerts: &[(Alert, Event)]) -> Html {
                                 strong { (visible::line(&draw::title(request))) }
                                 code { (visible::line(&request.ask.line)) }
                             }
-                            div.where { (state_pill(&ListedRequest::of(view, Timestamp::now()))) }
+                            div.where { (state_pill(&ListedRequest::of(view, now))) }
                             @if let Some(note) = &request.note { p.small.note { (prose(note)) } }
                         }
                     }

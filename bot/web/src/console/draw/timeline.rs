@@ -19,6 +19,7 @@ pub struct RecentHistory {
     pub in_force: Vec<CalendarEntry>,
     pub lines: Vec<TimelineLine>,
     pub is_production: bool,
+    pub now: jiff::Timestamp,
 }
 
 impl RecentHistory {
@@ -40,7 +41,7 @@ impl RecentHistory {
                     h2 id="incidents" { "Open incidents" }
                     ol.requests {
                         @for (one, handling) in &self.incidents {
-                            (incident::row(one, handling, self.is_production, &self.awaiting, &self.silences))
+                            (incident::row(one, handling, self.is_production, &self.awaiting, &self.silences, self.now))
                         }
                     }
                 }

@@ -12,7 +12,6 @@ use app::{App, address};
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use futures::future::join_all;
-use jiff::Timestamp;
 use maud::Html;
 use model::Target;
 use serde::Deserialize;
@@ -31,7 +30,7 @@ pub(crate) async fn list(
     viewer: Viewer,
     Query(filter): Query<Filter>,
 ) -> Result<Html, ErrorPage> {
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let [cluster, namespace] =
         [&filter.cluster, &filter.namespace].map(|name| Some(name.trim()).filter(|name| !name.is_empty()));
     let clusters = app.clusters_for(&who, now).listed;

@@ -98,7 +98,7 @@ pub(crate) async fn file(
     Query(subject): Query<ChartQuery>,
     headers: HeaderMap,
 ) -> Result<Response, ErrorPage> {
-    let (zone, now) = (zone::of(&headers), Timestamp::now());
+    let (zone, now) = (zone::of(&headers), app.now());
     let no_such = || ErrorPage::NotFound("This chart does not exist.");
     let (name, format) =
         file.split_once('.').filter(|(_, format)| ["svg", "json"].contains(format)).ok_or_else(no_such)?;

@@ -55,7 +55,7 @@ pub(crate) async fn one(
     Path(name): Path<String>,
     Query(period): Query<Period>,
 ) -> Result<Html, ErrorPage> {
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let cluster = visible_cluster(&app, &who, &name, now).ok_or(NO_SUCH)?;
     let subject = TimelineSubject { cluster: name.clone(), namespace: None, object: None };
     let events = ["events", "--since", "1h", "-A", "-c", &name];
@@ -105,7 +105,7 @@ pub(crate) async fn namespace(
     Path((name, namespace)): Path<(String, String)>,
     Query(period): Query<Period>,
 ) -> Result<Html, ErrorPage> {
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let cluster =
         visible_cluster(&app, &who, &name, now).filter(|_| is_dns_label(&namespace)).ok_or(NO_SUCH)?;
     let subject = TimelineSubject { cluster: name.clone(), namespace: Some(namespace.clone()), object: None };
@@ -228,5 +228,5 @@ pub(crate) async fn recent_history(
     let in_force =
         silences.iter().filter(|one| acts_on(one, subject, now)).cloned().map(CalendarEntry::of_silence);
     let in_force = in_force.filter(|entry| app.may_read(who, &entry.guard, now)).collect();
-    Ok(RecentHistory { incidents, awaiting, silences, in_force, lines, is_production })
+    Ok(RecentHistory { incidents, awaiting, silences, in_force, lines, is_production, now })
 }

@@ -8,7 +8,6 @@ use app::{App, address};
 use axum::extract::State;
 use cluster::{Cluster, ClusterHealth, is_production};
 use futures::future::join_all;
-use jiff::Timestamp;
 use maud::{Html, html};
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(3);
 
 pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Html {
-    let shown = app.clusters_for(&viewer.who(), Timestamp::now()).listed;
+    let shown = app.clusters_for(&viewer.who(), app.now()).listed;
     let known = shown.into_iter().filter_map(|name| app.clusters.get(&name).ok());
     draw(&viewer, &join_all(known.map(|cluster| health(&app, cluster))).await)
 }

@@ -11,7 +11,6 @@ use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use jiff::Timestamp;
 use maud::{Html, html};
 use serde::Deserialize;
 
@@ -29,7 +28,7 @@ enum ReportFormat {
 }
 
 pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Html {
-    let clusters = app.clusters_for(&viewer.who(), Timestamp::now()).listed;
+    let clusters = app.clusters_for(&viewer.who(), app.now()).listed;
     page(
         "Inspections",
         CurrentPage::Inspections,
@@ -52,7 +51,7 @@ pub(crate) async fn one(
     Path(name): Path<String>,
     Query(ReportQuery { format }): Query<ReportQuery>,
 ) -> Result<Response, ErrorPage> {
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     visible_cluster(&app, &who, &name, now).ok_or(ErrorPage::NotFound("This cluster does not exist."))?;
     let results = app.findings_for(&who, &name, now).await?;
     let report = FindingsReport { cluster: &name, results: &results, has_links: format.is_none() };

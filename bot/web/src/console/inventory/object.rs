@@ -12,7 +12,6 @@ use app::timeline::TimelineSubject;
 use app::{App, address};
 use axum::extract::{Path, Query, State};
 use cluster::{by_word, is_dns_label, is_dns_subdomain};
-use jiff::Timestamp;
 use maud::Html;
 use model::Target;
 
@@ -24,7 +23,7 @@ pub(crate) async fn page(
     Path((cluster, namespace, kind, name)): Path<(String, String, String, String)>,
     Query(period): Query<Period>,
 ) -> Result<Html, ErrorPage> {
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let found = visible_cluster(&app, &who, &cluster, now).ok_or(NO_SUCH)?;
     let kind = by_word(&kind).ok_or(NO_SUCH)?;
     let has_place =

@@ -13,7 +13,6 @@ use cluster::{is_dns_label, is_dns_subdomain};
 use engine::identity;
 use futures::future::join_all;
 use helm::Revision;
-use jiff::Timestamp;
 use ledger::{InventoryFilter, LabelFilter};
 use maud::Html;
 use model::{KnownObject, action_name};
@@ -28,7 +27,7 @@ const MAX_WORKLOADS: u32 = 10_000;
 const NO_SUCH: ErrorPage = ErrorPage::NotFound("There is no such release, or you may not see it.");
 
 pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Html, ErrorPage> {
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let names = app.clusters_for(&who, now).listed;
     let policy = app.policy.current();
     let read = join_all(names.iter().map(async |name| {
@@ -84,7 +83,7 @@ pub(crate) async fn one(
     let asked =
         ReleaseFilter { cluster: None, namespace: Some(&namespace), name: Some(&name), within: PATIENCE };
     let who = viewer.who();
-    let found = in_queue_of(viewer.actor.as_str(), find(&app, &who, &asked, Timestamp::now())).await;
+    let found = in_queue_of(viewer.actor.as_str(), find(&app, &who, &asked, app.now())).await;
     let mut releases = found.map_err(|_| NO_SUCH)?;
     if releases.found.is_empty() && releases.troubles.is_empty() {
         return Err(NO_SUCH);

@@ -65,7 +65,7 @@ pub(crate) async fn list(
     headers: HeaderMap,
 ) -> Result<Response, ErrorPage> {
     let given = |text: &str| Some(text.trim().to_string()).filter(|text| !text.is_empty());
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let request = match asked.request.trim() {
         "" => None,
         id => Some(full_id(&app, &who, id, now).await?),
@@ -201,7 +201,7 @@ async fn file(
         "namespace",
         "workload",
     ];
-    let (mut file, now) = (Download::new("audit", columns), Timestamp::now());
+    let (mut file, now) = (Download::new("audit", columns), app.now());
     filter.limit = download::BATCH;
     loop {
         let found = app.entries_for(who, filter.clone(), now).await?;

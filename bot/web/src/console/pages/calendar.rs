@@ -12,11 +12,11 @@ use jiff::Timestamp;
 use maud::{Html, html};
 
 pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Html, ErrorPage> {
-    let all = app.calendar_for(&viewer.who(), Timestamp::now()).await?;
-    Ok(draw(&viewer, &all))
+    let all = app.calendar_for(&viewer.who(), app.now()).await?;
+    Ok(draw(&viewer, &all, app.now()))
 }
 
-pub(crate) fn draw(viewer: &Viewer, all: &[CalendarEntry]) -> Html {
+pub(crate) fn draw(viewer: &Viewer, all: &[CalendarEntry], now: Timestamp) -> Html {
     page(
         "Calendar",
         CurrentPage::Calendar,
@@ -27,13 +27,13 @@ pub(crate) fn draw(viewer: &Viewer, all: &[CalendarEntry]) -> Html {
             div.buttons { a.button href="/commands/maintenance" { "Begin maintenance" } }
             div id="live" data-refresh="5" {
                 @if all.is_empty() { p.empty { "Nothing is planned." } }
-                ul.list { @for one in all { (line(one)) } }
+                ul.list { @for one in all { (line(one, now)) } }
             }
         },
     )
 }
 
-fn line(one: &CalendarEntry) -> Html {
+fn line(one: &CalendarEntry, now: Timestamp) -> Html {
     let text = visible::line(&one.text);
     html! {
         li {
@@ -45,7 +45,7 @@ fn line(one: &CalendarEntry) -> Html {
                 " " span.pill.tone-neutral { (one.kind) }
             }
             @if one.kind == MAINTENANCE {
-                @let verb = if one.from > Timestamp::now() { "Cancel" } else { "End" };
+                @let verb = if one.from > now { "Cancel" } else { "End" };
                 a.button href=(end(one)) aria-label={ (verb) " the maintenance of " (visible::line(&one.place())) } { (verb) }
             }
             p.small {

@@ -8,7 +8,6 @@ use app::App;
 use app::cards::ListedRequest;
 use app::workers::drill as reports;
 use axum::extract::{Path, State};
-use jiff::Timestamp;
 use maud::Html;
 
 /// Number of drills per page.
@@ -16,7 +15,7 @@ const PAGE: u32 = 50;
 
 /// Handles `GET /drills`.
 pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Html, ErrorPage> {
-    let (mut all, now) = (Vec::new(), Timestamp::now());
+    let (mut all, now) = (Vec::new(), app.now());
     for (request, report) in reports::newest(&app, &viewer.who(), PAGE, now).await? {
         all.push((ListedRequest::read(&app.ledger, request, now).await?, report));
     }
@@ -31,7 +30,7 @@ pub(crate) async fn one(
 ) -> Result<Html, ErrorPage> {
     const NO_SUCH: ErrorPage = ErrorPage::NotFound("This drill does not exist or has not started.");
     let id = id.parse().map_err(|_| NO_SUCH)?;
-    let now = Timestamp::now();
+    let now = app.now();
     let report = reports::report_for(&app, &viewer.who(), id, now).await?.ok_or(NO_SUCH)?;
     Ok(drill::one(&viewer, &report))
 }

@@ -35,7 +35,7 @@ const CHANGES: [RequestState; 7] = [
 ];
 
 pub(crate) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Html, ErrorPage> {
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let in_states =
         |states: Vec<RequestState>| RequestFilter { states, limit: ROWS, ..RequestFilter::default() };
     let filter = IncidentFilter { open: true, limit: ROWS, ..IncidentFilter::default() };
@@ -78,6 +78,7 @@ pub(crate) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Html,
         viewer: &viewer,
         incidents: &incidents,
         silences: &silences,
+        now,
         waiting: &waiting,
         more_waiting,
         awaiting: &app.requests_needing_approval().await?,

@@ -65,7 +65,7 @@ pub(crate) async fn list(
     headers: HeaderMap,
 ) -> Result<Html, ErrorPage> {
     let all = asked.show == "all";
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let given = |value: &String| Some(value.clone()).filter(|value| !value.is_empty());
     let wanted = IncidentFilter {
         open: !all,
@@ -105,7 +105,7 @@ pub(crate) async fn list(
                 @if found.rows.is_empty() { p.empty { @if all { "No incidents." } @else { "No open incidents." } } }
                 ol.requests {
                     @for (incident, handling) in &found.rows {
-                        (drawn::row(incident, handling, production(incident), &awaiting, &silences))
+                        (drawn::row(incident, handling, production(incident), &awaiting, &silences, now))
                     }
                 }
                 nav.pages aria-label="pages" {
@@ -137,7 +137,7 @@ fn filter(app: &App, viewer: &Viewer, asked: &IncidentsPageQuery) -> Html {
     html! {
         form.filter method="get" action="/incidents" role="search" {
             input type="hidden" name="show" value=(visible::line(&asked.show));
-            (choice("Cluster", "cluster", &asked.cluster, same(app.clusters_for(&viewer.who(), Timestamp::now()).listed)))
+            (choice("Cluster", "cluster", &asked.cluster, same(app.clusters_for(&viewer.who(), app.now()).listed)))
             (choice("Taken over by", "person", &asked.person, same(people)))
             label { span { "Until" } input type="date" name="until" value=(visible::line(&asked.until)); }
             button.button { "Filter" }
@@ -170,14 +170,14 @@ pub(crate) async fn one(
         let short = id.len() == 8 && id.bytes().all(|b| b.is_ascii_hexdigit());
         let found = if short { app.ledger.incidents().find_incident(&id).await? } else { Vec::new() };
         for full in found {
-            if app.incident_for(&viewer.who(), full, Timestamp::now()).await?.is_some() {
+            if app.incident_for(&viewer.who(), full, app.now()).await?.is_some() {
                 return Ok(Redirect::to(&format!("/incidents/{full}")).into_response());
             }
         }
         return Err(NO_SUCH);
     };
     // Take the time before reading, so that live updates include changes during the read.
-    let since = Timestamp::now();
+    let since = app.now();
     let shown = read(&app, &viewer, id, since).await?.ok_or(NO_SUCH)?;
     let incident = &shown.story.incident;
     let subject = format!("{} at {}", incident.alert_names(), incident.group.place());
@@ -195,7 +195,7 @@ pub(crate) async fn summary(
     viewer: Viewer,
     Path(id): Path<String>,
 ) -> Result<Response, ErrorPage> {
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let id = id.parse::<IncidentId>().map_err(|_| NO_SUCH)?;
     let found = app.incident_for(&who, id, now).await?.ok_or(NO_SUCH)?;
     let headers = [
@@ -278,7 +278,7 @@ pub(crate) fn live(app: &App, viewer: &Viewer, shown: &IncidentData) -> Html {
             }
             (card(&drawn, &clicks, None))
             @if let Some(answer) = answer { (card(answer, &clicks, None)) }
-            (drawn::incident(story, alerts))
+            (drawn::incident(story, alerts, app.now()))
         }
     }
 }

@@ -42,7 +42,7 @@ pub(crate) async fn explain_command(
 }
 
 async fn draw(app: App, viewer: Viewer, asked: ExplainForm) -> Result<Html, ErrorPage> {
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     // The policy file names clusters, so only people who may read everything see its details.
     let may_read = app.may_read_everything(&who, now);
     let policy = app.policy.current();

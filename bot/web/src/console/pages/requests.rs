@@ -141,7 +141,7 @@ pub(crate) async fn list(
     if let Some(format) = asked.format {
         return Box::pin(file(&app, &viewer, filter_by, format)).await;
     }
-    let now = Timestamp::now();
+    let now = app.now();
     let found = app.requests_for(&viewer.who(), filter_by, now).await?;
     let ids = Vec::from_iter(found.rows.iter().map(|request| request.id));
     let approvers = app.ledger.requests().approvers(&ids).await?;
@@ -201,7 +201,7 @@ async fn file(
         "state",
         "note",
     ];
-    let (mut file, who, now) = (Download::new("requests", columns), viewer.who(), Timestamp::now());
+    let (mut file, who, now) = (Download::new("requests", columns), viewer.who(), app.now());
     filter.limit = download::BATCH;
     loop {
         let found = app.requests_for(&who, filter.clone(), now).await?;
@@ -256,7 +256,7 @@ fn filter(app: &App, viewer: &Viewer, asked: &RequestsPageQuery) -> Html {
     html! {
         form.filter method="get" action="/requests" role="search" {
             (choice("State", "state", &asked.state, states))
-            (choice("Cluster", "cluster", &asked.cluster, same(app.clusters_for(&viewer.who(), Timestamp::now()).listed)))
+            (choice("Cluster", "cluster", &asked.cluster, same(app.clusters_for(&viewer.who(), app.now()).listed)))
             (choice("Person", "person", &asked.person, same(people.clone())))
             (choice("Approver", "approver", &asked.approver, same(people)))
             (choice("Action", "action", &asked.action, same(names)))
@@ -281,7 +281,7 @@ pub(crate) async fn one(
     let short = id.len() == 8 && id.bytes().all(|b| b.is_ascii_hexdigit());
     let found = if short { app.ledger.requests().find_request(&id).await? } else { Vec::new() };
     for full in found {
-        if app.view_for(&viewer.who(), full, Timestamp::now()).await?.is_some() {
+        if app.view_for(&viewer.who(), full, app.now()).await?.is_some() {
             return Ok(Redirect::to(&format!("/requests/{full}")).into_response());
         }
     }
@@ -298,7 +298,7 @@ pub(crate) async fn draw(
     told: Option<&(SubjectId, Card)>,
 ) -> Result<Html, ErrorPage> {
     // Take the time before reading, so that live updates include changes during the read.
-    let since = Timestamp::now();
+    let since = app.now();
     let main = live(app, viewer, id, told).await?.ok_or(NO_SUCH)?;
     Ok(page(
         &format!("Request {}", id.short()),
@@ -327,7 +327,7 @@ async fn read_and_draw(
     id: RequestId,
     told: Option<&(SubjectId, Card)>,
 ) -> Result<Option<Html>, LedgerError> {
-    let now = Timestamp::now();
+    let now = app.now();
     let view = app.view_for(&viewer.who(), id, now).await?;
     let Some(view) = view else { return Ok(None) };
     let filter = EntryFilter { request: Some(id), limit: ENTRIES, ..EntryFilter::default() };

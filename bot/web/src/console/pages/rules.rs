@@ -7,7 +7,6 @@ use app::cards::visible;
 use app::commands::grammar;
 use axum::extract::State;
 use heal::rules::Rule;
-use jiff::Timestamp;
 use language::ast::{Commented, File};
 use language::format;
 use maud::{Html, html};
@@ -15,7 +14,7 @@ use maud::{Html, html};
 pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Html {
     let rules = app.healer.rules.current();
     // Restrict this page, because rules contain names of clusters and workloads.
-    let may_read = app.may_read_everything(&viewer.who(), Timestamp::now());
+    let may_read = app.may_read_everything(&viewer.who(), app.now());
     page(
         "Rules and runbooks",
         CurrentPage::Rules,

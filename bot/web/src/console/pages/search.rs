@@ -53,7 +53,7 @@ pub(crate) async fn page_of(
     viewer: Viewer,
     Query(asked): Query<SearchQuery>,
 ) -> Result<Html, ErrorPage> {
-    let (who, now) = (viewer.who(), Timestamp::now());
+    let (who, now) = (viewer.who(), app.now());
     let words = SearchWords(asked.q.split_whitespace().map(str::to_lowercase).collect());
     let rooms = rooms(&app, &viewer).map(|room| (address::room(room.name()), format!("#{}", room.name())));
     let entries = pages().map(|(path, name)| (path.to_string(), name.to_string())).chain(rooms);

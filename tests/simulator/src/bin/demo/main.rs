@@ -1,6 +1,8 @@
 //! The demo runs two practice clusters, Petrel with a private Postgres, and Prometheus and
 //! Alertmanager, which monitor the clusters. After half a minute, a release starts to crash.
 
+#![allow(clippy::disallowed_methods, reason = "the real programs run in real time")]
+
 mod capacity;
 mod files;
 mod patrol;

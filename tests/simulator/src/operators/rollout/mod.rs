@@ -197,7 +197,7 @@ fn release(
     status["canary"] = Value::Null;
     if !is_stable && status["abort"] == true {
         if status["abortedAt"].is_null() {
-            status["abortedAt"] = json!(object::now());
+            status["abortedAt"] = json!(object::time(control.now));
         }
         (status["currentStepIndex"], status["pauseConditions"]) = (json!(0), Value::Null);
         return 0;
@@ -236,7 +236,7 @@ fn release(
         && !status["pauseConditions"].is_array()
     {
         status["pauseConditions"] =
-            json!([{"reason": pause_reason(rollout, status), "startTime": object::now()}]);
+            json!([{"reason": pause_reason(rollout, status), "startTime": object::time(control.now)}]);
         status["controllerPause"] = json!(true);
     }
     share
@@ -255,7 +255,7 @@ fn restart(
     if at.is_empty() || status["restartedAt"] == at {
         return false;
     }
-    if object::now().as_str() < at {
+    if object::time(control.now).as_str() < at {
         control.work.after(Duration::from_millis(250), Task::Operator(place.clone()), false);
         return true;
     }

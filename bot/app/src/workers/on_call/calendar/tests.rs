@@ -255,7 +255,7 @@ fn repetitions_end_and_whole_days_are_local() {
     );
     assert_eq!(at(&until, "2026-11-23T00:30:00Z"), ["Eve"]);
     assert!(at(&until, "2026-11-24T00:30:00Z").is_empty());
-    assert!(shifts("<html>", [Utc::now(); 2], Tz::UTC, |_| true).is_err());
+    assert!(shifts("<html>", [chrono::DateTime::UNIX_EPOCH; 2], Tz::UTC, |_| true).is_err());
     let without_zone = format!("BEGIN:VCALENDAR\n{days}END:VCALENDAR\n");
     let evening: DateTime<Utc> = "2026-11-20T23:00:00Z".parse().unwrap();
     let found = shifts(&without_zone, [evening; 2], Tz::Europe__Berlin, |_| true).unwrap();

@@ -53,7 +53,7 @@ async fn rest_if_last(app: &App) -> Result<(), LedgerError> {
     let mut calls = Vec::new();
     for cluster in names.iter().filter_map(|name| app.clusters.get(name).ok()) {
         let mut follower = follower(app, lease.clone());
-        calls.push(async move { follower.rest(&cluster, Timestamp::now()).await });
+        calls.push(async move { follower.rest(&cluster, app.now()).await });
     }
     futures::future::try_join_all(calls).await?;
     app.ledger.replicas().release_lease(&lease).await
@@ -65,7 +65,7 @@ pub fn follower(app: &App, lease: Lease) -> PlanFollower {
 
 fn ticker(app: &App, wanted: fn(&Wake) -> bool) -> Ticker {
     let poll = (app.config.watch.after / 10).clamp(GATHER, POLL);
-    Ticker::new(poll, &app.stop).woken_by(app.ledger.subscribe(), wanted, GATHER)
+    Ticker::new(poll, &app.stop).following(&app.ledger).woken_by(app.ledger.subscribe(), wanted, GATHER)
 }
 
 /// Gives each cluster with plans its own loop, so that a slow Prometheus delays no other cluster.
@@ -96,7 +96,7 @@ async fn follow_cluster(app: &App, name: String, lease: Lease) -> String {
         (follower(app, lease), ticker(app, |wake| matches!(wake, Wake::Request(_))));
     while ticker.next().await {
         let Ok(cluster) = app.clusters.get(&name) else { break };
-        match turn(app, &mut follower, &cluster, Timestamp::now()).await {
+        match turn(app, &mut follower, &cluster, app.now()).await {
             Ok(()) if follower.is_idle() => break,
             Ok(()) => {}
             Err(error) => {

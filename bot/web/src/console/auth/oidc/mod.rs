@@ -25,7 +25,6 @@ use axum::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures::TryFutureExt;
-use jiff::Timestamp;
 use model::{Actor, entry_kind};
 use provider::{Exchange, Provider};
 use serde::Deserialize;
@@ -186,7 +185,7 @@ pub(crate) async fn handle_callback(
     let Some(running) = failures.start(network(client)).await else {
         return Ok(too_many_failures(&app, &attempt.to));
     };
-    let now = Timestamp::now();
+    let now = app.now();
     let claims = match (provider, answer.code, refusal) {
         (Err(why), ..) | (_, _, Some(why)) => Err(why),
         _ if answer.iss.as_deref().is_some_and(|issuer| issuer != oidc.issuer) => {

@@ -22,7 +22,6 @@ use axum::http::header::HOST;
 use axum::response::Redirect;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use engine::gate::{Ballot, RunAnswer};
-use jiff::Timestamp;
 use ledger::{DecisionOutcome, Passkey, RequestView};
 use maud::{Html, html};
 use model::{Decision, QuestionKind, RequestId, RunChoice, RunQuestion, Verdict};
@@ -167,7 +166,7 @@ pub(crate) async fn add(
         PasskeyStatement { client_data: add.new_client_data, authenticator: add.new_authenticator };
     let made = statement.new_key(&add.new_key, &challenge, &console);
     let (key, counter) = made.map_err(|why| ErrorPage::Bad(why.into()))?;
-    let passkey = Passkey { id: add.new_id, key, counter, added_at: Timestamp::now() };
+    let passkey = Passkey { id: add.new_id, key, counter, added_at: app.now() };
     if !add_passkey(&app, person, viewer.actor, passkey, count).await? {
         let why = "This passkey is already registered, or your passkeys have changed. Reload the page.";
         return Err(ErrorPage::Bad(why.into()));
@@ -177,7 +176,7 @@ pub(crate) async fn add(
 
 async fn readable(app: &App, viewer: &Viewer, id: &str) -> Result<RequestView, ErrorPage> {
     let id: RequestId = id.parse().map_err(|_| NO_SUCH)?;
-    app.view_for(&viewer.who(), id, Timestamp::now()).await?.ok_or(NO_SUCH)
+    app.view_for(&viewer.who(), id, app.now()).await?.ok_or(NO_SUCH)
 }
 
 /// Returns the question of a started run, and the answer to it that needs a passkey.
@@ -205,7 +204,7 @@ async fn draw_question(app: App, viewer: Viewer, id: String) -> Result<Html, Err
     let types =
         asked.is_none() && matches!(&request.decision, Decision::Needs { quorum, .. } if quorum.type_cluster);
     // The card and the digest come from the same view, so the person confirms what they read (G3).
-    let (mut shown, clicks) = readable_card(&app, &viewer, &view, Timestamp::now()).await?.ok_or(NO_SUCH)?;
+    let (mut shown, clicks) = readable_card(&app, &viewer, &view, app.now()).await?.ok_or(NO_SUCH)?;
     shown.buttons.clear();
     let lacks_diff = shown.code.as_ref().is_none_or(|code| code.text != plan.diff);
     let rest = html! {
@@ -267,7 +266,7 @@ pub(crate) async fn approve(
         form.digest.parse().map_err(|_| ErrorPage::Bad("The form is invalid. Reload the page.".into()))?;
     let challenge = challenge(&viewer, &format!("{request} {}", form.digest));
     check(&app, &viewer, &form.used, &challenge, &console(&app, &headers)?).await?;
-    let now = Timestamp::now();
+    let now = app.now();
     // Check whether the viewer can still read the request after answering. Somebody who could read
     // it only as an approver of the run's question loses access.
     let keeps_access = app.may_read(&viewer.who(), &app::access::guard::Guard::request(&view.request), now);
