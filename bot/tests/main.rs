@@ -15,7 +15,7 @@ mod environment;
 mod grammar;
 mod handover;
 mod healing;
-mod hpa_replay;
 mod intake;
 mod inventory;
+mod load_replay;
 mod slack;

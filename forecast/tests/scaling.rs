@@ -1,10 +1,11 @@
 //! Scaling decisions, on generated loads with one value for each minute.
 
 use crate::workload::noise;
-use forecast::capacity::Replica;
 use forecast::capacity::scaling::{
-    LOOK_BACK, LocalClock, MinuteLoad, Safety, ScalingModel, ScalingPlan, follow,
+    LOOK_BACK, LocalClock, MinuteLoad, PoolModel, PoolPlan, Safety, ScalingModel, ScalingPlan, Steering,
+    follow,
 };
+use forecast::capacity::{AutoscaledPool, Replica};
 use std::f64::consts::TAU;
 use std::time::Duration;
 
@@ -52,9 +53,20 @@ fn a_plan_halves_the_loss_of_the_usual_autoscaler_on_loads_that_repeat() {
     let hourly = |minute: usize| if minute % 60 < 6 { 15.0 } else { 5.0 };
     for (name, shape) in [("wave", wave as fn(usize) -> f64), ("job", job), ("hourly", hourly)] {
         let followed = follow(&load(5, shape), days(4), &plan()).unwrap();
-        let [planned, usual] = [followed.planned, followed.usual].map(|one| Safety::Normal.loss(&one));
+        let [planned, usual] = [followed.planned, followed.usual].map(|one| plan().loss(&one));
         assert!(planned < 0.5 * usual, "{name}: {planned} and {usual}");
     }
+}
+
+#[test]
+fn a_steady_service_saves_pods_and_is_hardly_short_for_longer() {
+    // The noise has longer tails than a normal distribution, as that of real services.
+    let noise = noise(5, 10 * DAY);
+    let load = load(10, |minute| wave(minute) * (1.0 + 0.01 * noise[minute].powi(3)));
+    let followed = follow(&load, days(7), &plan()).unwrap();
+    let (planned, usual) = (followed.planned, followed.usual);
+    assert!(planned.requested < 0.95 * usual.requested, "{planned:?} {usual:?}");
+    assert!(planned.under_minutes - usual.under_minutes <= 3.0 * 3.0, "{planned:?} {usual:?}");
 }
 
 #[test]
@@ -134,6 +146,73 @@ fn any_load_gives_decisions_within_the_bounds() {
     {
         let followed = follow(&load(3, shape), days(2), &plan).unwrap();
         assert!(followed.decisions.iter().all(|(_, settings)| (3..=12).contains(&settings.min)));
-        assert!(followed.planned.peak <= 12 && plan.safety.loss(&followed.planned).is_finite());
+        assert!(followed.planned.peak <= 12 && plan.loss(&followed.planned).is_finite());
+    }
+}
+
+fn pool_plan() -> PoolPlan {
+    let [start_up, unneeded] = [5, 10].map(Duration::from_mins);
+    let pool = AutoscaledPool { node_cores: 8.0, start_up, unneeded, limit: 100 };
+    PoolPlan { pool, max_spare: 20, safety: Safety::Normal, clock: LocalClock::utc() }
+}
+
+/// Returns the spare cores at 08:55 of the fourth day, five minutes before [`job`] begins.
+fn spare_before_job(plan: &PoolPlan, latest: &MinuteLoad, announced: f64) -> f64 {
+    let model = PoolModel::learn(&load(3, |minute| 3.0 * job(minute)), plan);
+    model.decide(&latest.before(time(3 * DAY + 535), LOOK_BACK), announced)
+}
+
+#[test]
+fn spare_nodes_end_most_waiting_for_little_money() {
+    let ramps = |minute: usize| 10.0 + (minute % 240).min(240 - minute % 240).min(30) as f64;
+    for (name, shape) in [("job", job as fn(usize) -> f64), ("ramps", ramps)] {
+        let followed = follow(&load(4, |minute| 5.0 * shape(minute)), days(3), &pool_plan()).unwrap();
+        let (planned, usual) = (followed.planned, followed.usual);
+        assert!(planned.missing < 0.4 * usual.missing, "{name}: {planned:?} {usual:?}");
+        assert!(planned.requested < 1.1 * usual.requested, "{name}: {planned:?} {usual:?}");
+    }
+}
+
+#[test]
+fn spare_nodes_cover_the_forecast_or_the_plans_of_the_workloads_within_the_bound() {
+    let latest = load(4, |minute| 3.0 * job(minute));
+    let forecast = spare_before_job(&pool_plan(), &latest, 0.0);
+    assert!((40.0..64.0).contains(&forecast), "the job adds 48 cores, not {forecast}");
+    assert_eq!(spare_before_job(&pool_plan(), &latest, 30.0), forecast);
+    assert_eq!(spare_before_job(&pool_plan(), &latest, 99.5), 100.0);
+    assert_eq!(spare_before_job(&PoolPlan { max_spare: 2, ..pool_plan() }, &latest, 99.5), 16.0);
+}
+
+#[test]
+fn unknown_requests_get_spare_nodes_for_the_highest_earlier_rise() {
+    let spare = spare_before_job(&pool_plan(), &load(3, job), 0.0);
+    assert!((48.0..64.0).contains(&spare), "{spare}");
+}
+
+#[test]
+fn a_pool_that_gains_nothing_has_spare_nodes_only_for_the_plans_of_its_workloads() {
+    // Even the job fits on the first node.
+    let plan = PoolPlan { pool: AutoscaledPool { node_cores: 80.0, ..pool_plan().pool }, ..pool_plan() };
+    let latest = load(4, |minute| 3.0 * job(minute));
+    assert_eq!([0.0, 25.0].map(|announced| spare_before_job(&plan, &latest, announced)), [0.0, 30.0]);
+}
+
+#[test]
+fn higher_safety_buys_fewer_pending_pods_with_more_nodes() {
+    let bursts = noise(3, 3 * DAY);
+    let load = load(3, |minute| 5.0 * (wave(minute) + (1.0 + 0.8 * bursts[minute]).exp()));
+    let [low, high] = [Safety::Low, Safety::High]
+        .map(|safety| follow(&load, days(2), &PoolPlan { safety, ..pool_plan() }).unwrap().planned);
+    assert!(low.requested < high.requested && low.missing > high.missing, "{low:?} {high:?}");
+}
+
+#[test]
+fn any_requests_give_spare_nodes_within_the_bound() {
+    let odd = |minute: usize| [0.0, f64::INFINITY, -5.0, 1e29, 1e-300, 3.0, 8.0][minute * minute % 7];
+    let plan = PoolPlan { max_spare: 3, ..pool_plan() };
+    for shape in [odd as fn(usize) -> f64, |_| 0.0, |minute| (minute / DAY / 2) as f64 * 1e20] {
+        let followed = follow(&load(3, shape), days(2), &plan).unwrap();
+        assert!(followed.decisions.iter().all(|(_, spare)| (0.0..=24.0).contains(spare)));
+        assert!(followed.planned.peak <= 100 && plan.loss(&followed.planned).is_finite());
     }
 }

@@ -8,7 +8,6 @@ mod docs;
 mod explain;
 mod forecast;
 mod heal;
-mod hpa;
 mod import;
 mod init;
 mod keys;
@@ -18,6 +17,7 @@ mod output;
 mod patrol;
 mod rbac;
 mod remote;
+mod replay;
 mod resume;
 
 use crate::serve;
@@ -85,7 +85,10 @@ enum Command {
     Forecast(forecast::ForecastArgs),
     /// Try Petrel's scaling decisions on a recorded load
     #[command(subcommand)]
-    Hpa(hpa::AutoscalerCommand),
+    Hpa(replay::AutoscalerCommand),
+    /// Try Petrel's spare nodes on the recorded requests of a pool
+    #[command(subcommand)]
+    Nodes(replay::NodesCommand),
     /// Check, format, test and replay healing rules and runbooks
     #[command(subcommand)]
     Heal(heal::HealCommand),
@@ -211,6 +214,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Policy(policy) => policy.run().await,
         Command::Forecast(forecast) => forecast.run(),
         Command::Hpa(hpa) => hpa.run().map(|()| ExitCode::SUCCESS),
+        Command::Nodes(nodes) => nodes.run().map(|()| ExitCode::SUCCESS),
         Command::Heal(heal) => heal.run().await,
         Command::Runbook(runbook) => runbook.run().await,
         Command::Drill(drill) => drill.run().await,

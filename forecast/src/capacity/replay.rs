@@ -136,11 +136,11 @@ impl RecentChanges {
 /// The recommendations that can still become the lowest or the highest of a stabilization window,
 /// as `(second, replicas)`, newest last.
 #[derive(Debug, Default)]
-struct WindowExtreme(VecDeque<(u64, u32)>);
+pub(super) struct WindowExtreme(VecDeque<(u64, u32)>);
 
 impl WindowExtreme {
     /// Adds a recommendation, and returns the one of the window that `pick` prefers.
-    fn push(&mut self, now: u64, replicas: u32, window: Duration, pick: impl Fn(u32, u32) -> u32) -> u32 {
+    pub fn push(&mut self, now: u64, replicas: u32, window: Duration, pick: impl Fn(u32, u32) -> u32) -> u32 {
         while self.0.back().is_some_and(|&(_, earlier)| pick(earlier, replicas) == replicas) {
             self.0.pop_back();
         }
@@ -231,16 +231,16 @@ pub struct ScheduledMinimum {
     pub replicas: u32,
 }
 
+/// The outcome of a simulation. Its replicas are pods or nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct ReplayOutcome {
     pub hours: f64,
-    /// The total running time of all pods, including pods that are not ready yet, in hours.
-    pub pod_hours: f64,
-    /// The cost: the requests of all pods multiplied by their running time, such as core hours.
+    /// The cost: the size of all replicas multiplied by their running time, such as core hours.
+    /// It includes replicas that are not ready yet.
     pub requested: f64,
     /// The share of the requested resources that was not used.
     pub slack: f64,
-    /// Minutes in which the load exceeded the requests of the ready pods.
+    /// Minutes in which the load exceeded the size of the ready replicas.
     pub under_minutes: f64,
     /// The missing capacity, summed over the time of the shortages, for example in core hours.
     pub missing: f64,
@@ -287,7 +287,7 @@ pub(super) fn simulate(
     let path = Path::new(load.view(), step);
     let sync = SYNC.as_secs();
     let length = step.as_secs().max(1).saturating_mul(load.len().saturating_sub(1) as u64);
-    let mut fleet = Fleet { ready: replicas.max(1), starting: VecDeque::new() };
+    let mut fleet = Fleet::new(replicas.max(1));
     let mut controller = Controller::new(spec);
     let mut seen: VecDeque<f64> = VecDeque::new();
     let mut outcome = ReplayOutcome::default();
@@ -304,7 +304,7 @@ pub(super) fn simulate(
         let measured =
             if seen.len() as u64 > METRIC_AGE_S / sync { seen.pop_front() } else { seen.front().copied() };
         let (all, missing) = (f64::from(fleet.all()), load - ready * pod.carries(1.0));
-        outcome.pod_hours += all * hours;
+        outcome.requested += all * pod.request * hours;
         if !load.is_nan() {
             let busy = each.min(pod.request) * ready;
             used += busy * hours;
@@ -322,23 +322,27 @@ pub(super) fn simulate(
     }
     outcome.hours = length as f64 / 3600.0;
     outcome.under_minutes = under_s as f64 / 60.0;
-    outcome.requested = outcome.pod_hours * pod.request;
     outcome.slack = if outcome.idle > 0.0 { outcome.idle / (outcome.idle + used) } else { 0.0 };
     outcome
 }
 
-struct Fleet {
-    ready: u32,
+/// The pods of a workload, or the nodes of a pool.
+pub(super) struct Fleet {
+    pub ready: u32,
     /// The pods that are starting, as `(second in which they are ready, pods)`, oldest first.
     starting: VecDeque<(u64, u32)>,
 }
 
 impl Fleet {
-    fn all(&self) -> u32 {
+    pub fn new(ready: u32) -> Self {
+        Fleet { ready, starting: VecDeque::new() }
+    }
+
+    pub fn all(&self) -> u32 {
         self.ready + self.starting.iter().map(|&(_, pods)| pods).sum::<u32>()
     }
 
-    fn age(&mut self, now: u64) {
+    pub fn age(&mut self, now: u64) {
         while let Some(&(_, pods)) = self.starting.front().filter(|&&(at, _)| at <= now) {
             self.ready += pods;
             self.starting.pop_front();
@@ -347,7 +351,7 @@ impl Fleet {
 
     /// Changes the number of pods.
     /// Like a ReplicaSet, it first removes pods that are not ready, newest first.
-    fn resize(&mut self, wanted: u32, ready_at: u64) {
+    pub fn resize(&mut self, wanted: u32, ready_at: u64) {
         let all = self.all();
         if wanted > all {
             self.starting.push_back((ready_at, wanted - all));

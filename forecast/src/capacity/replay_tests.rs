@@ -95,7 +95,7 @@ fn a_sudden_load_causes_a_shortage_until_pods_have_started() {
 fn a_steady_load_costs_what_it_should() {
     let told = replay(&[7.0; 61], MINUTE, &pod(60), &Autoscaler::new(1, 100, 70), &[], 10);
     assert_eq!((told.events, told.peak, told.under_minutes), (0, 10, 0.0));
-    assert!((told.pod_hours - 10.0).abs() < 1e-9 && (told.slack - 0.3).abs() < 1e-9, "{told:?}");
+    assert!((told.requested - 10.0).abs() < 1e-9 && (told.slack - 0.3).abs() < 1e-9, "{told:?}");
 }
 
 #[test]
@@ -118,7 +118,7 @@ proptest! {
         let pod = Replica { request, idle: idle * request, burst: 1.5, start_up: Duration::from_secs(start_up) };
         let floors = [ScheduledMinimum { at: MINUTE, replicas: floor }];
         let told = replay(&load, MINUTE, &pod, &Autoscaler::new(min, min + more, target), &floors, replicas);
-        prop_assert!([told.pod_hours, told.requested, told.slack, told.under_minutes, told.missing].iter().all(|v| v.is_finite() && *v >= 0.0), "{told:?}");
+        prop_assert!([told.requested, told.slack, told.under_minutes, told.missing].iter().all(|v| v.is_finite() && *v >= 0.0), "{told:?}");
         prop_assert!(told.under_minutes <= told.hours * 60.0 + 1.0);
         prop_assert!(told.peak <= (min + more).max(replicas.max(1)));
     }

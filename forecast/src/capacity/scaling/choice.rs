@@ -2,18 +2,19 @@
 //! the history. A forecast that catches the peaks allows a high target. Peaks that nothing
 //! announces need a lower one.
 
-use super::follow::replay_decisions;
 use super::peak::PeakForecast;
-use super::{HIGHEST_TARGET, HpaSettings, LOWEST_TARGET, MinuteLoad, ScalingPlan};
-use crate::capacity::replay::TOLERANCE;
+use super::{HIGHEST_TARGET, HINDSIGHT, HpaSettings, LOWEST_TARGET, MinuteLoad, ScalingPlan, Steering};
+use crate::capacity::replay::{ReplayOutcome, TOLERANCE};
 use std::time::Duration;
 
-const RESERVES: [f64; 8] = [-0.5, -0.25, 0.0, 0.25, 0.5, 1.0, 2.0, 4.0];
+const RESERVES: [f64; 10] = [-0.5, -0.25, -0.125, 0.0, 0.125, 0.25, 0.5, 1.0, 2.0, 4.0];
 const TARGETS: [u32; 6] = [LOWEST_TARGET, 50, 60, 70, 80, HIGHEST_TARGET];
 const WINDOW_MINUTES: [u64; 4] = [1, 5, 15, 60];
-/// The forecasts are fitted to the history that is replayed, so the replay has fewer shortages than
-/// the future will. Its shortages count this many times.
-const HINDSIGHT: f64 = 1.5;
+/// A plan may be short for this many minutes a day longer than the usual autoscaler.
+const TOLERATED_MINUTES: f64 = 1.0;
+/// In each further minute, this share of the mean load counts as missing. A steady service misses
+/// little CPU when it is short, so the price of that CPU alone would accept many such minutes.
+const ADDED_SHORTAGE: f64 = 0.4;
 
 /// The settings that stay the same until the next model.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -52,21 +53,30 @@ impl Tuning {
     }
 }
 
+/// Returns the outcome of a replay with the shortages that count for the choice.
+fn expected(replayed: ReplayOutcome, usual: &ReplayOutcome) -> ReplayOutcome {
+    let tolerated = usual.under_minutes + TOLERATED_MINUTES * replayed.hours / 24.0;
+    let added_hours = (HINDSIGHT * replayed.under_minutes - tolerated).max(0.0) / 60.0;
+    let added = ADDED_SHORTAGE * replayed.demand * added_hours / replayed.hours;
+    ReplayOutcome { missing: HINDSIGHT * replayed.missing + added, ..replayed }
+}
+
 /// Starts with the usual autoscaler, and changes one setting at a time while the loss falls.
-/// `forecasts` has the forecasts for the minutes of `history`. If `kept` is set, only its reserve
+/// `forecasts` has the forecasts for the Unix times of `history`. If `kept` is set, only its reserve
 /// changes.
 pub(super) fn best(
     history: &MinuteLoad,
-    forecasts: &[(usize, PeakForecast)],
+    forecasts: &[(i64, PeakForecast)],
     plan: &ScalingPlan,
     kept: Option<Tuning>,
 ) -> Tuning {
+    let first = kept.unwrap_or(Tuning::USUAL);
+    let usual = plan.replay(history, [(history.start(), first.settings(0.0, plan))]);
     let loss = |tuning: Tuning| {
-        let decisions = forecasts.iter().map(|(minute, peak)| {
-            (history.time_at(*minute), tuning.settings(peak.with_reserve(tuning.reserve), plan))
-        });
-        let outcome = replay_decisions(history, plan, decisions);
-        outcome.idle + HINDSIGHT * plan.safety.shortage_price() * outcome.missing
+        let decisions = forecasts
+            .iter()
+            .map(|(at, peak)| (*at, tuning.settings(peak.with_reserve(tuning.reserve), plan)));
+        plan.loss(&expected(plan.replay(history, decisions), &usual))
     };
     // The autoscaler adds pods only above its target plus the tolerance. Pods must be able to use
     // that much.
@@ -74,7 +84,6 @@ pub(super) fn best(
         Some(kept) => *tuning == Tuning { reserve: tuning.reserve, ..kept },
         None => f64::from(tuning.target) / 100.0 * (1.0 + TOLERANCE) < plan.pod.burst,
     };
-    let first = kept.unwrap_or(Tuning::USUAL);
     let mut tried = vec![first];
     let mut best = (first, loss(first));
     loop {

@@ -1,6 +1,6 @@
-//! The load of a workload, with one value for each minute.
+//! The load of a workload or the requests of a pool, with one value for each minute.
 
-use super::RENEWAL;
+use super::HISTORY;
 use crate::Series;
 use ndarray::{Array1, ArrayView1};
 use std::time::Duration;
@@ -103,6 +103,15 @@ impl MinuteLoad {
         Some(Duration::from_mins((self.values.len() - first) as u64))
     }
 
+    /// Returns the part that a model learns from.
+    pub(super) fn learnable(&self) -> MinuteLoad {
+        self.last(HISTORY.min(self.recorded().unwrap_or(self.length())))
+    }
+
+    pub(super) fn first_known(&self) -> Option<f64> {
+        self.values.iter().copied().find(|value| !value.is_nan())
+    }
+
     pub(super) fn last(&self, length: Duration) -> MinuteLoad {
         self.before(self.end(), length)
     }
@@ -112,8 +121,8 @@ impl MinuteLoad {
     }
 
     /// Returns whether a decision is due at the beginning of this minute.
-    pub(super) fn is_renewal(&self, minute: usize) -> bool {
-        self.time_at(minute).rem_euclid(RENEWAL.as_secs() as i64) < 60
+    pub(super) fn is_renewal(&self, minute: usize, renewal: Duration) -> bool {
+        self.time_at(minute).rem_euclid(renewal.as_secs() as i64) < 60
     }
 }
 

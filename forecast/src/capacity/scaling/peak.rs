@@ -1,28 +1,32 @@
-//! Forecasts the peak load of the next minutes, as two quantiles.
+//! Forecasts the peak load of the next minutes, and the capacity that is worth having for it.
 
+use super::provisioning::Provisioning;
 use super::recent::LatestLoad;
-use super::seasons::{LocalHistory, PastPeak, SeasonalOutlook, WEEK, known, mean_of, slot_at};
-use super::{LocalClock, MinuteLoad, quantile};
+use super::seasons::{LocalHistory, PastPeak, SeasonalOutlook, Slots, known, mean_of};
+use super::{LocalClock, MinuteLoad, descent, quantile};
 use ndarray::{Array1, Array2, ArrayView1, s};
-use std::time::Duration;
 
 /// The level of the upper quantile. Higher levels rest on too few peaks of a week.
-const HIGH: f64 = 0.95;
-/// A model needs this many examples: a day, less the minutes at its ends and a few gaps.
-const LEAST_EXAMPLES: usize = WEEK / 7 * 9 / 10;
+const HIGH: f64 = 0.98;
+/// A model needs examples for this share of a day: all but the minutes at its ends and a few gaps.
+const LEAST_EXAMPLES: f64 = 0.9;
 const FEATURES: usize = 1 + LatestLoad::FEATURES + SeasonalOutlook::FEATURES;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PeakForecast {
     pub median: f64,
-    high: f64,
+    /// The distance of the upper quantile from the median.
+    spread: f64,
+    last: f64,
+    /// How much capacity above the last load has the lowest loss. It can be negative.
+    pub headroom: f64,
 }
 
 impl PeakForecast {
-    /// Returns the upper quantile, plus `reserve` times its distance from the median.
-    /// The more uncertain the forecast is, the more this adds.
+    /// Returns the capacity with the lowest loss, but at least the median, plus `reserve` times the
+    /// spread. The more uncertain the forecast is, the more this adds.
     pub fn with_reserve(self, reserve: f64) -> f64 {
-        self.high + reserve * (self.high - self.median).max(0.0)
+        self.median.max(self.last + self.headroom) + reserve * self.spread
     }
 }
 
@@ -30,83 +34,104 @@ impl PeakForecast {
 pub(super) struct PeakModel {
     /// The mean load of the history. Features are multiples of it.
     unit: f64,
-    clock: LocalClock,
-    /// The outlooks for the week after the history, indexed by the slot modulo [`WEEK`].
+    slots: Slots,
+    /// The outlooks for the week after the history, indexed by the slot modulo the length.
     week: Vec<SeasonalOutlook>,
     /// The coefficients for the rise from the last value to the peak.
     median: Array1<f64>,
     high: Array1<f64>,
+    headroom: Array1<f64>,
 }
 
 impl PeakModel {
-    /// Returns the model, and its forecasts for the history with their minutes.
+    /// Returns the model, and its forecasts for the history with their Unix times.
     /// Returns `None` if the history has too few values.
     pub fn learn(
         history: &MinuteLoad,
-        horizon: Duration,
+        provisioning: &Provisioning,
         clock: &LocalClock,
-    ) -> Option<(Self, Vec<(usize, PeakForecast)>)> {
-        let values = history.values();
+    ) -> Option<(Self, Vec<(i64, PeakForecast)>)> {
+        let (values, ahead) = (history.values(), provisioning.minutes_ahead());
         let unit = mean_of(known(values)).filter(|mean| *mean > 1e-30).unwrap_or(1.0);
-        let ahead = minutes_ahead(horizon);
+        let slots = Slots { length: provisioning.renewal, clock: clock.clone() };
+        let [_, day, week] = slots.seasons();
         let example = |minute: usize| {
             let recent = LatestLoad::of(values.slice(s![..minute]), unit)?;
             let next = values.slice(s![minute..minute + ahead]);
             let peak = known(next).reduce(f64::max).filter(|_| 2 * known(next).count() > ahead)? / unit;
-            let past =
-                PastPeak { slot: slot_at(history.time_at(minute), clock), level: recent.level(), peak };
-            Some(((minute, recent), past))
+            let past = PastPeak { slot: slots.at(history.time_at(minute)), level: recent.level(), peak };
+            Some((minute, recent.last(), recent.features(), past))
         };
-        let renewals = (0..values.len().saturating_sub(ahead)).filter(|minute| history.is_renewal(*minute));
-        let (recents, past): (Vec<(usize, LatestLoad)>, Vec<PastPeak>) = renewals.filter_map(example).unzip();
-        if past.len() < LEAST_EXAMPLES {
+        let renewals = (0..values.len().saturating_sub(ahead))
+            .filter(|minute| history.is_renewal(*minute, provisioning.renewal));
+        let (minutes, lasts, recents, past): (Vec<_>, Vec<_>, Vec<_>, Vec<_>) =
+            renewals.filter_map(example).collect();
+        if (past.len() as f64) < LEAST_EXAMPLES * day as f64 {
             return None;
         }
 
-        let local = LocalHistory::new(&past, ahead);
-        let examples = || recents.iter().map(|(_, recent)| recent).zip(&past);
-        let rows = examples().flat_map(|(recent, past)| features(recent, &local.outlook(past.slot)));
+        let local = LocalHistory::new(&past, &slots, ahead);
+        let examples = || past.iter().zip(&lasts);
+        let rows = (examples().zip(recents))
+            .flat_map(|((past, last), recent)| features(*last, recent, &local.outlook(past.slot)));
         let rows = Array2::from_shape_vec((past.len(), FEATURES), rows.collect()).ok()?;
-        let rises = examples().map(|(recent, past)| past.peak - recent.last()).collect();
+        let rises: Array1<f64> = examples().map(|(past, last)| past.peak - last).collect();
         let [median, high] = [0.5, HIGH].map(|level| quantile::fit(&rows, &rises, level));
 
-        let next = slot_at(history.end(), clock);
-        let mut week: Vec<_> = (next..next + WEEK as i64).map(|slot| local.outlook(slot)).collect();
-        week.rotate_right(next.rem_euclid(WEEK as i64) as usize);
-        let model = PeakModel { unit, clock: clock.clone(), week, median, high };
-        let forecasts = recents.iter().zip(rows.rows());
-        let forecasts =
-            forecasts.map(|((minute, recent), row)| (*minute, model.predict(recent, row))).collect();
+        // A quantile ignores that capacity comes in steps, stays for a while, and is paid for while
+        // it starts. So it is only the starting point.
+        let mut start = high.clone();
+        start[0] -= provisioning.free_headroom() / unit;
+        let headroom = descent::minimise(&rows, start, rises.abs().mean()?, |headrooms| {
+            let decisions = minutes.iter().zip(&lasts).zip(&headrooms);
+            provisioning
+                .slopes(values, decisions.map(|((minute, last), room)| (*minute, last * unit, room * unit)))
+        });
+
+        let next = slots.at(history.end());
+        let mut outlooks: Vec<_> = (next..next + week as i64).map(|slot| local.outlook(slot)).collect();
+        outlooks.rotate_right(next.rem_euclid(week as i64) as usize);
+        let model = PeakModel { unit, slots, week: outlooks, median, high, headroom };
+        let forecasts = (minutes.iter().zip(lasts).zip(rows.rows()))
+            .map(|((minute, last), row)| (history.time_at(*minute), model.predict(last, row)))
+            .collect();
         Some((model, forecasts))
     }
 
     /// Forecasts the peak after the end of `latest`. Returns `None` if the present load is unknown.
     pub fn forecast(&self, latest: &MinuteLoad) -> Option<PeakForecast> {
         let recent = LatestLoad::of(latest.values(), self.unit)?;
-        let row: Array1<f64> = features(&recent, self.outlook(latest.end())).collect();
-        Some(self.predict(&recent, row.view()))
+        let row: Array1<f64> =
+            features(recent.last(), recent.features(), self.outlook(latest.end())).collect();
+        Some(self.predict(recent.last(), row.view()))
     }
 
     /// Returns the highest peak of the history at this time of day.
-    pub fn highest_at(&self, time: i64) -> f64 {
+    pub fn highest_peak_at(&self, time: i64) -> f64 {
         f64::from(self.outlook(time).highest_peak) * self.unit
     }
 
+    /// Returns the highest rise of the history at this time of day.
+    pub fn highest_rise_at(&self, time: i64) -> f64 {
+        f64::from(self.outlook(time).highest_rise) * self.unit
+    }
+
     fn outlook(&self, time: i64) -> &SeasonalOutlook {
-        &self.week[slot_at(time, &self.clock).rem_euclid(WEEK as i64) as usize]
+        &self.week[self.slots.at(time).rem_euclid(self.week.len() as i64) as usize]
     }
 
-    fn predict(&self, recent: &LatestLoad, row: ArrayView1<'_, f64>) -> PeakForecast {
-        let peak = |coefficients: &Array1<f64>| (recent.last() + row.dot(coefficients)) * self.unit;
-        PeakForecast { median: peak(&self.median), high: peak(&self.high) }
+    fn predict(&self, last: f64, row: ArrayView1<'_, f64>) -> PeakForecast {
+        let [median, high, headroom] =
+            [&self.median, &self.high, &self.headroom].map(|coefficients| row.dot(coefficients) * self.unit);
+        let last = last * self.unit;
+        PeakForecast { median: last + median, spread: (high - median).max(0.0), last, headroom }
     }
 }
 
-/// The load changes between two samples, so the sample at the end of the horizon counts too.
-pub(super) fn minutes_ahead(horizon: Duration) -> usize {
-    horizon.as_secs().div_ceil(60) as usize + 1
-}
-
-fn features(recent: &LatestLoad, outlook: &SeasonalOutlook) -> impl Iterator<Item = f64> + use<> {
-    [1.0].into_iter().chain(recent.features()).chain(outlook.features(recent.last()))
+fn features(
+    last: f64,
+    recent: [f64; LatestLoad::FEATURES],
+    outlook: &SeasonalOutlook,
+) -> impl Iterator<Item = f64> + use<> {
+    [1.0].into_iter().chain(recent).chain(outlook.features(last))
 }

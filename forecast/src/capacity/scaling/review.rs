@@ -1,6 +1,6 @@
 //! Compares pods with the load that they served: those of a plan, and those of another autoscaler.
 
-use super::follow::ready_pods;
+use super::pods::ready_pods;
 use super::{HpaSettings, LOOK_BACK, MinuteLoad, RENEWAL, ScalingModel, ScalingPlan};
 use crate::capacity::Replica;
 use ndarray::Zip;
@@ -94,7 +94,8 @@ impl PlanTrial {
         if !model.forecasts() {
             return None;
         }
-        let renewals = (0..load.values().len()).filter(|minute| *minute == 0 || load.is_renewal(*minute));
+        let renewals =
+            (0..load.values().len()).filter(|minute| *minute == 0 || load.is_renewal(*minute, RENEWAL));
         let decide = |now: i64| (now, model.decide(&history.before(now, LOOK_BACK)));
         let decisions: Vec<_> = renewals.map(|minute| decide(load.time_at(minute))).collect();
         let settings = decisions.last()?.1;

@@ -1,20 +1,35 @@
 //! What the load does at the same local time in other hours, days and weeks.
 
-use super::{LocalClock, RENEWAL};
+use super::LocalClock;
 use crate::PiecewiseLinear;
 use linfa::prelude::{Dataset, Fit, Predict};
 use ndarray::{Array1, Axis, s};
+use std::time::Duration;
 
-const SLOT_S: i64 = RENEWAL.as_secs() as i64;
-const HOUR: usize = 3600 / SLOT_S as usize;
-const DAY: usize = 24 * HOUR;
-pub(super) const WEEK: usize = 7 * DAY;
-/// Rises within this many slots of a time of day show how restless that time is.
-const NEARBY: usize = HOUR / 3;
+/// Rises within this time of a time of day show how restless that time is.
+const NEARBY: Duration = Duration::from_mins(20);
 
-/// Returns the number of a [`RENEWAL`] period on the local clock.
-pub(super) fn slot_at(time: i64, clock: &LocalClock) -> i64 {
-    clock.shows(time).div_euclid(SLOT_S)
+/// The periods between two decisions, numbered on the local clock.
+#[derive(Debug, Clone)]
+pub(super) struct Slots {
+    /// It must divide an hour.
+    pub length: Duration,
+    pub clock: LocalClock,
+}
+
+impl Slots {
+    pub fn at(&self, time: i64) -> i64 {
+        self.clock.shows(time).div_euclid(self.length.as_secs() as i64)
+    }
+
+    /// Returns the number of slots in an hour, a day and a week.
+    pub fn seasons(&self) -> [usize; 3] {
+        [1, 24, 7 * 24].map(|hours| self.within(Duration::from_hours(hours)))
+    }
+
+    fn within(&self, time: Duration) -> usize {
+        (time.as_secs() / self.length.as_secs()) as usize
+    }
 }
 
 /// What followed a point of the history.
@@ -32,7 +47,7 @@ pub(super) struct SeasonalOutlook {
     pub highest_peak: f32,
     /// The mean and the highest rise from the level to the peak at this time of day.
     rise: f32,
-    highest_rise: f32,
+    pub highest_rise: f32,
     /// The root mean square of the rises around this time of day.
     unrest: f32,
     /// The mean rise at this minute of the hour, where cron jobs show.
@@ -68,6 +83,8 @@ impl SeasonalOutlook {
 /// The history on the local clock, one value for each slot. Gaps are NaN.
 pub(super) struct LocalHistory {
     first: i64,
+    /// See [`Slots::seasons`].
+    seasons: [usize; 3],
     peaks: Array1<f64>,
     rises: Array1<f64>,
     unrest: Array1<f64>,
@@ -80,7 +97,9 @@ pub(super) struct LocalHistory {
 
 impl LocalHistory {
     /// `past` must not be empty. If the clock goes back, the second of two equal hours counts.
-    pub fn new(past: &[PastPeak], horizon_minutes: usize) -> Self {
+    pub fn new(past: &[PastPeak], slots: &Slots, horizon_minutes: usize) -> Self {
+        let (seasons @ [_, day, week], near) = (slots.seasons(), slots.within(NEARBY));
+        let horizon = (60 * horizon_minutes) as f64 / slots.length.as_secs_f64();
         let slots = || past.iter().map(|one| one.slot);
         let (first, last) = (slots().min().unwrap_or(0), slots().max().unwrap_or(0));
         let mut levels = Array1::from_elem((last - first) as usize + 1, f64::NAN);
@@ -91,17 +110,16 @@ impl LocalHistory {
         }
         let rises = &peaks - &levels;
         let unrest = Array1::from_shape_fn(rises.len(), |place| {
-            let nearby = rises.slice(s![place.saturating_sub(NEARBY)..(place + NEARBY + 1).min(rises.len())]);
+            let nearby = rises.slice(s![place.saturating_sub(near)..(place + near + 1).min(rises.len())]);
             mean_of(known(nearby).map(|rise| rise.max(0.0).powi(2))).unwrap_or(f64::NAN)
         });
         let [peak, rise, square] = [&peaks, &rises, &unrest].map(|all| mean_of(known(all)).unwrap_or(0.0));
         let usual = [peak, rise, square, known(&peaks).fold(0.0, f64::max)];
         let periods: Vec<usize> =
-            [DAY, WEEK].into_iter().filter(|period| 2 * period <= levels.len()).collect();
+            [day, week].into_iter().filter(|period| 2 * period <= levels.len()).collect();
         let places = Array1::range(0.0, levels.len() as f64, 1.0).insert_axis(Axis(1));
         let trend = PiecewiseLinear::params().seasons(periods).fit(&Dataset::new(places, levels)).ok();
-        let horizon = (60 * horizon_minutes) as f64 / SLOT_S as f64;
-        LocalHistory { first, peaks, rises, unrest, usual, trend, horizon }
+        LocalHistory { first, seasons, peaks, rises, unrest, usual, trend, horizon }
     }
 
     /// Returns the outlook for a slot in or after the history. A slot of the history does not see
@@ -109,10 +127,11 @@ impl LocalHistory {
     pub fn outlook(&self, slot: i64) -> SeasonalOutlook {
         let place = (slot - self.first).max(0) as usize;
         let [usual_peak, usual_rise, usual_square, highest] = self.usual;
+        let [hour, day, week] = self.seasons;
         let mean = |values, period| mean_of(others(values, place, period));
-        let most = |values| others(values, place, DAY).reduce(f64::max);
-        let peak = mean(&self.peaks, DAY).unwrap_or(usual_peak);
-        let rise = mean(&self.rises, DAY).unwrap_or(usual_rise);
+        let most = |values| others(values, place, day).reduce(f64::max);
+        let peak = mean(&self.peaks, day).unwrap_or(usual_peak);
+        let rise = mean(&self.rises, day).unwrap_or(usual_rise);
         let trend_rise = self.trend.as_ref().map_or(0.0, |trend| {
             let ends = trend.predict(&ndarray::array![[place as f64], [place as f64 + self.horizon]]);
             ends[1] - ends[0]
@@ -122,10 +141,10 @@ impl LocalHistory {
             highest_peak: most(&self.peaks).unwrap_or(highest) as f32,
             rise: rise as f32,
             highest_rise: most(&self.rises).unwrap_or(usual_rise) as f32,
-            unrest: mean(&self.unrest, DAY).unwrap_or(usual_square).sqrt() as f32,
-            hourly_rise: mean(&self.rises, HOUR).unwrap_or(usual_rise) as f32,
-            weekday_peak: mean(&self.peaks, WEEK).map_or(0.0, |weekday| weekday - peak) as f32,
-            weekday_rise: mean(&self.rises, WEEK).map_or(0.0, |weekday| weekday - rise) as f32,
+            unrest: mean(&self.unrest, day).unwrap_or(usual_square).sqrt() as f32,
+            hourly_rise: mean(&self.rises, hour).unwrap_or(usual_rise) as f32,
+            weekday_peak: mean(&self.peaks, week).map_or(0.0, |weekday| weekday - peak) as f32,
+            weekday_rise: mean(&self.rises, week).map_or(0.0, |weekday| weekday - rise) as f32,
             trend_rise: trend_rise as f32,
         }
     }

@@ -1,12 +1,12 @@
-//! `petrel hpa replay`, as a program.
+//! `petrel hpa replay` and `petrel nodes replay`, as programs.
 
 use std::process::Command;
 
 const START: i64 = 1_774_483_200;
 
 /// Replays three days in which `job` needs 20 cores from 09:00 to 09:30, and otherwise 4. Returns
-/// the file of decisions, or the error.
-fn replay(options: &str) -> Result<String, String> {
+/// the file of decisions and the report, or the error.
+fn replay(command: &str, options: &str) -> Result<(String, String), String> {
     let folder = tempfile::tempdir().unwrap();
     let row = |minute: i64| {
         let cores = if (540..570).contains(&(minute % 1440)) { 20 } else { 4 };
@@ -15,20 +15,23 @@ fn replay(options: &str) -> Result<String, String> {
     let rows: String = (0..3 * 1440).map(row).collect();
     std::fs::write(folder.path().join("cpu.csv"), format!("Time,quiet,job\n{rows}")).unwrap();
     let done = Command::new(env!("CARGO_BIN_EXE_petrel"))
-        .args(["hpa", "replay", "cpu.csv", "--out", "decisions.csv"])
+        .args([command, "replay", "cpu.csv", "--out", "decisions.csv"])
         .args(options.split(' '))
         .current_dir(folder.path())
         .output()
         .unwrap();
     match done.status.success() {
-        true => Ok(std::fs::read_to_string(folder.path().join("decisions.csv")).unwrap()),
+        true => Ok((
+            std::fs::read_to_string(folder.path().join("decisions.csv")).unwrap(),
+            String::from_utf8(done.stdout).unwrap(),
+        )),
         false => Err(String::from_utf8_lossy(&done.stderr).into_owned()),
     }
 }
 
 #[test]
 fn a_replay_raises_the_minimum_before_a_daily_job() {
-    let file = replay("--series job --learn 2d --start-up 300s --request 500m --max 30").unwrap();
+    let (file, _) = replay("hpa", "--series job --learn 2d --start-up 300s --request 500m --max 30").unwrap();
     let mut lines = file.lines();
     assert_eq!(lines.next(), Some("timestamp,min_replicas,target_percent,down_window_s"));
     let rows: Vec<Vec<i64>> =
@@ -51,8 +54,35 @@ fn a_replay_names_the_option_that_has_to_change() {
         ("--series job --request 0", "--request"),
         ("--series job --zone Mars/Olympus", "--zone"),
     ] {
-        let error = replay(options).unwrap_err();
+        let error = replay("hpa", options).unwrap_err();
         assert!(error.contains(option), "{options}: {error}");
+    }
+    for options in ["--series job", "--series job --node-cores 0"] {
+        assert!(replay("nodes", options).unwrap_err().contains("--node-cores"), "{options}");
+    }
+}
+
+#[test]
+fn a_replay_starts_spare_nodes_before_a_daily_job() {
+    let (file, report) = replay("nodes", "--series job --learn 2d --start-up 300s --node-cores 8").unwrap();
+    let mut lines = file.lines();
+    assert_eq!(lines.next(), Some("timestamp,spare_cores"));
+    let rows: Vec<Vec<i64>> =
+        lines.map(|line| line.split(',').map(|n| n.parse().unwrap()).collect()).collect();
+    let third_day = START + 2 * 86_400;
+    assert_eq!(rows[0], [third_day, 0]);
+    let spare = |minute: i64| rows.iter().rfind(|row| row[0] <= third_day + 60 * minute).unwrap()[1];
+    assert!((13..=20).contains(&spare(535)) && spare(300) == 0 && spare(900) == 0, "{file}");
+    let pending = report.lines().find_map(|line| line.strip_prefix("Minutes with pending pods"));
+    assert_eq!(pending.unwrap().split_whitespace().collect::<Vec<_>>(), ["5", "0"], "{report}");
+    assert!(!report.contains("gains nothing"), "{report}");
+}
+
+#[test]
+fn a_replay_says_when_a_pool_gains_nothing() {
+    for options in ["--series quiet", "--series job --max-spare 0", "--series job --max 1"] {
+        let (_, report) = replay("nodes", &format!("{options} --learn 2d --node-cores 8")).unwrap();
+        assert!(report.contains("gains nothing"), "{options}: {report}");
     }
 }
 
