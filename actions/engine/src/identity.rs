@@ -3,7 +3,6 @@
 use actions::catalogue::quote;
 use actions::policy::{Policy, Principal};
 use cluster::{Cluster, ClusterError};
-use jiff::Timestamp;
 use ledger::{Ledger, LedgerError, Link};
 use model::{Actor, Person};
 
@@ -23,7 +22,7 @@ pub async fn who(policy: &Policy, ledger: &Ledger, actor: &Actor) -> Result<Opti
     };
     match who {
         Some(who) if actor.is_from_provider() => {
-            let given = ledger.people().session_groups(actor, Timestamp::now()).await?;
+            let given = ledger.people().session_groups(actor, ledger.now()).await?;
             Ok(Some(policy.with_oidc_groups(who, given)))
         }
         who => Ok(who),

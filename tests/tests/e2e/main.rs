@@ -41,6 +41,7 @@ mod restore;
 mod rooms;
 mod runbook_test;
 mod runbooks;
+mod runner_imports;
 mod scheduler;
 mod signals;
 mod stored;

@@ -12,7 +12,6 @@ use ledger::{AfterCancel, Ledger, LedgerError, Relation, RequestFilter, RequestV
 use model::{Ask, Request, RequestId, RequestState, Target, Timing};
 use std::collections::HashSet;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
 
 /// How long a correction waits for a run that is making its change at this moment.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -122,7 +121,7 @@ impl Gate {
                 let (id, then) = (older.request.id, AfterCancel::ReplacedBy(newer.id));
                 // A refusal means that the older request has just ended.
                 requests
-                    .cancel_and(then, id, actor, Some(person), Some(&why), Timestamp::now())
+                    .cancel_and(then, id, actor, Some(person), Some(&why), self.ledger.now())
                     .await
                     .map(drop)
             }
@@ -140,23 +139,23 @@ impl Gate {
         let ids = self.ledger.requests().open_on(&Vec::from_iter(keys), own).await?;
         let mut views = self.ledger.requests().views(&ids).await?;
         views.retain(|RequestView { request, .. }| {
-            request.cancel.is_none() && request.expires_at.is_none_or(|at| at > Timestamp::now())
+            request.cancel.is_none() && request.expires_at.is_none_or(|at| at > self.ledger.now())
         });
         Ok(views)
     }
 
     /// Waits until a run has ended, or has finished a change and is not making another one.
     async fn until_written(&self, id: RequestId) -> Result<Option<RequestView>, LedgerError> {
-        let give_up_at = Instant::now() + WRITE_TIMEOUT;
+        let give_up_at = self.ledger.clock().instant() + WRITE_TIMEOUT;
         loop {
             let view = self.ledger.requests().view(id).await?;
             let is_open = |view: &RequestView| {
                 !view.request.state.is_final() && (progress(view) == Progress::NotBegun || is_writing(view))
             };
-            if !view.as_ref().is_some_and(is_open) || Instant::now() >= give_up_at {
+            if !view.as_ref().is_some_and(is_open) || self.ledger.clock().instant() >= give_up_at {
                 return Ok(view);
             }
-            sleep(POLL).await;
+            self.ledger.clock().sleep(POLL).await;
         }
     }
 }
@@ -208,7 +207,7 @@ impl Submission<'_> {
                 let why = Some("a later command keeps the present state");
                 gate.ledger
                     .requests()
-                    .cancel(*id, &ask.actor, Some(&ask.person), why, Timestamp::now())
+                    .cancel(*id, &ask.actor, Some(&ask.person), why, self.gate.ledger.now())
                     .await?;
             }
             taken.extend(gate.until_written(*id).await?.map(|view| view.request));

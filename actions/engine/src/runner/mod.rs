@@ -2,26 +2,44 @@
 //! The runner makes the changes, verifies them, and undoes them if they did not help.
 //! The plan contains all decisions. A crash at any point loses nothing and repeats no change (G5).
 //!
-//! `next` decides the order without I/O, and `driver` executes its commands. Each change needs a
-//! `permit`. `temporary` has the sweep that gives temporary changes back.
+//! Each module imports only those below it, which a test checks.
 
-mod attempt;
-mod checks;
-mod confirm;
-mod disown;
-mod driver;
-mod foreign;
-mod next;
+// Claims runs. `next` decides their order without I/O, and `driver` executes its commands.
 mod queue;
-mod records;
-mod release;
-mod retry;
-mod steps;
-mod summary;
-mod temporary;
+
+mod driver;
+
+mod next;
+mod rescue;
+
+// The kinds of work: ending a verified run, undoing, steps, verifying, Helm, and the check before
+// the first change.
+mod finish;
 mod undo;
+
+mod steps;
+
 mod verify;
 
-pub use queue::handover::is_known_only_elsewhere;
-pub use queue::worker::{Runner, RunnerConfig};
-pub use records::denial;
+mod release;
+
+mod start;
+
+// What they share.
+mod attempt;
+
+mod formulas;
+mod permit;
+mod temporary;
+
+mod access;
+mod records;
+
+mod lease;
+
+mod halt;
+mod worker;
+
+pub use access::handover::is_known_only_elsewhere;
+pub use records::history::denial;
+pub use worker::{Runner, RunnerConfig};

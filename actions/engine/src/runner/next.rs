@@ -1,13 +1,15 @@
 //! Decides what a run does next: act, ask, verify, clean up, undo or end. Does no I/O.
 //! The module `driver` executes the commands, and observes their results.
 
-use super::attempt::StepResult;
-use super::records::{History, recorded_result};
-use super::steps::effect::StepOutcome;
-use super::steps::for_each::{item_failed, may_fail};
+use super::halt::Stop;
+use super::records::effect::StepOutcome;
+use super::records::for_each::{item_failed, may_fail};
+use super::records::history::{CHANGED_IN_DATABASE, History, recorded_result};
+use super::records::interference::Interference;
+use super::records::result::StepResult;
+use super::records::summary;
 use super::steps::question::DECISION_TIMEOUT;
-use super::summary;
-use super::verify::{Interference, WatchEnd};
+use super::verify::end::WatchEnd;
 use cluster::readiness::{Readiness, Unready};
 use jiff::Timestamp;
 use model::outcome::{Advice, Decided, Ending, Reason, Remark, UndoObstacle, plain};
@@ -18,10 +20,8 @@ use model::{
 use std::ops::ControlFlow::{self, Break, Continue};
 use text::mask::redact;
 
-pub(super) const CHANGED_IN_DATABASE: &str = "somebody changed this run directly in the database";
-
 #[derive(Debug, PartialEq)]
-pub(super) enum Command {
+pub(crate) enum Command {
     /// Begin a step.
     Execute(u32),
     /// Continue a step that an earlier worker began.
@@ -54,21 +54,8 @@ pub(super) enum Command {
     End(Box<Outcome>),
 }
 
-/// How a run stops.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) enum Stop {
-    Undo(Reason),
-    End(Box<Outcome>),
-}
-
-impl Stop {
-    pub fn end(outcome: Outcome) -> Stop {
-        Stop::End(Box::new(outcome))
-    }
-}
-
 /// What a worker knows about its run, apart from the plan and the records.
-pub(super) struct Observation<'a> {
+pub(crate) struct Observation<'a> {
     pub request: &'a Request,
     /// The stored phase when the worker claimed the run.
     pub phase: Phase,
@@ -121,7 +108,7 @@ impl<'a> Observation<'a> {
 }
 
 /// Returns what the run must do now.
-pub(super) fn next(plan: &Plan, records: &[StepRecord], seen: &Observation<'_>, now: Timestamp) -> Command {
+pub(crate) fn next(plan: &Plan, records: &[StepRecord], seen: &Observation<'_>, now: Timestamp) -> Command {
     let run = Run { plan, records, seen, now };
     match seen.stop.clone().map_or_else(|| run.proceed(), Break) {
         Continue(command) => command,
@@ -192,7 +179,7 @@ impl Run<'_> {
 
     fn after_step(&self, index: u32, result: &StepResult) -> Option<Move> {
         let (plan, records) = (self.plan, self.records);
-        let why = result.clone().failure_reason()?;
+        let why = result.clone().failure_reason()?.to_string();
         let can_undo = !plan.undoable(records).is_empty() || self.seen.has_adopted;
         let undoes = can_undo && (plan.flow.undo != UndoWhen::Asked || plan.is_short_lived());
         if let Some(by) = &self.seen.cancelled_by {

@@ -307,6 +307,11 @@ impl<S: AsRef<Step>> Plan<S> {
         (ends_with_markers && between.into_iter().all(is_in_loop)).then_some(earlier)
     }
 
+    /// Returns how long verification may take without progress.
+    pub fn verification_timeout(&self) -> SignedDuration {
+        SignedDuration::from_secs(i64::from(self.verify.within_s))
+    }
+
     /// Returns how long a temporary change lasts. Returns `None` for any other plan.
     pub fn temporary_for(&self) -> Option<SignedDuration> {
         let Step::Wait { conditions, within_s } = self.steps.last()?.as_ref() else { return None };

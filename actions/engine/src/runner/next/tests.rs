@@ -1,8 +1,9 @@
 //! Tables of what a run does next.
 
 use super::*;
+use crate::runner::records::failure::Failure;
 use StepState::{Done, Failed, Intended, Skipped, Unknown};
-use model::outcome::CleanupFailure;
+use model::outcome::{CleanupFailure, Veto};
 use model::{Condition, Item, ObjectRef, PatchKind, Person, RunFailure, Step, examples};
 use serde_json::json;
 
@@ -113,7 +114,8 @@ fn people_decide_about_a_failed_step_once() {
         assert_eq!(run.stop(|seen| seen.choice = given(choice)), command);
     }
     let after_retry = run.next(|seen| {
-        (seen.choice, seen.last) = (given(RunChoice::Retry), Some((1, StepResult::Failed("again".into()))));
+        (seen.choice, seen.last) =
+            (given(RunChoice::Retry), Some((1, StepResult::Failed(Failure::reported("again")))));
     });
     assert!(matches!(after_retry, Command::Ask { index: 1, .. }), "{after_retry:?}");
 }
@@ -125,7 +127,7 @@ fn a_loop_tolerates_a_failed_item_but_not_a_veto() {
     (run.plan.flow.items, run.plan.flow.may_fail) = (vec![item(&[0, 1]), item(&[2])], 1);
     assert_eq!(run.next(|_| {}), Command::Skip { index: 1, by: None });
     assert_eq!(run.next(|seen| seen.last = Some((1, StepResult::Done))), Command::Execute(2));
-    let vetoed = run.stop(|seen| seen.last = Some((0, StepResult::NotSent("a freeze".into()))));
+    let vetoed = run.stop(|seen| seen.last = Some((0, StepResult::NotSent(Failure::Vetoed(Veto::Frozen)))));
     assert_eq!(grade(vetoed), (RequestState::Failed, None));
 }
 

@@ -1,6 +1,5 @@
 //! Handles runs that this replica cannot execute because its key file lacks a key.
 
-use jiff::Timestamp;
 use ledger::{Ledger, LedgerError, Ticker};
 use model::RequestId;
 use std::collections::{HashMap, HashSet};
@@ -47,7 +46,7 @@ async fn end_stranded(ledger: &Ledger, since: &mut HashMap<RequestId, Instant>) 
     for (id, target) in stranded {
         if since.entry(id).or_insert_with(Instant::now).elapsed() >= LOST_AFTER {
             tracing::error!(request.id = %id, target, "ended a run, because no replica has the key to decrypt its plan; check its target by hand");
-            ledger.runs().end_stranded(id, Timestamp::now()).await?;
+            ledger.runs().end_stranded(id, ledger.now()).await?;
         }
     }
     Ok(())

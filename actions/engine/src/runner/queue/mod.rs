@@ -1,9 +1,8 @@
-//! Claims runs, keeps their leases, and wakes those that wait.
+//! Claims runs, and wakes those that wait.
 
-pub(super) mod handover;
+pub(super) mod delayed;
 pub(super) mod keys;
-pub(super) mod lease;
 pub(super) mod poll;
 pub(super) mod pool;
 pub(super) mod supersede;
-pub(super) mod worker;
+pub(super) mod sweep;

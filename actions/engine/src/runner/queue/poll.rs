@@ -1,12 +1,10 @@
 //! Wakes waiting runs, which have no worker.
 //! The next worker checks the condition again, so an unnecessary wake does no harm.
 
-use super::lease::Result;
-use super::worker::Runner;
 use crate::identity;
-use crate::runner::steps::live;
+use crate::runner::formulas::live::check_conditions;
+use crate::runner::worker::Runner;
 use cluster::readiness::Readiness;
-use jiff::Timestamp;
 use ledger::{DueRun, LedgerError, Queue, Ticker};
 use model::RunId;
 use std::collections::HashMap;
@@ -26,7 +24,7 @@ const AT_ONCE: usize = 16;
 pub(crate) async fn preempt_waiting_runs(runner: Arc<Runner>, stop: CancellationToken) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &stop).only_when_due(&runner.ledger, Queue::Emergencies);
     while ticker.next().await {
-        if let Err(error) = runner.ledger.runs().preempt_waiting_runs(Timestamp::now()).await {
+        if let Err(error) = runner.ledger.runs().preempt_waiting_runs(runner.ledger.now()).await {
             tracing::warn!(%error, "cannot interrupt waiting runs for break-glass requests; trying again");
         }
     }
@@ -63,8 +61,7 @@ pub(crate) async fn wake(runner: Arc<Runner>, stop: CancellationToken) {
 
 /// Checks a run when its cluster's semaphore has a permit, or at the run's deadline.
 async fn check(runner: Arc<Runner>, places: Arc<Semaphore>, due: DueRun) {
-    let left = due.until.map(|until| Timestamp::now().duration_until(until));
-    let left = left.and_then(|left| Duration::try_from(left).ok()).unwrap_or_default();
+    let left = due.until.map(|until| runner.ledger.clock().until(until)).unwrap_or_default();
     let _place = timeout(left, places.acquire()).await;
     if let Err(error) = wake_if_ready(&runner, &due).await {
         tracing::warn!(%error, run.id = %due.run, "cannot wake a waiting run; trying again");
@@ -73,7 +70,7 @@ async fn check(runner: Arc<Runner>, places: Arc<Semaphore>, due: DueRun) {
 
 async fn wake_if_ready(runner: &Runner, due: &DueRun) -> Result<(), LedgerError> {
     let Some(watch) = &due.watch else { return runner.ledger.runs().wake_run(due.run).await };
-    if due.until.is_none_or(|until| until <= Timestamp::now()) {
+    if due.until.is_none_or(|until| until <= runner.ledger.now()) {
         return runner.ledger.runs().wake_run(due.run).await;
     }
     // Skip clusters that are not in the configuration. Another replica may have them.
@@ -81,7 +78,7 @@ async fn wake_if_ready(runner: &Runner, due: &DueRun) -> Result<(), LedgerError>
     let Ok(cluster) = identity::cluster_for(&watch.person, &runner.policy.current(), &cluster) else {
         return runner.ledger.runs().wake_run(due.run).await;
     };
-    match live::check_conditions(&cluster, &watch.conditions, false).await {
+    match check_conditions(&cluster, &watch.conditions, false).await {
         Readiness::InProgress(why) | Readiness::Unknown(why) => match why.progress() {
             line if due.progress.as_ref() == Some(&line.text) => Ok(()),
             line => runner.ledger.runs().show_wait(due.run, &line).await,

@@ -1,13 +1,14 @@
 //! Claims approved runs, and executes each of them in a task.
 
-use super::handover::ClaimPause;
-use super::lease::{Exit, Result, RunLease};
+use super::delayed::release_delayed;
 use super::supersede::cancel_same;
-use super::worker::{Runner, RunnerConfig};
+use super::sweep::sweep;
 use super::{keys, poll};
-use crate::runner::checks::waiting;
+use crate::runner::access::handover::ClaimPause;
 use crate::runner::driver::execute;
-use crate::runner::temporary;
+use crate::runner::halt::Halt;
+use crate::runner::lease::{Interruption, Result, RunLease};
+use crate::runner::worker::{Runner, RunnerConfig};
 use connect::trace;
 use futures::future::BoxFuture;
 use ledger::{Queue, Ticker, Wake, supervise};
@@ -21,7 +22,8 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
 /// How often to look for approved runs if no notification arrives.
@@ -51,10 +53,10 @@ impl Runner {
         beside.spawn(supervise((runner.ledger.clone(), held.clone()), |(ledger, held)| {
             poke_cancelled(ledger.subscribe(), held)
         }));
-        beside.spawn(supervise(state.clone(), |(runner, stop)| waiting::release(runner, stop)));
+        beside.spawn(supervise(state.clone(), |(runner, stop)| release_delayed(runner, stop)));
         beside.spawn(supervise(state.clone(), |(runner, stop)| poll::wake(runner, stop)));
         beside.spawn(supervise(state.clone(), |(runner, stop)| poll::preempt_waiting_runs(runner, stop)));
-        beside.spawn(supervise(state.clone(), |(runner, stop)| temporary::sweep(runner, stop)));
+        beside.spawn(supervise(state.clone(), |(runner, stop)| sweep(runner, stop)));
         beside.spawn(supervise(state, |(runner, stop)| keys::report_missing(runner.ledger.clone(), stop)));
         let wakes = runner.ledger.subscribe();
         let mut ticker = Ticker::new(POLL, &stop).only_when_due(&runner.ledger, Queue::Runs).woken_by(
@@ -77,7 +79,7 @@ impl Runner {
             }
             let (asked, most) = (Instant::now(), free.len());
             let RunnerConfig { worker, lease: duration, .. } = &runner.config;
-            let (is_full, now) = (runs.len() >= runner.config.max_runs, jiff::Timestamp::now());
+            let (is_full, now) = (runs.len() >= runner.config.max_runs, runner.ledger.now());
             let claims = match is_full {
                 true => runner.ledger.runs().claim_runs_when_full(worker, *duration, most, now).await,
                 false => runner.ledger.runs().claim_runs(worker, *duration, most, now).await,
@@ -134,7 +136,7 @@ impl Runner {
         );
         let span = trace::part_of(request.id, span);
         if let Some(since) = claim.ready_since {
-            self.starts.observe(jiff::Timestamp::now().duration_since(since).as_secs_f64());
+            self.starts.observe(self.ledger.now().duration_since(since).as_secs_f64());
             trace::record_wait(request.id, "wait for a worker", since);
         }
         let lease = Arc::new(lease);
@@ -150,29 +152,29 @@ impl Runner {
             // Poll the heartbeat first, so that the work stops at once if the lease is lost.
             let exit = tokio::select! {
                 biased;
-                exit = AbortOnDropHandle::new(heartbeat) => exit.unwrap_or(Exit::Lost),
+                exit = AbortOnDropHandle::new(heartbeat) => Err(exit.unwrap_or(Interruption::Lost)),
                 exit = work => exit,
             };
             let duration_ms = asked.elapsed().as_millis() as u64;
-            if matches!(&exit, Exit::Ended(outcome) if **outcome == model::Outcome::SUCCEEDED)
+            if matches!(&exit, Ok(Halt::Ended(outcome)) if **outcome == model::Outcome::SUCCEEDED)
                 && let Err(error) = in_queue_of(&queue_owner, Box::pin(cancel_same(&self, request))).await
             {
                 tracing::warn!(%error, "cannot cancel waiting requests for the same change");
             }
-            if matches!(exit, Exit::HandedOver) {
+            if matches!(exit, Err(Interruption::HandedOver)) {
                 pause.begin();
             }
             match exit {
-                Exit::Ended(ended) if ended.state() == model::RequestState::Unknown => {
+                Ok(Halt::Ended(ended)) if ended.state() == model::RequestState::Unknown => {
                     tracing::error!(duration_ms, state = ended.state().as_str(), %ended, "the run ended, and somebody must check its target");
                 }
-                Exit::Ended(ended) => tracing::info!(duration_ms, state = ended.state().as_str(), %ended, "the run ended"),
-                Exit::Postponed => tracing::info!(duration_ms, "the run waits"),
-                Exit::Replanned => tracing::info!(duration_ms, "the cluster has changed; the request has a new plan"),
-                Exit::Left => tracing::info!(duration_ms, "left the run to another replica"),
-                Exit::Lost => tracing::warn!(duration_ms, "another worker may hold the run; stopped working on it"),
-                Exit::Broken(error) => tracing::error!(%error, "cannot continue the run; another attempt follows when its lease expires"),
-                Exit::Stopping | Exit::HandedOver => match self.ledger.runs().release_run(&claim.fence).await {
+                Ok(Halt::Ended(ended)) => tracing::info!(duration_ms, state = ended.state().as_str(), %ended, "the run ended"),
+                Ok(Halt::Waits) => tracing::info!(duration_ms, "the run waits"),
+                Ok(Halt::Replanned) => tracing::info!(duration_ms, "the cluster has changed; the request has a new plan"),
+                Err(Interruption::Left) => tracing::info!(duration_ms, "left the run to another replica"),
+                Err(Interruption::Lost) => tracing::warn!(duration_ms, "another worker may hold the run; stopped working on it"),
+                Err(Interruption::Broken(error)) => tracing::error!(%error, "cannot continue the run; another attempt follows when its lease expires"),
+                Err(Interruption::Stopping | Interruption::HandedOver) => match self.ledger.runs().release_run(&claim.fence).await {
                     Ok(()) => tracing::info!(duration_ms, "returned the run to the queue"),
                     Err(error) => tracing::warn!(%error, "cannot return the run to the queue; it is free when its lease expires"),
                 },

@@ -2,17 +2,16 @@
 //! saves people a needless vote. A request that is not cancelled here still ends at the check
 //! before its first change.
 
-use super::worker::Runner;
+use crate::runner::worker::Runner;
 use crate::{gate, identity};
-use actions::catalogue::{self, PlanContext, PlanError, relative};
-use jiff::Timestamp;
+use actions::catalogue::{self, Catalogue, PlanContext, PlanError, relative};
 use ledger::{LedgerError, RequestFilter};
 use model::outcome::{Advice, Outcome, Reason};
 use model::{MaskedPlan, MaskedStep, Request, RequestState, Step, UndoWhen};
 
 /// Cancels waiting requests that the finished request `done` has made obsolete.
 pub(crate) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), LedgerError> {
-    if !is_lasting_patch(&done.plan) && !is_relative(&done.plan) {
+    if !is_lasting_patch(&done.plan) && !is_relative(&runner.catalogue, &done.plan) {
         return Ok(());
     }
     let filter = RequestFilter {
@@ -26,7 +25,7 @@ pub(crate) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), L
             continue;
         };
         if let Some(note) = why_obsolete(runner, &waiting, done).await {
-            runner.ledger.requests().supersede(&waiting, done.id, note, Timestamp::now()).await?;
+            runner.ledger.requests().supersede(&waiting, done.id, note, runner.ledger.now()).await?;
         }
     }
     Ok(())
@@ -44,9 +43,9 @@ fn is_lasting_patch(plan: &MaskedPlan) -> bool {
 }
 
 /// Returns true if a plan goes back one release, for good.
-fn is_relative(plan: &MaskedPlan) -> bool {
+fn is_relative(actions: &Catalogue, plan: &MaskedPlan) -> bool {
     plan.flow.undo != UndoWhen::Always
-        && catalogue::built_in_action(&plan.action).is_some_and(|action| action.is_relative(&plan.parameters))
+        && actions.action(&plan.action).is_some_and(|action| action.is_relative(&plan.parameters))
 }
 
 /// Returns true if `waiting` asks for exactly the change of `done`.
@@ -63,7 +62,9 @@ fn is_superseded(waiting: &Request, done: &Request) -> bool {
 async fn why_obsolete(runner: &Runner, waiting: &Request, done: &Request) -> Option<String> {
     let (ask, plan) = (&waiting.ask, &waiting.plan);
     let is_same = is_superseded(waiting, done);
-    if !(is_same && is_relative(plan) || is_lasting_patch(plan) && may_cancel(waiting, done)) {
+    if !(is_same && is_relative(&runner.catalogue, plan)
+        || is_lasting_patch(plan) && may_cancel(waiting, done))
+    {
         return None;
     }
     let policy = runner.policy.current();
@@ -78,7 +79,7 @@ async fn why_obsolete(runner: &Runner, waiting: &Request, done: &Request) -> Opt
         parameters: &plan.parameters,
         request: waiting.id,
         at: waiting.created_at,
-        may_read: &|scope| gate::may_read(&runner.clusters, &policy, waiting, scope, Timestamp::now()),
+        may_read: &|scope| gate::may_read(&runner.clusters, &policy, waiting, scope, runner.ledger.now()),
         person: &ask.person,
         approved: None,
         corrects: &[],
@@ -90,7 +91,7 @@ async fn why_obsolete(runner: &Runner, waiting: &Request, done: &Request) -> Opt
         return None;
     }
     let repeated = format!("no longer needed: request {} has made the same change", done.id.short());
-    if is_same && is_relative(plan) {
+    if is_same && is_relative(&runner.catalogue, plan) {
         return Some(repeated);
     }
     match action.plan(context).await {
@@ -99,7 +100,7 @@ async fn why_obsolete(runner: &Runner, waiting: &Request, done: &Request) -> Opt
             Some(format!("nothing was done: after request {}, {why}", done.id.short()))
         }
         // One step back would now lead to the release that the rollback was meant to remove.
-        Ok(anew) if is_relative(plan) => {
+        Ok(anew) if is_relative(&runner.catalogue, plan) => {
             let anew = catalogue::masked_plan(&anew, runner.ledger.keys()).plan;
             (!relative::have_same_goal(plan, &anew)).then(|| {
                 Outcome::nothing_done(Reason::ReleaseChanged(done.id), Advice::ChooseRevision).to_string()

@@ -2,33 +2,39 @@
 //!
 //! The outcome of a Helm step has a [`Footprint`] of each protected object.
 
-use crate::runner::attempt::Attempt;
-use crate::runner::retry::is_transient;
-use crate::runner::steps::effect::StepOutcome;
+use crate::runner::access::client::ClusterAccess;
+use crate::runner::access::outages::is_transient;
+use crate::runner::records::effect::StepOutcome;
+use crate::runner::records::footprints::Footprints;
+use crate::runner::records::history::History;
 use actions::catalogue::{helm_undo_differs, is_refusal, with_release_metadata};
 use cluster::footprint::{Comparison, Footprint, Foreign, ObjectManifests};
 use cluster::objects::WORKLOADS;
+use cluster::objects::harm::deletion_loses_data;
 use cluster::readiness::is_terminating;
-use cluster::{Cluster, ClusterError, Result};
+use cluster::{Cluster, ClusterError, Result, holds_data};
 use helm::ReleaseSnapshots;
 use helm::names::MANAGER;
-use model::{EffectVerb, ObjectRef, Phase, Step, Timing};
+use model::{EffectVerb, Keys, ObjectRef, Phase, Plan, Request, Step, Timing};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// Returns the approved manifests of the release, without hooks and cluster-wide objects.
 /// Fails with `Conflict` if the history of the release no longer has them.
-pub(crate) async fn read_manifests(attempt: &Attempt<'_>) -> Result<BTreeMap<ObjectRef, ObjectManifests>> {
+pub(crate) async fn read_manifests(
+    cluster: &Cluster,
+    plan: &Plan,
+) -> Result<BTreeMap<ObjectRef, ObjectManifests>> {
     let mut all = BTreeMap::<ObjectRef, ObjectManifests>::new();
     let (Some(step @ Step::Helm { release, objects, .. }), Some(undo)) =
-        (attempt.plan().steps.first(), attempt.plan().undo.first())
+        (plan.steps.first(), plan.undo.first())
     else {
         return Ok(all);
     };
     for (step, is_new) in [(step, true), (undo, false)] {
         // A failed upgrade can have stored a manifest that Petrel cannot parse.
         for (mut object, manifest) in
-            helm::parse_objects(&applied_by(attempt, step).await?).unwrap_or_default()
+            helm::parse_objects(&applied_by(cluster, step).await?).unwrap_or_default()
         {
             object.namespace = object.namespace.or_else(|| release.namespace.clone());
             if objects.iter().any(|planned| planned.is_same(&object)) {
@@ -44,7 +50,7 @@ pub(crate) async fn read_manifests(attempt: &Attempt<'_>) -> Result<BTreeMap<Obj
 
 /// Returns the manifest that a Helm step applies. Anybody who may write Secrets can forge a
 /// stored revision, so it must have the digest from the plan.
-async fn applied_by(attempt: &Attempt<'_>, step: &Step) -> Result<String> {
+async fn applied_by(cluster: &Cluster, step: &Step) -> Result<String> {
     let Step::Helm { release, revision, command, chart, history, .. } = step else {
         return Ok(String::new());
     };
@@ -52,10 +58,10 @@ async fn applied_by(attempt: &Attempt<'_>, step: &Step) -> Result<String> {
     let Some((restored, digest)) = history.iter().find(|(number, _)| is_restored(*number)) else {
         return Ok(helm::approved_release(chart).unwrap_or_default().manifest);
     };
-    let all = helm::revisions(&attempt.cluster, release.namespace.as_deref(), Some(&release.name)).await?;
+    let all = helm::revisions(cluster, release.namespace.as_deref(), Some(&release.name)).await?;
     // A rollback copies the revision, and can delete the original to keep the history short.
     for stored in all.iter().filter(|stored| [*restored, revision + 1].contains(&stored.number)) {
-        let content = stored.read(&attempt.cluster).await?;
+        let content = stored.read(cluster).await?;
         if content.digest() == *digest {
             return Ok(content.manifest);
         }
@@ -67,8 +73,8 @@ async fn applied_by(attempt: &Attempt<'_>, step: &Step) -> Result<String> {
 }
 
 /// Returns the objects of hooks. Only these may be deleted by both a change and its undo.
-pub(crate) fn hook_objects<'a>(attempt: &Attempt<'a>) -> Vec<&'a ObjectRef> {
-    match (attempt.plan().steps.first(), attempt.plan().undo.first()) {
+pub(crate) fn hook_objects(plan: &Plan) -> Vec<&ObjectRef> {
+    match (plan.steps.first(), plan.undo.first()) {
         (Some(Step::Helm { deletes, .. }), Some(Step::Helm { deletes: undo_deletes, .. })) => {
             deletes.iter().filter(|object| undo_deletes.contains(object)).collect()
         }
@@ -78,13 +84,13 @@ pub(crate) fn hook_objects<'a>(attempt: &Attempt<'a>) -> Vec<&'a ObjectRef> {
 
 /// Returns the value of [`StepOutcome::release_footprints`].
 pub(crate) fn release_footprints(
-    attempt: &Attempt<'_>,
+    request: &Request,
+    keys: &Keys,
     snapshots: &ReleaseSnapshots,
 ) -> BTreeMap<String, Footprint> {
     let footprints = snapshots.all().filter_map(|snapshot| {
         let (before, after) = (snapshot.first.as_ref().unwrap_or(&Value::Null), snapshot.last.get()?);
-        let footprint =
-            snapshot.manifests.footprint(attempt.request().id, attempt.runner.ledger.keys(), before, &after);
+        let footprint = snapshot.manifests.footprint(request.id, keys, before, &after);
         Some((footprint_name(&snapshot.object), footprint))
     });
     footprints.collect()
@@ -92,27 +98,29 @@ pub(crate) fn release_footprints(
 
 /// Returns true if the run's change has succeeded, or has written its revision. `helm` writes
 /// that before any object.
-pub(crate) fn has_helm_written(attempt: &Attempt<'_>) -> bool {
-    let outcome = attempt.record(Phase::Act, 0).and_then(StepOutcome::of).unwrap_or_default();
-    attempt.history().has_acted() || outcome.has_written_revision
+pub(crate) fn has_helm_written(history: History<'_>) -> bool {
+    let outcome = history.record(Phase::Act, 0).and_then(StepOutcome::of).unwrap_or_default();
+    history.has_acted() || outcome.has_written_revision
 }
 
 /// Returns why the undo of a Helm change must not run, because it could discard somebody's fix.
 pub(crate) async fn why_helm_must_not_undo(
-    attempt: &Attempt<'_>,
+    access: &ClusterAccess<'_>,
+    footprints: Footprints<'_>,
     as_requester: &Cluster,
     all: &BTreeMap<ObjectRef, ObjectManifests>,
 ) -> Result<Option<String>> {
     for (object, manifests) in all.iter().filter(|(object, _)| helm::is_protected(object)) {
         let fields = match as_requester.find(object).await?.filter(|live| !is_terminating(live)) {
-            Some(live) => {
-                foreign_fields(attempt, object, manifests, &live).await?.map(|fields| fields.to_string())
-            }
-            None => is_switched_off(attempt, object, manifests).then(|| "it was deleted".into()),
+            Some(live) => foreign_fields(access, footprints, object, manifests, &live)
+                .await?
+                .map(|fields| fields.to_string()),
+            None => is_switched_off(footprints.history, object, manifests).then(|| "it was deleted".into()),
         };
         let Some(fields) = fields else { continue };
-        let (ObjectRef { kind, name, .. }, claims) = (object, describe_deleted_claim(attempt, all).await);
-        let offer = offer_rollback(attempt).unwrap_or_default();
+        let (ObjectRef { kind, name, .. }, claims) =
+            (object, describe_deleted_claim(&access.cluster, all).await);
+        let offer = offer_rollback(footprints.history.plan).unwrap_or_default();
         return Ok(Some(format!(
             "{claims}someone or something else has changed {kind} {name} in the meantime: {fields}. Helm could discard that change{offer}"
         )));
@@ -121,10 +129,9 @@ pub(crate) async fn why_helm_must_not_undo(
 }
 
 /// Says how to ask for the undo as a new request, whose approvers see what it overwrites.
-fn offer_rollback(attempt: &Attempt<'_>) -> Option<String> {
-    let Step::Helm { release, command, .. } = attempt.plan().undo.first()? else { return None };
-    let (to, namespace, cluster) =
-        (command.get(1)?, release.namespace.as_ref()?, &attempt.plan().target.cluster);
+fn offer_rollback(plan: &Plan) -> Option<String> {
+    let Step::Helm { release, command, .. } = plan.undo.first()? else { return None };
+    let (to, namespace, cluster) = (command.get(1)?, release.namespace.as_ref()?, &plan.target.cluster);
     Some(format!(
         ". To undo anyway, request helm-rollback {} --to {to} -n {namespace} -c {cluster}",
         release.name
@@ -134,68 +141,77 @@ fn offer_rollback(attempt: &Attempt<'_>) -> Option<String> {
 /// Returns true if somebody has probably deleted this missing object to stop it, and the undo
 /// would bring it back. An example is an Ingress. Workloads and their settings should return.
 fn is_switched_off(
-    attempt: &Attempt<'_>,
+    history: History<'_>,
     object: &ObjectRef,
     ObjectManifests { new, old }: &ObjectManifests,
 ) -> bool {
     let is_needed = WORKLOADS.iter().chain(&["ConfigMap", "Secret"]).any(|kind| *kind == object.kind);
-    let was_missing = attempt.plan().effects.iter().any(|effect| {
+    let was_missing = history.plan.effects.iter().any(|effect| {
         (effect.verb, &effect.timing) == (EffectVerb::Create, &Timing::Run)
             && effect.object.as_ref().is_some_and(|created| created.is_same(object))
     });
     !is_needed
         && !new.is_null()
         && !old.is_null()
-        && (!was_missing || release_footprint(attempt, object).is_some())
+        && (!was_missing || release_footprint(history, object).is_some())
 }
 
 /// Returns a warning if the change has deleted a volume claim that still exists, or else "".
-async fn describe_deleted_claim(attempt: &Attempt<'_>, all: &BTreeMap<ObjectRef, ObjectManifests>) -> String {
+async fn describe_deleted_claim(cluster: &Cluster, all: &BTreeMap<ObjectRef, ObjectManifests>) -> String {
     for claim in all.keys().filter(|object| object.kind == "PersistentVolumeClaim") {
-        if attempt.cluster.get(claim).await.is_ok_and(|live| is_terminating(&live)) {
+        if cluster.get(claim).await.is_ok_and(|live| is_terminating(&live)) {
             return format!("claim {} is being deleted, so save its data now; ", claim.name);
         }
     }
     String::new()
 }
 
-pub(crate) fn release_footprint(attempt: &Attempt<'_>, object: &ObjectRef) -> Option<Footprint> {
-    StepOutcome::of(attempt.record(Phase::Act, 0)?)?.release_footprints.remove(&footprint_name(object))
+pub(crate) fn release_footprint(history: History<'_>, object: &ObjectRef) -> Option<Footprint> {
+    StepOutcome::of(history.record(Phase::Act, 0)?)?.release_footprints.remove(&footprint_name(object))
 }
 
 /// Returns the fields that somebody has changed since `helm` left an object. An undo also
 /// accepts their previous values.
 pub(crate) async fn foreign_fields(
-    attempt: &Attempt<'_>,
+    access: &ClusterAccess<'_>,
+    footprints: Footprints<'_>,
     object: &ObjectRef,
     manifests: &ObjectManifests,
     live: &Value,
 ) -> Result<Option<Foreign>> {
-    let keys = attempt.runner.ledger.keys();
-    let Some(footprint) = release_footprint(attempt, object) else {
-        let began = attempt.record(Phase::Act, 0).map(|record| record.intended_at).unwrap_or_default();
+    let keys = footprints.keys;
+    let Some(footprint) = release_footprint(footprints.history, object) else {
+        let began =
+            footprints.history.record(Phase::Act, 0).map(|record| record.intended_at).unwrap_or_default();
         return Ok(manifests.changed_since(MANAGER, began, live));
     };
     let rewritten = footprint.rewritten(keys, live);
-    if rewritten.is_none() || !attempt.is_undoing {
+    if rewritten.is_none() || !access.is_undoing {
         return Ok(rewritten);
     }
     Ok(match footprint.compare(keys, Some(live)) {
         Comparison::Foreign(fields) => Some(fields),
         // The previous values can include an older fix that the stored revision lacks.
-        _ if helm_undo_differs(attempt.plan()) => match dry_run_of(attempt, object, &manifests.old).await? {
-            Some(undone) => manifests.differing(&undone, live),
-            None => rewritten,
-        },
+        _ if helm_undo_differs(footprints.history.plan) => {
+            match dry_run_of(access, footprints.history.plan, object, &manifests.old).await? {
+                Some(undone) => manifests.differing(&undone, live),
+                None => rewritten,
+            }
+        }
         _ => None,
     })
 }
 
 /// Returns an object as `helm` would write it, with defaults and the changes of webhooks.
 /// Returns `None` if the manifest is null, or the API server refuses it.
-async fn dry_run_of(attempt: &Attempt<'_>, object: &ObjectRef, manifest: &Value) -> Result<Option<Value>> {
-    let (Ok(cluster), false) = (attempt.cluster_as_requester(), manifest.is_null()) else { return Ok(None) };
-    match cluster.try_helm_apply(object, &with_release_metadata(manifest, &attempt.plan().target)).await {
+async fn dry_run_of(
+    access: &ClusterAccess<'_>,
+    plan: &Plan,
+    object: &ObjectRef,
+    manifest: &Value,
+) -> Result<Option<Value>> {
+    let (Ok(cluster), false) = (access.as_requester(), manifest.is_null()) else { return Ok(None) };
+    match cluster.try_helm_apply(object, &with_release_metadata(manifest, &plan.target)).await {
         Err(error) if is_transient(&error) && !is_refusal(&error) => Err(error),
         applied => Ok(applied.ok()),
     }
@@ -203,4 +219,19 @@ async fn dry_run_of(attempt: &Attempt<'_>, object: &ObjectRef, manifest: &Value)
 
 fn footprint_name(ObjectRef { api_version, kind, namespace, name, .. }: &ObjectRef) -> String {
     format!("{api_version} {kind} {}/{name}", namespace.as_deref().unwrap_or_default())
+}
+
+/// Returns the existing objects that `helm` would delete in an undo, but that must stay.
+pub(crate) async fn kept_by_helm_undo(
+    access: &ClusterAccess<'_>,
+    deletes: &[ObjectRef],
+) -> Result<Vec<ObjectRef>> {
+    let (cluster, mut kept) = (access.as_requester()?, Vec::new());
+    for object in deletes.iter().filter(|object| holds_data(object) || object.kind == "StatefulSet") {
+        let live = cluster.find(object).await?.filter(|live| !is_terminating(live));
+        if live.is_some_and(|live| deletion_loses_data(object, &live)) {
+            kept.push(object.clone());
+        }
+    }
+    Ok(kept)
 }

@@ -1,12 +1,12 @@
 //! Finds the result of a Helm step in the history of its release. This works even after a crash.
 
-use crate::runner::attempt::StepResult;
+use crate::runner::records::failure::{Failure, Uninstall};
+use crate::runner::records::result::StepResult;
 use cluster::{Cluster, ClusterError};
 use helm::names::DEPLOYED;
 use helm::{Release, Revision};
+use model::outcome::Veto;
 use model::{ObjectRef, Step};
-
-pub(crate) const DEFINITIONS_NOTE: &str = ". The CustomResourceDefinitions of the chart may remain";
 
 #[derive(Debug)]
 pub(crate) struct NewestRevision {
@@ -39,7 +39,7 @@ pub(crate) struct HelmFacts {
     /// True if the step is an uninstall with hooks, and an earlier worker may have run them.
     pub has_unconfirmed_hooks: bool,
     /// Why the step must not begin any more.
-    pub too_late: Option<String>,
+    pub too_late: Option<Veto>,
     /// True if this worker or an earlier one may have started `helm`.
     pub has_started: bool,
     pub is_undo: bool,
@@ -62,26 +62,21 @@ pub(crate) fn result_from_history(
         StepInHistory::Done => Some(match facts.last_error {
             // A deleted history does not prove a successful uninstall. Helm deletes it even if a
             // `post-delete` hook fails.
-            Some(why) if facts.has_uninstall_failed => partly_uninstalled(&format!(
-                "helm deleted the history of the release, but then failed: {why}"
-            )),
+            Some(why) if facts.has_uninstall_failed => {
+                partly_uninstalled(Uninstall::FailedWithoutHistory(why))
+            }
             // `helm` can ignore a refused deletion.
-            Some(why) if facts.is_stopped => StepResult::Unknown(why),
-            None if facts.has_unconfirmed_hooks => StepResult::Unknown(
-                "helm removed the release, but was interrupted; check whether its post-delete hooks succeeded".into(),
-            ),
+            Some(why) if facts.is_stopped => StepResult::Unknown(Failure::Reported(why)),
+            None if facts.has_unconfirmed_hooks => StepResult::Unknown(Failure::UnconfirmedHooks),
             _ => StepResult::Done,
         }),
         StepInHistory::Interrupted(why) | StepInHistory::Failed(why) => {
-            let note = if facts.has_definitions { DEFINITIONS_NOTE } else { "" };
-            Some(StepResult::Unknown(facts.last_error.unwrap_or(why) + note))
+            let why = Failure::Reported(facts.last_error.unwrap_or(why));
+            Some(if facts.has_definitions { with_definitions(why) } else { StepResult::Unknown(why) })
         }
         StepInHistory::ChangedByOthers => {
-            let changed = format!("somebody else has changed release {release}");
-            let why = facts
-                .last_error
-                .filter(|_| !facts.is_stopped)
-                .map_or(changed.clone(), |why| format!("{changed}. {why}"));
+            let error = facts.last_error.filter(|_| !facts.is_stopped);
+            let why = Failure::ReleaseChanged { release: release.into(), error };
             Some(match (facts.has_started, facts.is_undo) {
                 (true, _) => StepResult::Unknown(why),
                 (false, true) => StepResult::Conflict(why),
@@ -95,34 +90,33 @@ pub(crate) fn result_from_history(
 fn result_if_not_applied(facts: HelmFacts) -> Option<StepResult> {
     // `helm` would run all hooks again, even those that have finished (G5).
     if facts.is_partly_uninstalled && facts.has_unconfirmed_hooks {
-        return Some(partly_uninstalled(
-            "helm was interrupted, and its hooks may have run; \
-             finish with helm-uninstall, and add --no-hooks unless they must run again",
-        ));
+        return Some(partly_uninstalled(Uninstall::HooksMayHaveRun));
     }
     let Some(why) = facts.last_error else {
         // Do not start `helm` after a cancellation, in a freeze, or after the expiry (G2).
-        let why = facts.too_late?;
+        let why = Failure::Vetoed(facts.too_late?);
         if facts.is_partly_uninstalled {
-            return Some(partly_uninstalled("helm was interrupted, and the approval has expired since"));
+            return Some(partly_uninstalled(Uninstall::Expired));
         }
-        return Some(match facts.has_definitions {
-            true => StepResult::Unknown(why + DEFINITIONS_NOTE),
-            false => StepResult::NotSent(why),
-        });
+        return Some(if facts.has_definitions { with_definitions(why) } else { StepResult::NotSent(why) });
     };
     if facts.is_partly_uninstalled {
-        return Some(partly_uninstalled(&why));
+        return Some(partly_uninstalled(Uninstall::Failed(why)));
     }
+    let why = Failure::Reported(why);
     if facts.has_definitions {
-        return Some(StepResult::Unknown(why + DEFINITIONS_NOTE));
+        return Some(with_definitions(why));
     }
     let may_have_written = facts.is_stopped || facts.has_reported_success;
     Some(if may_have_written { StepResult::Unknown(why) } else { StepResult::Failed(why) })
 }
 
-fn partly_uninstalled(why: &str) -> StepResult {
-    StepResult::Unknown(format!("partly uninstalled: {why}"))
+fn partly_uninstalled(why: Uninstall) -> StepResult {
+    StepResult::Unknown(Failure::PartlyUninstalled(why))
+}
+
+fn with_definitions(why: Failure) -> StepResult {
+    StepResult::Unknown(Failure::WithDefinitions(Box::new(why)))
 }
 
 /// Returns true if a Helm revision has the content that the plan expects under its number. It is
@@ -213,10 +207,10 @@ mod tests {
         let result = |facts| result_from_history("web", StepInHistory::NotApplied, facts);
         let failed = || HelmFacts { last_error: Some("no".into()), ..HelmFacts::default() };
         assert_eq!(result(HelmFacts::default()), None);
-        assert_eq!(result(failed()), Some(StepResult::Failed("no".into())));
-        let expired = result(HelmFacts { too_late: Some("late".into()), ..HelmFacts::default() });
-        assert_eq!(expired, Some(StepResult::NotSent("late".into())));
-        let late = HelmFacts { too_late: Some("late".into()), has_definitions: true, ..HelmFacts::default() };
+        assert_eq!(result(failed()), Some(StepResult::Failed(Failure::reported("no"))));
+        let expired = result(HelmFacts { too_late: Some(Veto::Expired), ..HelmFacts::default() });
+        assert_eq!(expired, Some(StepResult::NotSent(Failure::Vetoed(Veto::Expired))));
+        let late = HelmFacts { too_late: Some(Veto::Expired), has_definitions: true, ..HelmFacts::default() };
         assert!(matches!(result(late), Some(StepResult::Unknown(_))));
         let with_definitions = result(HelmFacts { has_definitions: true, ..failed() });
         assert!(matches!(with_definitions, Some(StepResult::Unknown(_))));
@@ -297,7 +291,10 @@ mod tests {
     fn a_stopped_helm_is_neither_done_nor_without_effect() {
         for history in [StepInHistory::Done, StepInHistory::NotApplied] {
             let facts = HelmFacts { last_error: Some("no".into()), is_stopped: true, ..HelmFacts::default() };
-            assert_eq!(result_from_history("web", history, facts), Some(StepResult::Unknown("no".into())));
+            assert_eq!(
+                result_from_history("web", history, facts),
+                Some(StepResult::Unknown(Failure::reported("no")))
+            );
         }
     }
 

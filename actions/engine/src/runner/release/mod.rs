@@ -5,4 +5,6 @@ pub(super) mod fixes;
 pub(super) mod guard;
 pub(super) mod history;
 pub(super) mod outcome;
-mod resume;
+pub(super) mod resume;
+pub(super) mod step;
+pub(super) mod turn;

@@ -1,18 +1,19 @@
 //! Checks what a Helm change or its undo has left behind: missing or surplus objects, and hooks
 //! that still run.
 
-use super::command::{ReadOutcome, read_with_retries};
 use super::fixes::hook_objects;
-use crate::runner::attempt::Attempt;
-use crate::runner::queue::lease::Result;
-use crate::runner::retry::is_transient;
-
+use crate::runner::access::client::ClusterAccess;
+use crate::runner::access::outages::is_transient;
+use crate::runner::access::read::{ReadOutcome, read_with_retries, retry_deadline};
+use crate::runner::lease::Result;
+use crate::runner::records::history::History;
 use actions::catalogue::helm_undo_differs;
-use cluster::objects::{annotation, harm::deletion_loses_data, is_live, listed};
+use cluster::objects::harm::deletion_loses_data;
+use cluster::objects::{annotation, is_live, listed};
 use cluster::readiness::is_terminating;
 use helm::names::{HOOK_ANNOTATION, RELEASE_NAME_ANNOTATION, RESOURCE_POLICY_ANNOTATION};
 use model::outcome::{Reason, Remark, plain};
-use model::{ObjectRef, Outcome, Phase, RequestState, Step, StepState};
+use model::{ObjectRef, Outcome, Phase, Plan, RequestState, Step, StepState};
 use serde_json::Value;
 use text::json::has_condition;
 use tokio::time::Instant;
@@ -21,20 +22,20 @@ const STATE_DIFFERS: &str = "Petrel rolled the release back, but the stored revi
                              state of the cluster. The diff shows how, under \"after a failure\". Check these objects.";
 
 /// Returns the problems of a completed Helm undo with advice, if there are any.
-pub(crate) async fn check_helm_undo(attempt: &Attempt<'_>) -> Result<Option<String>> {
-    let problems = [check_restored(attempt).await?, check_deleted(attempt, Phase::Undo).await?];
+pub(crate) async fn check_helm_undo(access: &ClusterAccess<'_>, plan: &Plan) -> Result<Option<String>> {
+    let problems = [check_restored(access, plan).await?, check_deleted(access, plan, Phase::Undo).await?];
     Ok(problems.into_iter().flatten().reduce(|first, second| format!("{first} {second}")))
 }
 
 /// Returns a message if objects remain that the Helm step of a phase should have deleted.
 /// `helm` reports success even if it has skipped an object that it could not read.
-async fn check_deleted(attempt: &Attempt<'_>, phase: Phase) -> Result<Option<String>> {
-    let Some(Step::Helm { release, deletes, .. }) = attempt.plan().step(phase, 0) else { return Ok(None) };
-    let retry_until = Instant::now() + attempt.cluster_timeout();
-    let (hooks, mut left) = (hook_objects(attempt), Vec::new());
+async fn check_deleted(access: &ClusterAccess<'_>, plan: &Plan, phase: Phase) -> Result<Option<String>> {
+    let Some(Step::Helm { release, deletes, .. }) = plan.step(phase, 0) else { return Ok(None) };
+    let retry_until = retry_deadline(access);
+    let (hooks, mut left) = (hook_objects(plan), Vec::new());
     for object in deletes.iter().filter(|object| !hooks.contains(object)) {
         let name = format!("{} {}", object.kind, object.name);
-        match read_with_retries(attempt, retry_until, || attempt.cluster.find(object)).await? {
+        match read_with_retries(access, retry_until, || access.cluster.find(object)).await? {
             ReadOutcome::Read(Some(live)) if is_left_behind(object, &live, release, phase) => left.push(name),
             ReadOutcome::Unreadable(error) if is_transient(&error) => {
                 return Ok(Some(plain(&format!("Petrel cannot check whether {name} is deleted: {error}."))));
@@ -51,8 +52,7 @@ async fn check_deleted(attempt: &Attempt<'_>, phase: Phase) -> Result<Option<Str
 /// Checks the objects that a Helm change has deleted and its undo should have restored. Returns
 /// the problem and advice, if any. `helm` also reports success for an object that is still
 /// terminating, such as a volume claim that a pod mounts.
-async fn check_restored(attempt: &Attempt<'_>) -> Result<Option<String>> {
-    let plan = attempt.plan();
+async fn check_restored(access: &ClusterAccess<'_>, plan: &Plan) -> Result<Option<String>> {
     let (Some(Step::Helm { deletes, .. }), Some(Step::Helm { release, command, .. })) =
         (plan.steps.first(), plan.undo.first())
     else {
@@ -61,11 +61,11 @@ async fn check_restored(attempt: &Attempt<'_>) -> Result<Option<String>> {
     // The command is `rollback REVISION`. The undo of an installation has no revision, and
     // restores nothing.
     let Some(revision) = command.get(1) else { return Ok(None) };
-    let retry_until = Instant::now() + attempt.cluster_timeout();
+    let retry_until = retry_deadline(access);
     let mut problems = Vec::new();
-    let hooks = hook_objects(attempt);
+    let hooks = hook_objects(plan);
     for object in deletes.iter().filter(|object| !hooks.contains(object)) {
-        let found = read_with_retries(attempt, retry_until, || attempt.cluster.find(object)).await?;
+        let found = read_with_retries(access, retry_until, || access.cluster.find(object)).await?;
         if let Some(problem) = why_not_restored(object, found) {
             problems.push(format!("{} {} {problem}", object.kind, object.name));
         }
@@ -84,28 +84,36 @@ async fn check_restored(attempt: &Attempt<'_>) -> Result<Option<String>> {
 
 /// Adds leftovers to the outcome of a Helm change: skipped deletions after a success, and
 /// unfinished hooks otherwise. The Jobs and pods of hooks outlive `helm` and its undo.
-pub(crate) async fn with_helm_leftovers(attempt: &Attempt<'_>, outcome: Outcome) -> Result<Outcome> {
+pub(crate) async fn with_helm_leftovers(
+    access: &ClusterAccess<'_>,
+    history: History<'_>,
+    outcome: Outcome,
+) -> Result<Outcome> {
     let retry_until = match outcome.state() {
         // Do not undo a healthy change because of a leftover.
         RequestState::Succeeded if outcome == Outcome::SUCCEEDED => {
-            let left = Box::pin(check_deleted(attempt, Phase::Act)).await?;
+            let left = Box::pin(check_deleted(access, history.plan, Phase::Act)).await?;
             return Ok(left.map_or(outcome, |left| Outcome::stopped(Reason::Error(left), true)));
         }
         RequestState::Succeeded | RequestState::Unverified => return Ok(outcome),
-        RequestState::RolledBack => Instant::now() + attempt.cluster_timeout(),
+        RequestState::RolledBack => retry_deadline(access),
         // Do not retry, because the run may already have waited for a lost cluster.
-        _ => Instant::now(),
+        _ => access.lease.instant(),
     };
-    let hooks = unfinished_hooks(attempt, retry_until).await?;
+    let hooks = unfinished_hooks(access, history, retry_until).await?;
     Ok(outcome.with((!hooks.is_empty()).then(|| Remark::UnfinishedHooks(plain(&hooks.join("; "))))))
 }
 
 /// Returns a text for each Job or pod of a hook that may still run, such as
 /// `hook Job shop/migrate has not finished`.
-async fn unfinished_hooks(attempt: &Attempt<'_>, retry_until: Instant) -> Result<Vec<String>> {
+async fn unfinished_hooks(
+    access: &ClusterAccess<'_>,
+    history: History<'_>,
+    retry_until: Instant,
+) -> Result<Vec<String>> {
     let mut hooks = Vec::new();
     let (Some(Step::Helm { deletes, .. }), Some(record)) =
-        (attempt.plan().steps.first(), attempt.record(Phase::Act, 0))
+        (history.plan.steps.first(), history.record(Phase::Act, 0))
     else {
         return Ok(hooks);
     };
@@ -114,7 +122,7 @@ async fn unfinished_hooks(attempt: &Attempt<'_>, retry_until: Instant) -> Result
         if !matches!(object.kind.as_str(), "Job" | "Pod") {
             continue;
         }
-        let problem = match read_with_retries(attempt, retry_until, || attempt.cluster.find(object)).await? {
+        let problem = match read_with_retries(access, retry_until, || access.cluster.find(object)).await? {
             ReadOutcome::Read(Some(live)) if is_unfinished_hook(&live) => "has not finished".to_string(),
             ReadOutcome::Unreadable(error) if record.state != StepState::Failed => {
                 format!("cannot be checked: {error}")

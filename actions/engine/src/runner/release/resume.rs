@@ -1,23 +1,24 @@
 //! Prepares the completion of a Helm command that a crash or a restart of Petrel has interrupted.
 
-use super::command::{HelmStep, ReadOutcome, read_with_retries};
 use super::fixes::{foreign_fields, read_manifests};
-use crate::runner::attempt::Attempt;
-use crate::runner::checks::permit::Permit;
-use crate::runner::queue::lease::Result;
-use crate::runner::retry::backoff;
-use crate::runner::steps::effect::has_key;
+use super::step::HelmStep;
+use crate::runner::access::client::ClusterAccess;
+use crate::runner::access::read::{ReadOutcome, read_with_retries, retry_deadline};
+use crate::runner::access::retry::backoff;
+use crate::runner::lease::Result;
+use crate::runner::permit::permits::Permit;
+use crate::runner::records::effect::has_key;
+use crate::runner::records::footprints::Footprints;
 use cluster::{Cluster, ClusterError, WriteMode};
 use helm::{HookRun, Resumption, Revision};
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use model::{ObjectRef, Phase};
-use tokio::time::Instant;
 
 /// How long `helm` waits for a hook.
 const HOOK_TIMEOUT: SignedDuration = SignedDuration::from_mins(5);
 
 /// How a second `helm` completes the command.
-pub(super) struct Remainder {
+pub(crate) struct Remainder {
     pub skips_hooks: bool,
     /// The objects of finished hooks that the first `helm` would have deleted.
     leftovers: Vec<ObjectRef>,
@@ -25,23 +26,25 @@ pub(super) struct Remainder {
 
 /// Waits for the hooks that still run. Returns `None` if the command cannot be completed: somebody
 /// has cancelled the request or changed an object, or a hook has failed or would run twice.
-pub(super) async fn remainder(
-    attempt: &Attempt<'_>,
+pub(crate) async fn remainder(
+    access: &ClusterAccess<'_>,
+    footprints: Footprints<'_>,
     step: &HelmStep<'_>,
     pending: &Revision,
 ) -> Result<Option<Remainder>> {
-    let Ok(cluster) = attempt.cluster_as_requester() else { return Ok(None) };
-    let (give_up_at, mut backoff) = (Timestamp::now() + HOOK_TIMEOUT, backoff());
+    let Ok(cluster) = access.as_requester() else { return Ok(None) };
+    let (give_up_at, mut backoff) = (access.lease.now() + HOOK_TIMEOUT, backoff());
     let remainder = loop {
-        let retry_until = Instant::now() + attempt.cluster_timeout();
+        let retry_until = retry_deadline(access);
         let read =
-            read_with_retries(attempt, retry_until, || observe(attempt, &cluster, step, pending)).await?;
+            read_with_retries(access, retry_until, || observe(access, footprints, &cluster, step, pending))
+                .await?;
         let ReadOutcome::Read((resumption, hooks)) = read else { break None };
         match resumption {
-            _ if step.phase == Phase::Act && attempt.lease.cancelled().is_some() => break None,
-            Resumption::Later if Timestamp::now() < give_up_at => {
-                attempt.show_progress("waiting for a hook of the interrupted Helm command").await?;
-                attempt.lease.pause(backoff.next()).await?;
+            _ if step.phase == Phase::Act && access.lease.cancelled().is_some() => break None,
+            Resumption::Later if access.lease.now() < give_up_at => {
+                access.lease.show_progress("waiting for a hook of the interrupted Helm command").await?;
+                access.lease.pause(backoff.next()).await?;
             }
             Resumption::Later | Resumption::Impossible => break None,
             Resumption::WithHooks | Resumption::WithoutHooks => {
@@ -50,25 +53,34 @@ pub(super) async fn remainder(
             }
         }
     };
-    attempt.clear_progress().await?;
+    access.lease.clear_progress().await?;
     Ok(remainder)
 }
 
 async fn observe(
-    attempt: &Attempt<'_>,
+    access: &ClusterAccess<'_>,
+    footprints: Footprints<'_>,
     cluster: &Cluster,
     step: &HelmStep<'_>,
     pending: &Revision,
 ) -> Result<(Resumption, Vec<HookRun>), ClusterError> {
-    let began = attempt.record(step.phase, step.index).map(|record| record.intended_at).unwrap_or_default();
+    let began = footprints
+        .history
+        .record(step.phase, step.index)
+        .map(|record| record.intended_at)
+        .unwrap_or_default();
     let mut has_written_objects = false;
-    for (object, manifests) in
-        read_manifests(attempt).await?.iter().filter(|(one, _)| helm::is_protected(one))
+    for (object, manifests) in read_manifests(&access.cluster, footprints.history.plan)
+        .await?
+        .iter()
+        .filter(|(one, _)| helm::is_protected(one))
     {
         let Some(live) = cluster.find(object).await? else { continue };
         has_written_objects |= has_key(&live, &step.key);
         // An undo makes this check itself, just before `helm` starts.
-        if step.phase == Phase::Act && foreign_fields(attempt, object, manifests, &live).await?.is_some() {
+        if step.phase == Phase::Act
+            && foreign_fields(access, footprints, object, manifests, &live).await?.is_some()
+        {
             return Ok((Resumption::Impossible, Vec::new()));
         }
     }

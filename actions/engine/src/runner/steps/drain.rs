@@ -1,17 +1,19 @@
 //! Drains nodes: evicts their pods, as disruption budgets allow, until none is left.
 
-use super::effect::Evictions;
-use crate::runner::attempt::{Attempt, StepResult};
-use crate::runner::checks::permit;
-use crate::runner::checks::permit::{Permit, Sending};
-use crate::runner::queue::lease::{Backoff, Result};
-use crate::runner::retry::yield_to_better_connection;
+use crate::runner::access::retry::yield_to_better_connection;
+use crate::runner::attempt::Attempt;
+use crate::runner::lease::{Backoff, Result};
+use crate::runner::permit::permits::{Permit, Sending};
+use crate::runner::records::effect::{Evictions, has_evicted};
+use crate::runner::records::failure::Failure;
+use crate::runner::records::history::History;
+use crate::runner::records::result::StepResult;
 use actions::catalogue::lost_in_drain;
 use cluster::views::{Listing, Node, OfKind, Pod, View};
 use cluster::{Cluster, ClusterError, ListMemory};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use model::{ObjectRef, Phase, Step, StepRecord, StepState};
+use model::{ObjectRef, Phase, Step, StepState};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use text::secret::HIDDEN;
@@ -24,8 +26,6 @@ const AT_ONCE: usize = 8;
 const MAX_ARRIVALS: usize = 3;
 /// Maximum number of pending pods to read after a drain.
 const MAX_PENDING: u32 = 5_000;
-/// The field of a drain's intent which tells later workers that a pod was evicted.
-const HAS_EVICTED: &str = "hasEvicted";
 
 #[derive(Clone, Copy)]
 pub(crate) struct DrainStep<'a> {
@@ -44,7 +44,7 @@ enum Round {
     /// An eviction has failed for this reason, and a retry may help.
     Delayed(String),
     /// The drain must not continue, for this reason.
-    Blocked(String),
+    Blocked(Failure),
 }
 
 /// A pod, and the message of the API server, which names the budget.
@@ -68,7 +68,7 @@ pub(crate) async fn drain(
     index: u32,
     step: DrainStep<'_>,
 ) -> Result<(StepResult, Evictions)> {
-    let evictions = if attempt.record(Phase::Act, index).is_some_and(has_evicted) {
+    let evictions = if attempt.journal.record(Phase::Act, index).is_some_and(has_evicted) {
         Evictions::Confirmed
     } else if attempt.claim.steps.iter().any(|old| (old.phase, old.index) == (Phase::Act, index)) {
         Evictions::Possible
@@ -77,10 +77,8 @@ pub(crate) async fn drain(
     };
     let mut history = DrainHistory { evictions, ..DrainHistory::default() };
     let result = evict_in_rounds(attempt, cluster, index, step, &mut history).await?;
-    // The cleanup reads this record, even if the drain has failed or was cancelled.
-    let own = attempt.records.iter_mut().find(|record| (record.phase, record.index) == (Phase::Act, index));
-    if let Some(record) = own.filter(|_| history.evictions == Evictions::Confirmed) {
-        record.intent[HAS_EVICTED] = true.into();
+    if history.evictions == Evictions::Confirmed {
+        attempt.journal.note_eviction(index);
     }
     Ok((result, history.evictions))
 }
@@ -98,18 +96,18 @@ async fn evict_in_rounds(
     let earlier_steps = &attempt.plan().steps[..index as usize];
     let follows_approval = earlier_steps.iter().any(|step| matches!(step, Step::Approve { .. }));
     let must_stop = || attempt.lease.ensure_active().is_err() || attempt.lease.cancelled().is_some();
-    let is_outage = |error: &ClusterError| attempt.outages.is_part_of_outage(error);
+    let is_outage = |error: &ClusterError| attempt.access.outages.is_part_of_outage(error);
     loop {
         let had_evicted = history.evictions == Evictions::Confirmed;
         let sending = if had_evicted { Sending::Eviction } else { Sending::FirstEviction };
-        let checked = permit::check(attempt, Phase::Act, sending).await?;
-        let obstacle = checked.as_ref().err().map(ToString::to_string);
-        let permit = checked.ok().filter(|_| Timestamp::now() < until);
+        let checked = attempt.permits.check(attempt.history(), Phase::Act, sending).await?;
+        let obstacle = checked.as_ref().err().cloned();
+        let permit = checked.ok().filter(|_| attempt.lease.now() < until);
         let found = match schedulable(cluster, step.nodes, &must_stop).await {
             Ok(None) => evict(cluster, step, history, permit.as_ref(), &must_stop, &is_outage).await,
             // Fail if a node is no longer cordoned. Evicted pods could return to it, and the
             // drain would never end.
-            Ok(Some(name)) => Ok(Round::Blocked(format!("node {name} is no longer cordoned"))),
+            Ok(Some(node)) => Ok(Round::Blocked(Failure::Uncordoned { node })),
             Err(error) => Err(error),
         };
         attempt.lease.ensure_active()?;
@@ -119,17 +117,17 @@ async fn evict_in_rounds(
         let is_first_eviction = !had_evicted && history.evictions == Evictions::Confirmed;
         // Store it only if the next worker would otherwise repeat the checks.
         if is_first_eviction && (!attempt.history().has_changed() || follows_approval) {
-            store_first_eviction(attempt, index).await?;
+            attempt.journal.store_first_eviction(index).await?;
         }
         let is_empty = matches!(found, Ok(Round::Evicted { left: 0, .. }));
-        let with_status = |why| if shown.is_empty() { why } else { format!("{why} ({shown})") };
-        match obstacle.map(with_status) {
+        let may_have_evicted = history.evictions != Evictions::None;
+        match obstacle.map(|veto| Failure::DrainVetoed { veto, status: shown.clone(), may_have_evicted }) {
             _ if is_empty && history.evictions == Evictions::Possible => {
-                return permit::result_without_proof(attempt, index).await;
+                return attempt.permits.result_without_proof(attempt.history(), index).await;
             }
             _ if is_empty => return Ok(StepResult::Done),
-            Some(why) if history.evictions == Evictions::None => return Ok(StepResult::NotSent(why)),
-            Some(why) => return Ok(StepResult::Failed(format!("the drain stopped, because {why}"))),
+            Some(why) if !may_have_evicted => return Ok(StepResult::NotSent(why)),
+            Some(why) => return Ok(StepResult::Failed(why)),
             None => {}
         }
         let line = match found {
@@ -141,12 +139,12 @@ async fn evict_in_rounds(
             Ok(Round::Delayed(why)) => why,
             Ok(Round::Blocked(why)) => return Ok(StepResult::Failed(why)),
             Err(error) if is_outage(&error) => {
-                Box::pin(yield_to_better_connection(attempt)).await?;
+                Box::pin(yield_to_better_connection(&attempt.access)).await?;
                 error.to_string()
             }
-            Err(error) => return Ok(StepResult::Failed(error.to_string())),
+            Err(error) => return Ok(StepResult::Failed(Failure::reported(error))),
         };
-        if Timestamp::now() >= until {
+        if attempt.lease.now() >= until {
             // Prefer the status of the last round that tried to evict. It says why pods remain.
             let line = match &attempt.claim.run.progress {
                 _ if permit.is_some() => line,
@@ -156,7 +154,7 @@ async fn evict_in_rounds(
                 }
                 _ => line,
             };
-            return Ok(StepResult::Failed(format!("time is up: {line}")));
+            return Ok(StepResult::Failed(Failure::TimeIsUp { status: line }));
         }
         if line != shown {
             let (ledger, fence) = (&attempt.runner.ledger, attempt.lease.fence());
@@ -167,23 +165,16 @@ async fn evict_in_rounds(
     }
 }
 
-/// Stores that the drain has used its approval, so that the next worker skips the checks.
-async fn store_first_eviction(attempt: &Attempt<'_>, index: u32) -> Result<()> {
-    let Some(mut record) = attempt.record(Phase::Act, index).cloned() else { return Ok(()) };
-    record.intent[HAS_EVICTED] = true.into();
-    attempt.lease.write(|| attempt.runner.ledger.runs().update_intent(attempt.lease.fence(), &record)).await
-}
-
 /// Counts the pods that were created since this run began to drain, and that fit on no node.
 /// Returns no names, because readers of the request may not see all namespaces (G13).
-pub(crate) async fn pending_after_drain(attempt: &Attempt<'_>) -> Option<String> {
-    let drains = attempt.records.iter().filter(|record| {
+pub(crate) async fn pending_after_drain(cluster: &Cluster, history: History<'_>) -> Option<String> {
+    let drains = history.records.iter().filter(|record| {
         record.state == StepState::Done
-            && matches!(attempt.plan().step(record.phase, record.index), Some(Step::Drain { .. }))
+            && matches!(history.plan.step(record.phase, record.index), Some(Step::Drain { .. }))
     });
     let began = drains.map(|record| record.intended_at).min()?;
     let listing = Listing { fields: Some("status.phase=Pending"), ..Listing::default() };
-    let Ok(pods) = attempt.cluster.views::<Pod>(listing.at_most(MAX_PENDING)).await else {
+    let Ok(pods) = cluster.views::<Pod>(listing.at_most(MAX_PENDING)).await else {
         return Some("the new pods, which Petrel cannot read".into());
     };
     let pending = pods.items.iter().filter(|pod| is_created_since(pod, began) && pod.is_unschedulable());
@@ -195,11 +186,6 @@ pub(crate) async fn pending_after_drain(attempt: &Attempt<'_>) -> Option<String>
         }
     };
     Some(format!("{pending}. Add a node, or uncordon one"))
-}
-
-/// Returns true if a worker has stored that this drain has evicted a pod.
-pub(crate) fn has_evicted(record: &StepRecord) -> bool {
-    record.intent[HAS_EVICTED] == true
 }
 
 /// Returns the name of the first node that accepts new pods.
@@ -249,16 +235,14 @@ async fn evict(
     pods.retain(|pod| first_pods.contains(&uid(pod)) || !pod.tolerates_cordon());
     history.arrivals.extend(pods.iter().map(uid).filter(|uid| !first_pods.contains(uid)));
     if history.arrivals.len() > MAX_ARRIVALS {
-        let why = "new pods keep arriving despite the cordon; check whether their workload sets nodeName";
-        return Ok(Round::Blocked(why.into()));
+        return Ok(Round::Blocked(Failure::PodsKeepArriving));
     }
     let (left, mut refused, mut trouble) = (pods.len() as u32, Vec::new(), None);
     pods.retain(|pod| permit.is_some() && !pod.is_terminating());
     // Pods with `emptyDir` data or without a controller can arrive between plan and cordon.
     let lost = lost_in_drain(&pods);
     if !step.force && !lost.is_empty() {
-        let lost = lost.join("; ");
-        return Ok(Round::Blocked(format!("new pods have arrived, and moving them needs --force: {lost}")));
+        return Ok(Round::Blocked(Failure::NeedsForce { lost }));
     }
     let pods: Vec<ObjectRef> = pods.iter().map(Pod::reference).collect();
     let evictions = stream::iter(pods).map(|pod| async move {
@@ -286,7 +270,7 @@ async fn evict(
             // Continue with other pods.
             // For example, the API server cannot evict a pod with two budgets.
             Err(error) if is_outage(&error) => trouble = Some(without_names(&error, &pod)),
-            Err(error) => return Ok(Round::Blocked(without_names(&error, &pod))),
+            Err(error) => return Ok(Round::Blocked(Failure::Reported(without_names(&error, &pod)))),
         }
     }
     Ok(trouble.map_or(Round::Evicted { left, refused }, Round::Delayed))

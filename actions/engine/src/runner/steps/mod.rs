@@ -2,14 +2,13 @@
 
 pub(super) mod act;
 pub(super) mod drain;
-pub(super) mod effect;
-pub(super) mod fill;
-pub(super) mod for_each;
-pub(super) mod live;
+pub(super) mod hosts;
 pub(super) mod local;
+pub(super) mod object;
 pub(super) mod outside;
+pub(super) mod pool;
 pub(super) mod question;
-mod restart;
-pub(super) mod step;
+pub(super) mod restart;
+pub(super) mod setting;
 pub(super) mod suspend;
 pub(super) mod wait;

@@ -1,18 +1,24 @@
 //! Asks people what to do about a failed step, and whether the rest of a plan may run.
 //! The run has no worker until they answer.
 
-use crate::runner::attempt::{Attempt, StepResult};
-use crate::runner::queue::lease::Result;
+use crate::runner::access::client::ClusterAccess;
+use crate::runner::halt::{OrHalt, or_halt};
+use crate::runner::lease::{Result, RunLease};
+use crate::runner::permit::approvers::quorum_of_step;
+use crate::runner::records::failure::Failure;
+use crate::runner::records::journal::Journal;
+use crate::runner::records::result::StepResult;
 use cluster::live;
 use jiff::{SignedDuration, Timestamp};
 use ledger::RunWait;
 use model::outcome::Decided;
 use model::{
-    Actor, Decision, GivenChoice, LiveValues, Phase, QuestionKind, Quorum, RunChoice, RunQuestion,
-    fill_placeholders, placeholders, readable,
+    Claim, GivenChoice, LiveValues, Phase, QuestionKind, RunChoice, RunQuestion, fill_placeholders,
+    placeholders, readable,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::ops::ControlFlow::Continue;
 use text::mask::masked;
 
 /// If nobody decides about a failed step in this time, the run ends.
@@ -26,43 +32,37 @@ pub(crate) struct ApprovalStep<'a> {
 }
 
 /// Returns what people decided about a failed step, or about undoing a changed setting.
-pub(crate) fn chosen(attempt: &Attempt<'_>, phase: Phase, index: u32) -> Option<GivenChoice> {
-    let failed_at = attempt.record(phase, index)?.ended_at?;
-    let question = asked(attempt, index, failed_at)?;
-    let given = question.settled(&attempt.request().ask.person, &attempt.claim.answers)?;
+pub(crate) fn chosen(journal: &Journal<'_>, phase: Phase, index: u32) -> Option<GivenChoice> {
+    let failed_at = journal.record(phase, index)?.ended_at?;
+    let question = asked(journal.claim, index, failed_at)?;
+    let given = question.settled(&journal.claim.request.ask.person, &journal.claim.answers)?;
     let is_about_it = match question.asks {
         QuestionKind::Failure { .. } | QuestionKind::Denied { .. } => phase == Phase::Act,
         QuestionKind::Overwrite { .. } => phase == Phase::Undo,
         QuestionKind::Approval { .. } | QuestionKind::Paused { .. } => false,
     };
-    let choices = question.choices(attempt.plan(), &attempt.records);
+    let choices = question.choices(&journal.claim.plan, journal.history().records);
     (is_about_it && choices.contains(&given.choice)).then_some(given)
 }
 
 /// Returns true if a break-glass request has paused the run, and nobody has continued or
 /// cancelled it. Such a run wakes when the time of its wait is over.
-pub(crate) fn is_left_paused(attempt: &Attempt<'_>) -> bool {
-    let Some(question) = &attempt.claim.run.question else { return false };
+pub(crate) fn is_left_paused(lease: &RunLease, claim: &Claim) -> bool {
+    let Some(question) = &claim.run.question else { return false };
     matches!(question.asks, QuestionKind::Paused { .. })
-        && question.settled(&attempt.request().ask.person, &attempt.claim.answers).is_none()
-        && attempt.lease.cancelled().is_none()
+        && question.settled(&claim.request.ask.person, &claim.answers).is_none()
+        && lease.cancelled().is_none()
 }
 
 /// Returns the question that an earlier attempt asked about this step at the time `at`. The
 /// time tells apart several failures of the same step.
-pub(crate) fn asked<'a>(attempt: &Attempt<'a>, index: u32, at: Timestamp) -> Option<&'a RunQuestion> {
-    attempt.claim.run.question.as_ref().filter(|question| (question.step, question.asked_at) == (index, at))
+pub(crate) fn asked(claim: &Claim, index: u32, at: Timestamp) -> Option<&RunQuestion> {
+    claim.run.question.as_ref().filter(|question| (question.step, question.asked_at) == (index, at))
 }
 
-/// Asks people what to do about a step that failed, was denied, or may overwrite a change.
-/// Pauses the run with an `Err`, like [`Attempt::pause`], unless somebody has cancelled it.
-pub(crate) async fn ask_about_failure(
-    attempt: &Attempt<'_>,
-    index: u32,
-    asks: QuestionKind,
-    failed_at: Timestamp,
-    until: Timestamp,
-) -> Result<Actor> {
+/// Returns the wait for people's decision about a step that failed, was denied, or may overwrite a
+/// change.
+pub(crate) fn about_failure(index: u32, asks: QuestionKind, failed_at: Timestamp) -> RunWait {
     let progress = match &asks {
         QuestionKind::Failure { why } => format!("step {} failed: {why}", index + 1),
         QuestionKind::Denied { why } | QuestionKind::Overwrite { why } => why.clone(),
@@ -73,63 +73,56 @@ pub(crate) async fn ask_about_failure(
         _ => format!("somebody decides what to do about step {}", index + 1),
     };
     let question = Some(RunQuestion { step: index, asks, asked_at: failed_at });
-    let wait = RunWait::new(waits_for, failed_at, until);
-    attempt.pause(RunWait { progress: Some(progress), question, ..wait }).await
+    let wait = RunWait::new(waits_for, failed_at, failed_at + DECISION_TIMEOUT);
+    RunWait { progress: Some(progress), question, ..wait }
 }
 
 /// Asks people to approve the rest of the plan, or reads their answers.
 pub(crate) async fn await_approval(
-    attempt: &Attempt<'_>,
+    access: &ClusterAccess<'_>,
+    claim: &Claim,
     index: u32,
     step: ApprovalStep<'_>,
     since: Timestamp,
-) -> Result<(StepResult, Option<String>)> {
+) -> Result<OrHalt<(StepResult, Option<String>)>> {
     let until = since + SignedDuration::from_secs(step.within_s.into());
-    let asked = asked(attempt, index, since);
+    let asked = asked(claim, index, since);
     let show = match asked.map(|question| &question.asks) {
         Some(QuestionKind::Approval { show, .. }) => show.clone(),
-        _ => display_value(attempt, step.show).await,
+        _ => display_value(access, step.show).await,
     };
-    let quorum = quorum(attempt, step.groups, step.within_s);
+    let quorum = quorum_of_step(&claim.request, step.groups, step.within_s);
     let question =
         RunQuestion { step: index, asks: QuestionKind::Approval { quorum, show }, asked_at: since };
-    let given = question.settled(&attempt.request().ask.person, &attempt.claim.answers);
+    let given = question.settled(&claim.request.ask.person, &claim.answers);
     match given.filter(|_| asked.is_some()) {
         Some(given) if given.choice == RunChoice::Approve => {
-            let approvals = attempt.claim.answers.iter().filter(|given| given.choice == RunChoice::Approve);
+            let approvals = claim.answers.iter().filter(|given| given.choice == RunChoice::Approve);
             let people: Vec<&str> = approvals.map(|given| given.person.0.as_str()).collect();
-            return Ok((StepResult::Done, Some(format!("approved by {}", people.join(" and ")))));
+            return Ok(Continue((StepResult::Done, Some(format!("approved by {}", people.join(" and "))))));
         }
-        Some(given) => return Ok((StepResult::Denied(Decided::from(&given).in_words("denied")), None)),
+        Some(given) => {
+            return Ok(Continue((StepResult::Denied(Failure::Denied(Decided::from(&given))), None)));
+        }
         None => {}
     }
-    if Timestamp::now() >= until {
-        return Ok((StepResult::Failed("nobody approved it in time".into()), None));
+    if access.lease.now() >= until {
+        return Ok(Continue((StepResult::Failed(Failure::NotApprovedInTime), None)));
     }
     let progress = Some("the rest of the plan needs approval".into());
     let wait = RunWait::new("somebody approves the rest", since, until);
-    let by = attempt.pause(RunWait { progress, question: Some(question), ..wait }).await?;
-    Ok((StepResult::Cancelled(by), None))
+    let by =
+        or_halt!(access.lease.wait_in_queue(RunWait { progress, question: Some(question), ..wait }).await?);
+    Ok(Continue((StepResult::Cancelled(by), None)))
 }
 
 /// Returns a value as people see it, with live values, but without secrets.
 /// Reads only what the requester may read.
-pub(crate) async fn display_value(attempt: &Attempt<'_>, value: &Value) -> Value {
-    let Ok(cluster) = attempt.cluster_as_requester() else { return masked(&readable(value)) };
+pub(crate) async fn display_value(access: &ClusterAccess<'_>, value: &Value) -> Value {
+    let Ok(cluster) = access.as_requester() else { return masked(&readable(value)) };
     let mut reads = BTreeSet::new();
     placeholders(value, &mut reads);
     with_values(value, live::read(&cluster, reads).await)
-}
-
-/// Returns who may approve.
-/// If the step names no groups, these are the approvers of the request.
-/// Without approvers, everybody who may cancel the request can approve.
-pub(crate) fn quorum(attempt: &Attempt<'_>, groups: &[String], within_s: u32) -> Quorum {
-    let quorum = match &attempt.request().decision {
-        Decision::Needs { quorum, .. } if groups.is_empty() => quorum.clone(),
-        _ => Quorum { votes: 1, groups: groups.to_vec(), within_s: 0, type_cluster: false, passkey: false },
-    };
-    Quorum { within_s, type_cluster: false, passkey: false, ..quorum }
 }
 
 /// Fills live values into a text for people.

@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use model::{Condition, Plan, Step};
 
 /// Returns the step to send instead of a planned restart, and `None` for other steps.
-pub(super) fn timed(plan: &Plan, step: &Step, now: Timestamp) -> Option<Step> {
+pub(crate) fn timed(plan: &Plan, step: &Step, now: Timestamp) -> Option<Step> {
     let Step::Patch { object, kind, body } = step else { return None };
     let planned = body.pointer("/spec/restartAt")?;
     let waits = plan.steps.iter().flat_map(|step| match step {

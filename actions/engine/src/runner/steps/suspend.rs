@@ -1,14 +1,15 @@
 //! Pauses the GitOps tool that would revert a temporary change, and resumes it (G6).
 
-use super::step::wait_for_late_write;
-use crate::identity;
-use crate::runner::attempt::{Attempt, StepResult};
-use crate::runner::checks::permit::{self, Permit, Sending};
-use crate::runner::queue::lease::Result;
-use crate::runner::retry::{Retry, Setback};
+use crate::runner::access::client::ClusterAccess;
+use crate::runner::access::late::wait_for_late_write;
+use crate::runner::access::retry::{Retry, Setback};
+use crate::runner::attempt::Attempt;
+use crate::runner::lease::Result;
+use crate::runner::permit::permits::{Permit, Sending};
+use crate::runner::records::failure::Failure;
+use crate::runner::records::result::StepResult;
 use cluster::objects::{require_version, resource_version};
 use cluster::{Cluster, ClusterError, WriteMode, gitops};
-use jiff::Timestamp;
 use model::{ObjectRef, PatchKind, Phase};
 use serde_json::Value;
 
@@ -23,23 +24,23 @@ pub(crate) async fn suspend(
     hub: Option<&str>,
 ) -> Result<StepResult> {
     let (resumes, request) = (phase == Phase::Undo, attempt.request().id);
-    let what = format!("{} {}", owner.kind, owner.name);
+    let object = || format!("{} {}", owner.kind, owner.name);
     let failed = |error: ClusterError| match resumes {
-        true => StepResult::Failed(format!("{what} is still paused: {error}. Resume it by hand")),
-        false => StepResult::Failed(format!("{what} cannot be paused: {error}")),
+        true => StepResult::Failed(Failure::StillPaused { object: object(), error: error.to_string() }),
+        false => StepResult::Failed(Failure::NotPaused { object: object(), error: error.to_string() }),
     };
-    let home = match attempt.cluster_or_own(hub) {
+    let home = match attempt.access.named_or_own(hub) {
         Ok(home) => home,
         Err(error) => return Ok(failed(error)),
     };
-    let mut retry = Retry::within(attempt.cluster_timeout());
-    let mut may_be_paused = attempt.is_left_over(phase, index);
-    let mut unanswered_at = may_be_paused.then(Timestamp::now);
+    let mut retry = Retry::new(&attempt.access);
+    let mut may_be_paused = attempt.journal.is_left_over(phase, index);
+    let mut unanswered_at = may_be_paused.then(|| attempt.lease.now());
     let why_unknown = loop {
-        let permit = match permit::check(attempt, phase, Sending::Change).await? {
+        let permit = match attempt.permits.check(attempt.history(), phase, Sending::Change).await? {
             Ok(permit) => permit,
             // An earlier try may have paused the tool. After `Unknown`, the undo resumes it.
-            Err(veto) => break veto.to_string(),
+            Err(veto) => break Failure::Vetoed(veto),
         };
         attempt.lease.ensure_active()?;
         let error = match home.get(owner).await {
@@ -51,14 +52,14 @@ pub(crate) async fn suspend(
                 let mut body = match body {
                     Ok(Some(body)) => body,
                     Ok(None) => return Ok(StepResult::Done),
-                    Err(why) => return Ok(StepResult::Failed(why)),
+                    Err(why) => return Ok(StepResult::Failed(Failure::Reported(why))),
                 };
                 require_version(&mut body, resource_version(&seen));
-                let Err(error) = send(&permit, attempt, phase, &home, owner, &body).await else {
+                let Err(error) = send(&permit, &attempt.access, phase, &home, owner, &body).await else {
                     return Ok(StepResult::Done);
                 };
                 if matches!(error, ClusterError::Unreachable { .. }) {
-                    unanswered_at = Some(Timestamp::now());
+                    unanswered_at = Some(attempt.lease.now());
                 }
                 error
             }
@@ -69,16 +70,16 @@ pub(crate) async fn suspend(
         may_be_paused |= matches!(error, ClusterError::Unreachable { .. });
         let is_conflict = matches!(error, ClusterError::Conflict { .. });
         let setback = if is_conflict { Setback::Outdated } else { Setback::Error(&error) };
-        if attempt.may_retry(&error, retry.began) && retry.again(attempt, setback).await? {
+        if attempt.access.may_retry(&error, retry.began) && retry.again(&attempt.access, setback).await? {
             continue;
         }
         if resumes || !may_be_paused {
             return Ok(failed(error));
         }
-        break format!("{what} may be paused: {error}");
+        break Failure::MayBePaused { object: object(), error: error.to_string() };
     };
     if let Some(at) = unanswered_at {
-        wait_for_late_write(attempt, at).await?;
+        wait_for_late_write(&attempt.access, at).await?;
     }
     Ok(StepResult::Unknown(why_unknown))
 }
@@ -86,7 +87,7 @@ pub(crate) async fn suspend(
 /// Sends the patch once. Only the pause uses the requester's permissions.
 async fn send(
     _: &Permit,
-    attempt: &Attempt<'_>,
+    access: &ClusterAccess<'_>,
     phase: Phase,
     home: &Cluster,
     owner: &ObjectRef,
@@ -94,7 +95,7 @@ async fn send(
 ) -> Result<(), ClusterError> {
     let cluster = match phase {
         Phase::Undo => home.clone(),
-        _ => identity::cluster_for(&attempt.request().ask.person, &attempt.runner.policy.current(), home)?,
+        _ => access.as_requester_in(home)?,
     };
     cluster.patch(owner, PatchKind::Merge, body, WriteMode::Real).await.map(drop)
 }

@@ -1,25 +1,32 @@
 //! Undoes the changes of a run: executes the undo steps, verifies them, and chooses the outcome.
 //! The module `step` executes a single undo step, and `rollout` waits for workloads.
 
-use super::data::kept_by_helm_undo;
-use super::remaining::pods_with_change;
+use super::begin::UndoStart;
+use super::restorable::{RestoreCheck, check_restorable};
+use super::result::UndoStepResult;
 use super::rollout::{short_deadline, undo_deadline, watch_each_workload, watch_undo_rollouts};
 use super::setting::ask_to_overwrite;
-use super::step::{UndoStart, UndoStepResult, execute_undo_step};
+use super::step::execute_undo_step;
+use crate::runner::access::client::ClusterAccess;
+use crate::runner::access::retry::backoff;
 use crate::runner::attempt::Attempt;
-use crate::runner::foreign::comparison::{RestoreCheck, check_restorable, object_name};
-use crate::runner::queue::lease::Result;
+use crate::runner::halt::{OrHalt, or_halt};
+use crate::runner::lease::Result;
+use crate::runner::records::footprints::{Footprints, object_name};
+use crate::runner::records::for_each::describe_failed_items;
+use crate::runner::records::history::History;
+use crate::runner::records::summary;
+use crate::runner::release::fixes::kept_by_helm_undo;
 use crate::runner::release::outcome::check_helm_undo;
-use crate::runner::retry::backoff;
-use crate::runner::steps::for_each::describe_failed_items;
-use crate::runner::summary;
-use crate::runner::verify::OnCancel;
+use crate::runner::verify::end::OnCancel;
+use crate::runner::verify::remaining::pods_with_change;
+use crate::runner::worker::RunnerConfig;
 use actions::catalogue::{label, restores_settings};
 use actions::manual_undo::{SEE_DIFF, has_runbook_patched, how_to_remove, offer_new_request, prior_state};
 use cluster::objects::{WORKLOADS, listed};
 use model::outcome::{Advice, Ending, Kept, Left, Problem, Progress, Reason, Remark, UndoObstacle, plain};
 use model::{ObjectRef, Outcome, Phase, Plan, Request, Step, StepRecord, StepState};
-use tokio::time::Instant;
+use std::ops::ControlFlow::Continue;
 
 /// The kinds that run pods, apart from [`WORKLOADS`].
 const OTHER_WORKLOADS: [&str; 4] = ["ReplicaSet", "Job", "CronJob", "Pod"];
@@ -60,19 +67,27 @@ struct UnresolvedRunStep {
 /// If one undo step is not possible, the others still run. Unless the change is temporary, the
 /// undo skips steps that would delete an object that a remaining object may need.
 #[tracing::instrument(level = "debug", skip_all)]
-pub(crate) async fn undo(attempt: &mut Attempt<'_>, why: Reason, is_planned_end: bool) -> Result<Outcome> {
+pub(crate) async fn undo(
+    attempt: &mut Attempt<'_>,
+    why: Reason,
+    is_planned_end: bool,
+) -> Result<OrHalt<Outcome>> {
     // Ask the database, because the lease may not know of the cancellation that ended a wait. That
     // cancellation must not also stop the verification of the undo.
     let is_cancelled = attempt.lease.read_cancellation().await?.is_some();
     let on_cancel = if is_cancelled { OnCancel::Continue } else { OnCancel::Stop };
-    attempt.is_undoing = true;
+    attempt.access.is_undoing = true;
     let mut results = UndoResults::default();
     execute_undo_steps(attempt, &why, &mut results).await?;
+    for UnresolvedRunStep { index, why } in std::mem::take(&mut results.undecided) {
+        results.obstacles.push(or_halt!(ask_to_overwrite(&attempt.journal, index, why).await?));
+        results.has_failed = true;
+    }
     let has_reached_goal = is_planned_end || !results.done.is_empty();
     if results.first_unknown.is_none() && results.obstacles.is_empty() && has_reached_goal {
-        Box::pin(verify_undo(attempt, why, is_planned_end, on_cancel, &results)).await
+        Box::pin(verify_undo(attempt, why, is_planned_end, on_cancel, &results)).await.map(Continue)
     } else {
-        Box::pin(finish_incomplete_undo(attempt, why, on_cancel, results)).await
+        Box::pin(finish_incomplete_undo(attempt, why, on_cancel, results)).await.map(Continue)
     }
 }
 
@@ -85,11 +100,18 @@ async fn verify_undo(
     results: &UndoResults,
 ) -> Result<Outcome> {
     let plan = attempt.plan();
-    if let Some(advice) = Box::pin(check_helm_undo(attempt)).await? {
+    if let Some(advice) = Box::pin(check_helm_undo(&attempt.access, attempt.plan())).await? {
         return Ok(results.outcome(Ending::Unknown { why, advice: Some(Advice::ByHand(advice)) }));
     }
     let problem = watch_undo_rollouts(attempt, on_cancel, &results.done).await?;
-    if let Some(obstacle) = pods_with_change_after_rollouts(attempt, results).await? {
+    if let Some(obstacle) = pods_with_change_after_rollouts(
+        &attempt.access,
+        attempt.footprints(),
+        &attempt.runner.config,
+        results,
+    )
+    .await?
+    {
         let obstacles = [obstacle].into_iter().chain(problem).map(UndoObstacle::Reported).collect();
         return Ok(results.outcome(Ending::NotUndone {
             why,
@@ -104,7 +126,7 @@ async fn verify_undo(
         let kept = (!kept.is_empty()).then(|| {
             format!("{}, which Petrel kept, because a deletion could lose data", listed(kept, " and "))
         });
-        let except = describe_failed_items(&plan.flow, &attempt.records).into_iter().chain(kept);
+        let except = describe_failed_items(&plan.flow, attempt.history().records).into_iter().chain(kept);
         return Ok(Outcome::new(Ending::Succeeded { except: except.map(|part| plain(&part)).collect() }));
     }
     let last = plan.undo.iter().rev().chain(plan.steps.iter().rev()).find_map(Step::object);
@@ -128,25 +150,49 @@ async fn finish_incomplete_undo(
 ) -> Result<Outcome> {
     // A failed or unconfirmed undo step fires an alert anyway, so wait only briefly.
     let alerts_anyway = results.has_failed || results.first_unknown.is_some();
-    let until = if alerts_anyway { short_deadline(attempt) } else { undo_deadline(attempt) };
+    let until = if alerts_anyway {
+        short_deadline(attempt.plan(), attempt.lease.now())
+    } else {
+        undo_deadline(&attempt.journal)
+    };
     let problems = Box::pin(watch_each_workload(attempt, on_cancel, &results.done, until)).await?;
     let is_healthy = problems.is_empty();
     results.obstacles.extend(problems);
-    let outcome = results.outcome(incomplete_ending(attempt, why, &results, is_healthy));
+    let outcome = results.outcome(incomplete_ending(
+        &attempt.access,
+        attempt.request(),
+        attempt.history(),
+        why,
+        &results,
+        is_healthy,
+    ));
     if alerts_anyway {
         return Ok(outcome);
     }
     // Pods can keep a temporary change or a fault after somebody has overwritten the template.
-    if attempt.must_undo() {
+    if attempt.access.must_undo() {
         results.needless.append(&mut results.overwritten);
     }
-    let obstacle = pods_with_change_after_rollouts(attempt, &results).await?;
+    let obstacle = pods_with_change_after_rollouts(
+        &attempt.access,
+        attempt.footprints(),
+        &attempt.runner.config,
+        &results,
+    )
+    .await?;
     Ok(outcome.with(obstacle.map(|obstacle| Remark::PodsKeepChange(plain(&obstacle)))))
 }
 
 /// Returns the ending of an undo that met an obstacle, or that found nothing to restore.
-fn incomplete_ending(attempt: &Attempt<'_>, why: Reason, results: &UndoResults, is_healthy: bool) -> Ending {
-    let (request, plan, records) = (attempt.request(), attempt.plan(), attempt.records.as_slice());
+fn incomplete_ending(
+    access: &ClusterAccess<'_>,
+    request: &Request,
+    history: History<'_>,
+    why: Reason,
+    results: &UndoResults,
+    is_healthy: bool,
+) -> Ending {
+    let (plan, records) = (history.plan, history.records);
     let mut obstacles = results.obstacles.clone();
     if let Some(unknown) = &results.first_unknown {
         let step = summary::unknown_step(request, plan, records, (Phase::Undo, unknown.index), &unknown.why);
@@ -154,14 +200,14 @@ fn incomplete_ending(attempt: &Attempt<'_>, why: Reason, results: &UndoResults, 
     }
     // A failed undo of a temporary change or a drill is always reported as "Not undone".
     if results.has_failed
-        && !attempt.must_undo()
+        && !access.must_undo()
         && let Some(step) = summary::unknown_change(request, plan, records)
     {
         return Ending::UnknownAndNotUndone { why, step, obstacles, advice: summary::by_hand(plan, records) };
     }
-    obstacles.extend(results.restored_settings_warning().filter(|_| !attempt.plan().is_temporary()));
+    obstacles.extend(results.restored_settings_warning().filter(|_| !history.plan.is_temporary()));
     let is_blocked = !obstacles.is_empty() || !results.kept().is_empty();
-    if !is_blocked && has_only_patched(attempt, &results.gone_or_restored) {
+    if !is_blocked && has_only_patched(history, &results.gone_or_restored) {
         return Ending::NothingToUndo { why, found: results.why_needless.clone() };
     }
     let obstacles = match (is_blocked, results.why_needless.as_slice()) {
@@ -183,7 +229,7 @@ fn incomplete_ending(attempt: &Attempt<'_>, why: Reason, results: &UndoResults, 
         (true, _) => Left::UndoFailed,
         (false, false) => Left::Unhealthy,
         _ if results.kept().is_empty() && obstacles.iter().all(is_replaced) => Left::Replaced,
-        _ if is_blocked && !attempt.must_undo() => Left::InEffect,
+        _ if is_blocked && !access.must_undo() => Left::InEffect,
         _ => Left::Harmless,
     };
     Ending::NotUndone { why, progress, obstacles, advice: Some(advice), left }
@@ -204,8 +250,7 @@ fn check_rest(request: &Request, plan: &Plan, records: &[StepRecord], step: &Ste
     }
 }
 
-/// Executes the undo steps of all changes that this run has made. Then asks people about the
-/// steps that need a decision.
+/// Executes the undo steps of all changes that this run has made.
 async fn execute_undo_steps(
     attempt: &mut Attempt<'_>,
     reason: &Reason,
@@ -216,13 +261,13 @@ async fn execute_undo_steps(
     let is_merged =
         attempt.plan().is_temporary() && attempt.lease.write(|| ledger.requests().is_merged(request)).await?;
     let mut start = UndoStart::new(reason, attempt.claim.run.phase);
-    for (index, step) in adopting_steps(attempt) {
+    for (index, step) in adopting_steps(attempt.history()) {
         let why = UndoObstacle::MayHaveAdopted { object: object_name(step), error: None };
         results.add(index, step, UndoStepResult::Failed(why));
     }
     let mut missing = Vec::new();
     let mut held_back: Vec<&Step> = Vec::new();
-    for index in plan.undoable(&attempt.records) {
+    for index in plan.undoable(attempt.history().records) {
         let step = &plan.undo[index];
         if is_merged && step.object().is_some() {
             results.why_needless.push(UndoObstacle::Merged);
@@ -239,7 +284,7 @@ async fn execute_undo_steps(
             held_back.push(step);
             continue;
         }
-        let has_begun = attempt.record(Phase::Undo, index as u32).is_some();
+        let has_begun = attempt.journal.record(Phase::Undo, index as u32).is_some();
         if !attempt.plan().is_temporary() && !has_begun && results.deletes_needed_object(step) {
             results.kept_as_needed.push(object_name(step));
             continue;
@@ -247,39 +292,46 @@ async fn execute_undo_steps(
         let result = Box::pin(execute_undo_step(attempt, index as u32, step, &mut start)).await?;
         if let (Step::Helm { deletes, .. }, UndoStepResult::Done) = (step, &result) {
             // A failed read must not turn a finished undo into a failure.
-            let kept = Box::pin(kept_by_helm_undo(attempt, deletes)).await.unwrap_or_default();
+            let kept = Box::pin(kept_by_helm_undo(&attempt.access, deletes)).await.unwrap_or_default();
             let namespace = plan.target.namespace.as_deref();
             results.kept_for_data.extend(kept.iter().map(|object| label(object, namespace)));
         }
-        if attempt.must_undo() && matches!((&result, step), (UndoStepResult::Gone, Step::Patch { .. })) {
+        if attempt.access.must_undo() && matches!((&result, step), (UndoStepResult::Gone, Step::Patch { .. }))
+        {
             missing.push((index as u32, step));
         } else {
             results.add(index as u32, step, result);
         }
     }
-    Box::pin(wait_for_copies(attempt, missing, results)).await?;
-    for UnresolvedRunStep { index, why } in std::mem::take(&mut results.undecided) {
-        results.obstacles.push(ask_to_overwrite(attempt, index, why).await?);
-        results.has_failed = true;
-    }
+    Box::pin(wait_for_copies(
+        &attempt.access,
+        attempt.footprints(),
+        &attempt.runner.config,
+        missing,
+        results,
+    ))
+    .await?;
+
     Ok(())
 }
 
 /// Adds the results of undo steps whose object is missing. First waits for a copy that still
 /// has the change, because `kubectl replace --force` creates one soon after the deletion (G6).
 async fn wait_for_copies(
-    attempt: &Attempt<'_>,
+    access: &ClusterAccess<'_>,
+    footprints: Footprints<'_>,
+    config: &RunnerConfig,
     missing: Vec<(u32, &Step)>,
     results: &mut UndoResults,
 ) -> Result<()> {
-    let (began, mut backoff) = (Instant::now(), backoff());
+    let (began, mut backoff) = (access.lease.instant(), backoff());
     for (index, step) in missing {
         let result = loop {
-            let is_last_check = began.elapsed() >= attempt.runner.config.stable_for;
-            match check_restorable(attempt, step).await? {
+            let is_last_check = access.lease.instant() - began >= config.stable_for;
+            match check_restorable(access, footprints, step).await? {
                 RestoreCheck::Stuck(why) => break UndoStepResult::Failed(why),
                 RestoreCheck::ChangedInPart(why) => break UndoStepResult::ChangedInPart(why),
-                RestoreCheck::Missing if !is_last_check => attempt.lease.pause(backoff.next()).await?,
+                RestoreCheck::Missing if !is_last_check => access.lease.pause(backoff.next()).await?,
                 _ => break UndoStepResult::Gone,
             }
         };
@@ -289,37 +341,42 @@ async fn wait_for_copies(
 }
 
 /// Returns the steps of `apply` that may have created a workload that has no undo step.
-pub(crate) fn adopting_steps<'a>(attempt: &Attempt<'a>) -> Vec<(u32, &'a Step)> {
-    let has_undo = |object: &ObjectRef| attempt.plan().undo.iter().any(|undo| undo.object() == Some(object));
-    let adopts = |step: &Step| matches!(step, Step::Create { object, .. } if !has_undo(object) && attempt.history().changes_of(object).next().is_some());
-    (0..).zip(&attempt.plan().steps).filter(|(_, step)| attempt.applies_file() && adopts(step)).collect()
+pub(crate) fn adopting_steps(history: History<'_>) -> Vec<(u32, &Step)> {
+    let has_undo = |object: &ObjectRef| history.plan.undo.iter().any(|undo| undo.object() == Some(object));
+    let adopts = |step: &Step| matches!(step, Step::Create { object, .. } if !has_undo(object) && history.changes_of(object).next().is_some());
+    (0..)
+        .zip(&history.plan.steps)
+        .filter(|(_, step)| history.plan.flow.applies_file && adopts(step))
+        .collect()
 }
 
 /// Returns true if each change of this run was a patch of one of these objects.
-fn has_only_patched(attempt: &Attempt<'_>, objects: &[ObjectRef]) -> bool {
+fn has_only_patched(history: History<'_>, objects: &[ObjectRef]) -> bool {
     let is_listed = |object: &ObjectRef| objects.iter().any(|listed| listed.is_same(object));
-    let mut changes = attempt
+    let mut changes = history
         .records
         .iter()
         .filter(|record| matches!(record.state, StepState::Done | StepState::Unknown))
-        .map(|record| attempt.history().step_of(record))
+        .map(|record| history.step_of(record))
         .filter(|step| step.is_change());
     !objects.is_empty() && changes.all(|step| matches!(step, Step::Patch { object, .. } if is_listed(object)))
 }
 
 /// Returns why pods still run the change, or `None` if no pod does.
 async fn pods_with_change_after_rollouts(
-    attempt: &Attempt<'_>,
+    access: &ClusterAccess<'_>,
+    footprints: Footprints<'_>,
+    config: &RunnerConfig,
     results: &UndoResults,
 ) -> Result<Option<String>> {
     // The runner has already waited for the rollouts of the steps that were done. That wait
     // ends early if restored pods crash, so the controller gets a little more time.
-    let extra_time = attempt.runner.config.stable_for;
-    if let Some(why) = Box::pin(pods_with_change(attempt, &results.done, extra_time)).await? {
+    let extra_time = config.stable_for;
+    if let Some(why) = Box::pin(pods_with_change(access, footprints, &results.done, extra_time)).await? {
         return Ok(Some(why));
     }
-    let full_time = attempt.verification_timeout().unsigned_abs();
-    Box::pin(pods_with_change(attempt, &results.needless, full_time)).await
+    let full_time = footprints.history.plan.verification_timeout().unsigned_abs();
+    Box::pin(pods_with_change(access, footprints, &results.needless, full_time)).await
 }
 
 impl UndoResults {

@@ -1,9 +1,12 @@
 //! Waits for the rollouts that an undo has started, and names their problems.
 
 use crate::runner::attempt::Attempt;
-use crate::runner::queue::lease::Result;
+use crate::runner::lease::Result;
+use crate::runner::records::journal::Journal;
 use crate::runner::release::history::is_uninstall;
-use crate::runner::verify::{OnCancel, WatchEnd, watch};
+use crate::runner::verify::end::{OnCancel, WatchEnd};
+use crate::runner::verify::watch::watch;
+use crate::runner::worker::Runner;
 use cluster::gitops;
 use cluster::objects::WORKLOADS;
 use cluster::readiness::{Readiness, object_of};
@@ -28,7 +31,7 @@ pub(crate) async fn watch_each_workload(
     done: &[Step],
     until: Timestamp,
 ) -> Result<Vec<UndoObstacle>> {
-    if attempt.has_lost_cluster.load(Relaxed) {
+    if attempt.access.has_lost_cluster.load(Relaxed) {
         return Ok(Vec::new());
     }
     let conditions = rollout_conditions(attempt.plan(), done);
@@ -37,7 +40,7 @@ pub(crate) async fn watch_each_workload(
     for own in conditions.chunk_by(|one, next| object_of(one) == object_of(next)) {
         if let Some(object) = object_of(&own[0]) {
             watches.push(async move {
-                let problem = problem_of(attempt, watch(attempt, own, until, on_cancel).await?).await;
+                let problem = problem_of(attempt.runner, watch(attempt, own, until, on_cancel).await?).await;
                 let object = format!("{} {}", object.kind, object.name);
                 Ok(problem.map(|problem| UndoObstacle::Unverified { object, problem }))
             });
@@ -56,45 +59,50 @@ pub(crate) async fn watch_undo_rollouts(
     // Wait for the sync, but ignore its result, because some applications are never in sync.
     let resumed: Vec<Condition> = done.iter().filter_map(gitops::sync_condition).collect();
     if !resumed.is_empty() {
-        watch(attempt, &resumed, Timestamp::now() + SYNC_TIMEOUT, OnCancel::Continue).await?;
+        watch(attempt, &resumed, attempt.lease.now() + SYNC_TIMEOUT, OnCancel::Continue).await?;
     }
     let conditions = rollout_conditions(attempt.plan(), done);
-    let outcome = watch(attempt, &conditions, undo_deadline(attempt), on_cancel).await?;
+    let outcome = watch(attempt, &conditions, undo_deadline(&attempt.journal), on_cancel).await?;
     // One failing workload has ended the watch, but the others may still be blocked.
     let has_several = conditions.windows(2).any(|pair| object_of(&pair[0]) != object_of(&pair[1]));
     if has_several && matches!(&outcome, WatchEnd::Checked(last) if *last != Readiness::Current) {
-        let problems =
-            Box::pin(watch_each_workload(attempt, on_cancel, done, short_deadline(attempt))).await?;
+        let problems = Box::pin(watch_each_workload(
+            attempt,
+            on_cancel,
+            done,
+            short_deadline(attempt.plan(), attempt.lease.now()),
+        ))
+        .await?;
         if !problems.is_empty() {
             return Ok(Some(problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")));
         }
     }
-    Ok(problem_of(attempt, outcome).await)
+    Ok(problem_of(attempt.runner, outcome).await)
 }
 
 /// Returns the deadline for the rollouts of the undo. A worker that takes over the undo keeps
 /// the earlier deadline, but gets enough time to delete pods that block a rollout.
-pub(crate) fn undo_deadline(attempt: &Attempt<'_>) -> Timestamp {
-    let (run, timeout) = (&attempt.claim.run, attempt.verification_timeout());
-    let steps = attempt.records.iter().filter(|record| record.phase == Phase::Undo);
+pub(crate) fn undo_deadline(journal: &Journal<'_>) -> Timestamp {
+    let (run, timeout) = (&journal.claim.run, journal.claim.plan.verification_timeout());
+    let steps = journal.history().records.iter().filter(|record| record.phase == Phase::Undo);
     match steps.filter_map(|record| record.ended_at).max().filter(|_| run.phase == Phase::Undo) {
         // Progress can have moved the stored deadline.
-        Some(undone_at) => {
-            (undone_at + timeout).max(run.undo_until.unwrap_or(undone_at)).max(short_deadline(attempt))
-        }
-        None => Timestamp::now() + timeout,
+        Some(undone_at) => (undone_at + timeout)
+            .max(run.undo_until.unwrap_or(undone_at))
+            .max(short_deadline(&journal.claim.plan, journal.lease.now())),
+        None => journal.lease.now() + timeout,
     }
 }
 
-pub(crate) fn short_deadline(attempt: &Attempt<'_>) -> Timestamp {
-    Timestamp::now() + attempt.verification_timeout().min(SHORT_TIMEOUT)
+pub(crate) fn short_deadline(plan: &Plan, now: Timestamp) -> Timestamp {
+    now + plan.verification_timeout().min(SHORT_TIMEOUT)
 }
 
-async fn problem_of(attempt: &Attempt<'_>, outcome: WatchEnd) -> Option<String> {
+async fn problem_of(runner: &Runner, outcome: WatchEnd) -> Option<String> {
     match outcome {
         WatchEnd::Checked(Readiness::Current) => None,
         WatchEnd::Reverted(tool) => Some(format!("{tool} has overwritten the undo")),
-        WatchEnd::Cancelled(by) => Some(attempt.name_of(&by).await + " stopped the check of the rollout"),
+        WatchEnd::Cancelled(by) => Some(runner.name_of(&by).await + " stopped the check of the rollout"),
         end => Some(end.to_string()),
     }
 }

@@ -1,13 +1,15 @@
 //! Checks all conditions of a verification once. [`Readiness`] decides; this module adds what only
 //! the run knows: its own writes, and the changes of others.
 
-use super::{Interference, WatchEnd, unblock};
+use super::end::WatchEnd;
+use super::interference::{halted, in_manifests};
+use super::unblock;
 use crate::runner::attempt::Attempt;
-use crate::runner::foreign::interference::{halted, in_manifests};
-use crate::runner::queue::lease::Result;
-use crate::runner::steps::effect::RolloutControls;
-use crate::runner::steps::live;
-use cluster::objects::with_patched_container_only;
+use crate::runner::formulas::live;
+use crate::runner::lease::Result;
+use crate::runner::records::footprints::Footprints;
+use crate::runner::records::interference::Interference;
+use cluster::objects::{RolloutControls, with_patched_container_only};
 use cluster::readiness::{
     ChangeContext, ContainerCheck, Facts, ReadFailure, Readiness, RolloutWork, Sightings, Unready, evaluate,
     subject_of,
@@ -61,17 +63,22 @@ impl<'a> Verifier<'a> {
         for condition in self.conditions {
             found.push(match subject_of(condition) {
                 Some(object) => {
-                    let change = ChangeContext { elapsed, is_thorough, ..context(attempt, object) };
+                    let change = ChangeContext {
+                        elapsed,
+                        is_thorough,
+                        ..context(attempt.footprints(), attempt.lease.now(), object)
+                    };
                     Box::pin(readiness(attempt, condition, facts_about(&mut objects, object), &change))
                         .await?
                 }
                 None => {
-                    live::check_conditions(&attempt.cluster, std::slice::from_ref(condition), false).await
+                    live::check_conditions(&attempt.access.cluster, std::slice::from_ref(condition), false)
+                        .await
                 }
             });
         }
         for (object, seen) in existing(&objects) {
-            attempt.with_known(object, |known| known.seen = Some(seen.clone()));
+            attempt.access.with_known(object, |known| known.seen = Some(seen.clone()));
             if let Some(controls) = RolloutControls::of(seen) {
                 self.first_controls.entry(object.clone()).or_insert(controls);
             }
@@ -85,8 +92,8 @@ impl<'a> Verifier<'a> {
         if interference.is_none() && (is_final || is_thorough) {
             found.extend(Box::pin(self.check_containers(&mut objects, is_final, elapsed)).await);
         }
-        if interference.is_none() && all_hold(&found) && attempt.is_lasting() {
-            match Box::pin(in_manifests(attempt)).await {
+        if interference.is_none() && all_hold(&found) && attempt.access.is_lasting() {
+            match Box::pin(in_manifests(&attempt.access, attempt.footprints())).await {
                 Ok(changed) => interference = changed,
                 Err(error) => found.push(Readiness::Unknown(Unready::unreadable(None, &error))),
             }
@@ -119,33 +126,35 @@ impl<'a> Verifier<'a> {
         let (attempt, conditions, mut found) = (self.attempt, self.conditions, Vec::new());
         for condition in conditions {
             let Some(object) = subject_of(condition) else { continue };
-            let change = &ChangeContext { elapsed, ..context(attempt, object) };
+            let change =
+                &ChangeContext { elapsed, ..context(attempt.footprints(), attempt.lease.now(), object) };
             let check =
                 ContainerCheck { conditions, change, stable_for: attempt.runner.config.stable_for, is_final };
             let decide = |facts: &Facts| check.of(condition, facts, &mut self.sightings);
-            found.push(facts_about(objects, object).readiness(&attempt.cluster, decide).await);
+            found.push(facts_about(objects, object).readiness(&attempt.access.cluster, decide).await);
         }
         found
     }
 
     /// A halted rollout counts only once its conditions hold, because somebody may resume it.
     fn interference(&self, object: &ObjectRef, seen: &Value, is_final: bool) -> Option<Interference> {
-        if let Some(fields) = self.attempt.footprints().overwritten(object, seen) {
+        let footprints = self.attempt.footprints();
+        if let Some(fields) = footprints.overwritten(object, seen) {
             return Some(Interference::of(object, &fields));
         }
         let is_rollout = self.conditions.contains(&Condition::RolloutComplete { object: object.clone() });
-        halted(self.attempt, object, seen, self.first_controls.get(object).copied())
+        halted(footprints, object, seen, self.first_controls.get(object).copied())
             .filter(|_| is_final && is_rollout)
     }
 }
 
 /// Returns what the run knows about its change of an object.
-fn context<'a>(attempt: &Attempt<'a>, object: &ObjectRef) -> ChangeContext<'a> {
-    let (now, blast) = (Timestamp::now(), &attempt.plan().blast);
+fn context<'a>(footprints: Footprints<'a>, now: Timestamp, object: &ObjectRef) -> ChangeContext<'a> {
+    let blast = &footprints.history.plan.blast;
     ChangeContext {
         now,
-        changed_at: attempt.history().last_change_of(object).or(attempt.history().last_change()),
-        written: attempt.history().last_writes(object, attempt.is_undoing, now),
+        changed_at: footprints.history.last_change_of(object).or(footprints.history.last_change()),
+        written: footprints.history.last_writes(object, footprints.is_undoing, now),
         unready_pods: &blast.unready_pods,
         unready_nodes: &blast.unready_nodes,
         ..ChangeContext::default()
@@ -158,10 +167,11 @@ async fn readiness(
     facts: &mut Facts,
     change: &ChangeContext<'_>,
 ) -> Result<Readiness> {
-    let found = facts.readiness(&attempt.cluster, |facts| Readiness::of(condition, facts, change)).await;
+    let found =
+        facts.readiness(&attempt.access.cluster, |facts| Readiness::of(condition, facts, change)).await;
     let Ok(seen) = facts.object() else { return Ok(found) };
     Ok(match (condition, found) {
-        _ if !attempt.is_undoing && attempt.footprints().is_deleted_reader(&facts.reference, seen) => {
+        _ if !attempt.access.is_undoing && attempt.footprints().is_deleted_reader(&facts.reference, seen) => {
             Readiness::Current
         }
         (Condition::Changed { .. }, found) => {
@@ -173,7 +183,7 @@ async fn readiness(
             narrowed.map_or(found, |narrowed| evaluate(condition, Some(&narrowed), None))
         }
         (Condition::ScalingActive { .. }, found) => {
-            attempt.has_skipped_scaling_check.fetch_or(facts.lacks_metrics_api(), Relaxed);
+            attempt.access.has_skipped_scaling_check.fetch_or(facts.lacks_metrics_api(), Relaxed);
             found
         }
         (Condition::RolloutComplete { .. }, Readiness::InProgress(why)) if change.is_thorough => {

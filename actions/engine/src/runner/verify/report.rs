@@ -1,9 +1,10 @@
 //! Stores what a request's card shows during a watch: the progress and the warnings of Kubernetes.
 
-use super::WatchEnd;
+use super::end::WatchEnd;
 use super::stored_warnings::stored_warnings;
-use crate::runner::attempt::Attempt;
-use crate::runner::queue::lease::Result;
+use crate::runner::access::client::ClusterAccess;
+use crate::runner::lease::Result;
+use crate::runner::records::journal::Journal;
 use cluster::evidence;
 use cluster::readiness::{Readiness, Unready, object_of};
 use jiff::Timestamp;
@@ -23,7 +24,8 @@ const WARNINGS_EVERY: Duration = Duration::from_secs(10);
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 pub struct WatchReporter<'a> {
-    attempt: &'a Attempt<'a>,
+    access: &'a ClusterAccess<'a>,
+    journal: &'a Journal<'a>,
     conditions: &'a [Condition],
     /// The stored progress, and the stored deadline.
     line: ProgressLine,
@@ -34,18 +36,25 @@ pub struct WatchReporter<'a> {
 }
 
 impl<'a> WatchReporter<'a> {
-    pub fn new(attempt: &'a Attempt<'a>, conditions: &'a [Condition], until: Timestamp) -> Self {
-        let (line, warnings, now) = (ProgressLine::default(), String::new(), Instant::now());
+    pub fn new(
+        access: &'a ClusterAccess<'a>,
+        journal: &'a Journal<'a>,
+        conditions: &'a [Condition],
+        until: Timestamp,
+    ) -> Self {
+        let (line, warnings, now) = (ProgressLine::default(), String::new(), journal.lease.instant());
         let warnings_due = now + FIRST_WARNINGS_AFTER;
-        WatchReporter { attempt, conditions, line, until, stored_at: now, warnings, warnings_due }
+        WatchReporter { access, journal, conditions, line, until, stored_at: now, warnings, warnings_due }
     }
 
     /// Stores the progress and the deadline if they have changed.
     pub async fn progress(&mut self, line: ProgressLine, until: Timestamp) -> Result<()> {
-        if (line != self.line || until != self.until) && self.stored_at.elapsed() >= PROGRESS_EVERY {
-            let Attempt { runner, lease, .. } = self.attempt;
-            lease.write(|| runner.ledger.runs().store_progress(lease.fence(), line.clone(), until)).await?;
-            (self.line, self.until, self.stored_at) = (line, until, Instant::now());
+        if (line != self.line || until != self.until)
+            && self.journal.lease.instant() - self.stored_at >= PROGRESS_EVERY
+        {
+            let lease = self.journal.lease;
+            lease.write(|| lease.ledger.runs().store_progress(lease.fence(), line.clone(), until)).await?;
+            (self.line, self.until, self.stored_at) = (line, until, self.journal.lease.instant());
         }
         Ok(())
     }
@@ -53,9 +62,9 @@ impl<'a> WatchReporter<'a> {
     /// Like [`WatchReporter::progress`], and updates the warnings from time to time. An undo keeps
     /// the warnings, because they explain why the change failed.
     pub async fn waiting(&mut self, line: ProgressLine, until: Timestamp) -> Result<()> {
-        if Instant::now() >= self.warnings_due && !self.attempt.is_undoing {
+        if self.journal.lease.instant() >= self.warnings_due && !self.access.is_undoing {
             self.update_warnings(false).await?;
-            self.warnings_due = Instant::now() + WARNINGS_EVERY;
+            self.warnings_due = self.journal.lease.instant() + WARNINGS_EVERY;
         }
         self.progress(line, until).await
     }
@@ -63,20 +72,22 @@ impl<'a> WatchReporter<'a> {
     /// Reports that an inconclusive check keeps a temporary change in place, for the alert.
     pub async fn overdue(&mut self, why: &Unready) -> Result<()> {
         let line = format!("Not undone yet. Petrel cannot finish checking the change: {why}");
-        if line != self.line.text && self.stored_at.elapsed() >= PROGRESS_EVERY {
-            let Attempt { runner, lease, .. } = self.attempt;
-            lease.write(|| runner.ledger.runs().report_late_undo(lease.fence(), &line)).await?;
-            (self.line, self.stored_at) = (line.into(), Instant::now());
+        if line != self.line.text && self.journal.lease.instant() - self.stored_at >= PROGRESS_EVERY {
+            let lease = self.journal.lease;
+            lease.write(|| lease.ledger.runs().report_late_undo(lease.fence(), &line)).await?;
+            (self.line, self.stored_at) = (line.into(), self.journal.lease.instant());
         }
         Ok(())
     }
 
     /// Deletes the stored warnings after a verified change, and updates them after a failure.
     pub async fn finish(&mut self, end: &WatchEnd) -> Result<()> {
-        let Attempt { runner, lease, is_undoing, has_warnings, .. } = self.attempt;
+        let Journal { lease, has_warnings, .. } = self.journal;
         match end {
-            WatchEnd::Checked(Readiness::Current) if !is_undoing && has_warnings.swap(false, Relaxed) => {
-                lease.write(|| runner.ledger.runs().store_warnings(lease.fence(), None, "")).await
+            WatchEnd::Checked(Readiness::Current)
+                if !self.access.is_undoing && has_warnings.swap(false, Relaxed) =>
+            {
+                lease.write(|| lease.ledger.runs().store_warnings(lease.fence(), None, "")).await
             }
             WatchEnd::Checked(Readiness::Current | Readiness::Gone(Unready::JobLost(_)))
             | WatchEnd::Interfered(_)
@@ -91,17 +102,17 @@ impl<'a> WatchReporter<'a> {
     /// lines, whose readers need only `describe` (G13). The last update asks the cluster, because
     /// the event that explains a failure may not be stored yet.
     async fn update_warnings(&mut self, is_last: bool) -> Result<()> {
-        let Attempt { runner, lease, cluster, has_warnings, .. } = self.attempt;
+        let (Journal { lease, has_warnings, .. }, cluster) = (self.journal, &self.access.cluster);
         let mut objects = self.conditions.iter().filter_map(object_of);
         let about = objects.find(|object| KINDS_WITH_WARNINGS.contains(&object.kind.as_str()));
         // Round down, because the timestamps of Kubernetes events have no fractions of a second.
         let since =
-            self.attempt.history().last_change().and_then(|at| Timestamp::from_second(at.as_second()).ok());
+            self.journal.history().last_change().and_then(|at| Timestamp::from_second(at.as_second()).ok());
         let Some((about, since)) = about.zip(since) else { return Ok(()) };
         let stored = if is_last {
             None
         } else {
-            Box::pin(stored_warnings(&runner.ledger, cluster.name(), about, since)).await
+            Box::pin(stored_warnings(&lease.ledger, cluster.name(), about, since)).await
         };
         let found = match stored {
             Some(lines) => lines.join("\n"),
@@ -109,7 +120,7 @@ impl<'a> WatchReporter<'a> {
         };
         if !found.is_empty() && found != self.warnings {
             let namespace = about.namespace.as_deref();
-            lease.write(|| runner.ledger.runs().store_warnings(lease.fence(), namespace, &found)).await?;
+            lease.write(|| lease.ledger.runs().store_warnings(lease.fence(), namespace, &found)).await?;
             has_warnings.store(true, Relaxed);
             self.warnings = found;
         }

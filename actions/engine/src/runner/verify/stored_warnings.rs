@@ -9,14 +9,14 @@ use model::{ClusterEvent, EventSearch, ObjectRef};
 const MAX_EVENTS: u32 = 30;
 
 /// Like [`cluster::evidence::warnings`]. Returns `None` if the stored events are not current.
-pub(super) async fn stored_warnings(
+pub(crate) async fn stored_warnings(
     ledger: &Ledger,
     cluster: &str,
     about: &ObjectRef,
     since: Timestamp,
 ) -> Option<Vec<String>> {
     let inventory = ledger.inventory();
-    if !inventory.is_current(cluster, &["events"], Timestamp::now()).await.ok()? {
+    if !inventory.is_current(cluster, &["events"], ledger.now()).await.ok()? {
         return None;
     }
     let search = EventSearch {
