@@ -1,6 +1,7 @@
 //! Manages the Kubernetes service account that Petrel uses in a cluster.
 //! An administrator's credentials create the account. After that, Petrel uses the account's token.
 
+use crate::catalogue::BuiltIn;
 use crate::rights::NeededRights;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -51,7 +52,7 @@ pub struct Account {
 /// Creates or updates the service account with its roles and a token that does not expire.
 /// Deletes no binding while it keeps the roles, because the cluster may have another name in Petrel
 /// that needs the binding.
-pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<Account> {
+pub async fn create(admin: &ClusterConfig, roles: Roles, built_in: BuiltIn) -> Result<Account> {
     let Roles { is_read_only, replaces, people } = roles;
     let cluster = Clusters::new(vec![admin.clone()]).get(&admin.name)?;
     let is_new = match cluster.get(&ObjectRef::new("v1", "ServiceAccount", Some(NAME), NAME)).await {
@@ -72,7 +73,7 @@ pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<Account> {
     let unwanted = [("petrel-change", is_read_only), ("petrel-impersonate", people.is_empty())];
     let unwanted = unwanted.into_iter().filter_map(|(role, unwanted)| unwanted.then_some(role));
     let unwanted: Vec<&str> = unwanted.collect();
-    let manifest = NeededRights::by_all().and_impersonating(people).manifest();
+    let manifest = NeededRights::by_all(built_in).and_impersonating(people).manifest();
     let objects: Vec<Value> =
         serde_saphyr::from_multiple(&manifest).map_err(|error| other(error.to_string()))?;
     let token = json!({

@@ -2,13 +2,12 @@
 //! the cluster or sends server-side dry runs. The crate `engine` executes plans.
 
 pub mod account;
-mod admission;
+pub mod admission;
 pub mod catalogue;
 pub mod git;
 pub mod health;
 pub mod inspection;
 pub mod listed;
-pub mod load;
 pub mod manual_undo;
 pub mod nodes;
 pub mod query;
@@ -17,7 +16,7 @@ pub mod runbook;
 pub mod script;
 pub mod secret_files;
 pub mod secrets;
-pub mod standing;
+pub mod size;
 pub mod volumes;
 pub mod watcher;
 pub mod words;

@@ -1,6 +1,6 @@
 //! Tells people how to undo a run by hand: which command to type, or which state to restore.
 
-use crate::catalogue::{built_in_action, is_built_in, label, open_undo_steps};
+use crate::catalogue::{BuiltIn, is_built_in, label, open_undo_steps};
 use cluster::holds_data;
 use cluster::objects::{can_adopt, listed};
 use model::outcome::plain;
@@ -41,7 +41,7 @@ pub fn offer_new_request(request: &Request, records: &[StepRecord], object: &Obj
     if open_undo_steps(plan, records).is_ok() {
         return Some(format!("To request the undo anyway, type `undo {}`.", request.id.short()));
     }
-    let restore = built_in_action(model::action_name::RESTORE)?.definition();
+    let restore = BuiltIn::OWN.action(model::action_name::RESTORE)?.definition();
     let target = Target::new(&plan.target.cluster, object.namespace.as_deref(), &object.kind, &object.name);
     restore.targets.kinds.contains(&object.kind.as_str()).then(|| {
         let versions = format!("versions {}", target.command_arguments());

@@ -1,8 +1,9 @@
 //! Kubernetes permissions that Petrel's commands need.
 //! Finds missing permissions, and generates the ClusterRoles that grant them.
 
-use crate::catalogue::{Action, Catalogue, built_in};
+use crate::catalogue::{Action, BuiltIn, Catalogue};
 use crate::policy::Policy;
+use crate::query::Query;
 use crate::{inspection, watcher};
 use cluster::{
     Cluster, ClusterError, KubernetesUser, RbacResource, Right, Verb, gitops, host, is_served, may, names_of,
@@ -39,9 +40,9 @@ pub struct NeededRights {
 
 impl NeededRights {
     /// Returns the permissions for cluster watchers and for all commands except runbooks.
-    pub fn by_all() -> NeededRights {
+    pub fn by_all(built_in: BuiltIn) -> NeededRights {
         NeededRights {
-            rights: rights(built_in(), true),
+            rights: rights(&Vec::from_iter(built_in.actions()), &Vec::from_iter(built_in.queries())),
             people: Vec::new(),
             secrets: BTreeSet::new(),
             runbooks: Vec::new(),
@@ -53,7 +54,8 @@ impl NeededRights {
     pub fn by(policy: &Policy, cluster: &Cluster, catalogue: &Catalogue) -> NeededRights {
         let mut actions = catalogue.actions();
         actions.retain(|action| policy.enables_action(action.name()));
-        let mut rights = rights(&actions, policy.enables_queries());
+        let queries = catalogue.built_in().queries().filter(|_| policy.enables_queries());
+        let mut rights = rights(&actions, &Vec::from_iter(queries));
         if cluster.hosts().iter().any(|host| host.pod.is_some()) {
             for right in host::rights() {
                 rights.entry(right).or_default().insert("programs on nodes");
@@ -173,15 +175,17 @@ fn role(kind: &str, name: &str, place: &str, rules: &str) -> String {
     )
 }
 
-fn rights(actions: &[&'static dyn Action], with_queries: bool) -> BTreeMap<Right, BTreeSet<&'static str>> {
+fn rights(
+    actions: &[&'static dyn Action],
+    queries: &[&'static dyn Query],
+) -> BTreeMap<Right, BTreeSet<&'static str>> {
     let warnings = (!actions.is_empty()).then(|| ("warnings that GitOps reverts a change", gitops::rights()));
     let operations = (!actions.is_empty()).then(|| ("Operation objects", operations()));
     let actions = actions.iter().map(|action| (action.name(), action.rights()));
-    let queries =
-        Catalogue::QUERIES.iter().filter(|_| with_queries).map(|query| (query.name(), query.rights()));
+    let inspecting = (!queries.is_empty()).then(|| ("inspect", inspection::rights()));
+    let queries = queries.iter().map(|query| (query.name(), query.rights()));
     let watching = [("watching", watcher::rights())];
     let mut all: BTreeMap<Right, BTreeSet<&'static str>> = BTreeMap::new();
-    let inspecting = with_queries.then(|| ("inspect", inspection::rights()));
     for (name, rights) in
         actions.chain(queries).chain(watching).chain(warnings).chain(inspecting).chain(operations)
     {
@@ -237,8 +241,8 @@ fn impersonating(people: &[KubernetesUser]) -> String {
 }
 
 /// Returns the content of `deploy/rbac.yaml`: an account with all permissions that commands need.
-pub fn reference() -> String {
-    format!("{HEAD}{}", NeededRights::by_all().manifest())
+pub fn reference(built_in: BuiltIn) -> String {
+    format!("{HEAD}{}", NeededRights::by_all(built_in).manifest())
 }
 
 const HEAD: &str = "\
@@ -283,15 +287,5 @@ mod tests {
         );
         assert!(!yaml.contains("groups]"), "a rule without names allows every group: {yaml}");
         assert_eq!(impersonating(&[]), "");
-    }
-
-    #[test]
-    fn the_manifest_in_deploy_is_current() {
-        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/rbac.yaml");
-        let stored = std::fs::read_to_string(file).expect("deploy/rbac.yaml");
-        assert!(
-            stored == reference(),
-            "deploy/rbac.yaml is stale; run: target/debug/petrel docs rbac > deploy/rbac.yaml"
-        );
     }
 }

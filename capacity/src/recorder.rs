@@ -3,7 +3,7 @@
 //! The recorded period has no holes. It grows forwards every hour, and backwards until it has 90 days.
 //! Every write may be repeated, so a crash or a second recorder does no harm.
 
-use actions::load::{LoadError, last_full_hour};
+use crate::load::{LoadError, last_full_hour};
 use cluster::Cluster;
 use cluster::objects::WORKLOADS;
 use connect::metric::{MetricError, pod_group};

@@ -1,5 +1,6 @@
 //! The trait that every action implements. An action makes a plan from a target and parameters.
 
+use super::Catalogue;
 use super::definition::Definition;
 use crate::policy::Access;
 use crate::runbook::Runbook;
@@ -121,6 +122,8 @@ impl dyn Action {
 #[derive(Clone, Copy)]
 pub struct PlanContext<'a> {
     pub action: &'static str,
+    /// The other actions, which a runbook calls and `undo` reverses.
+    pub catalogue: &'a Catalogue,
     /// The risk in the action's definition. A plan has this risk unless the action sets another.
     pub risk: Risk,
     pub cluster: &'a Cluster,
@@ -174,7 +177,7 @@ impl PlanContext<'_> {
 
 /// Converts checked parameters to the struct of their action. Fails only if the struct does not
 /// match the definition with which the parameters were checked.
-pub(super) fn read_parameters<T: DeserializeOwned>(parameters: &Value) -> Result<T> {
+pub fn read_parameters<T: DeserializeOwned>(parameters: &Value) -> Result<T> {
     T::deserialize(parameters)
         .map_err(|error| PlanError::Invalid(format!("cannot read the parameters: {error}")))
 }
@@ -233,9 +236,8 @@ impl From<LedgerError> for PlanError {
     }
 }
 
-/// Parses a command line without the common options.
-#[cfg(test)]
-pub(super) fn typed(action: &'static dyn Action, line: &str) -> Result<(KindAndName, Value), String> {
+/// Parses a command line without the common options. For the tests of actions.
+pub fn typed(action: &'static dyn Action, line: &str) -> Result<(KindAndName, Value), String> {
     let words = shell_words::split(line).map_err(|error| error.to_string())?;
     let matches = action.command().try_get_matches_from(words);
     action.parse(&matches.map_err(|error| error.to_string())?).map_err(String::from)

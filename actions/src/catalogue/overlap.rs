@@ -167,7 +167,7 @@ pub(super) async fn check_drill(context: &PlanContext<'_>) -> Result<()> {
 
 /// Fails if another request has changed one of these objects temporarily, so that their present values
 /// are not the usual ones.
-pub(super) async fn check_usual_values(context: &PlanContext<'_>, objects: &[ObjectRef]) -> Result<()> {
+pub async fn check_usual_values(context: &PlanContext<'_>, objects: &[ObjectRef]) -> Result<()> {
     for other in temporary_changes(context).await? {
         if let Some(ObjectRef { kind, name, namespace, .. }) =
             objects.iter().find(|one| restores(&other, one))

@@ -147,7 +147,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let is_named =
         |one: &Request| one.ask.target == *context.target && undo_parameters(one) == *context.parameters;
     let view = view.filter(|view| is_named(&view.request)).ok_or_else(missing)?;
-    let reversed = super::built_in_action(view.request.ask.judged_action());
+    let reversed = context.catalogue.built_in().action(view.request.ask.judged_action());
     let declared = reversed.map_or(view.request.plan.risk, |action| action.definition().risk);
     let context = PlanContext { risk: context.risk.max(declared), ..context };
     let mut steps = steps_to_undo(&view)

@@ -4,7 +4,7 @@ use super::facts::ClusterFacts;
 use super::finding::{Advice, Inspected, InspectionFinding, advice};
 use super::workload::workloads;
 use crate::admission::limit_range::rules;
-use crate::load::pod_size;
+use crate::size::pod_size;
 use cluster::views::{Bound, View, Workload};
 use model::{ContainerSize, Resource, action_name};
 use std::collections::HashMap;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 
 pub(super) const KARPENTER_LABEL: &str = "karpenter.sh/nodepool";
 /// Node labels with the name of a pool. The first label that exists counts.
-pub(super) const POOL_LABELS: [&str; 7] = [
+pub const POOL_LABELS: [&str; 7] = [
     KARPENTER_LABEL,
     "eks.amazonaws.com/nodegroup",
     "cloud.google.com/gke-nodepool",
@@ -19,7 +19,7 @@ pub(super) const POOL_LABELS: [&str; 7] = [
     "node.kubernetes.io/instance-type",
 ];
 /// The pool of nodes without such a label.
-pub(super) const UNNAMED_POOL: &str = "nodes";
+pub const UNNAMED_POOL: &str = "nodes";
 /// Nodes with these labels belong to the control plane, and to no pool.
 pub const CONTROL_PLANE_LABELS: [&str; 2] =
     ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
@@ -160,7 +160,7 @@ impl ClusterNode {
         self.pool_label().map_or(UNNAMED_POOL, |(_, name)| name)
     }
 
-    pub(super) fn is_of_control_plane(&self) -> bool {
+    pub fn is_of_control_plane(&self) -> bool {
         CONTROL_PLANE_LABELS.iter().any(|key| self.labels.contains_key(*key))
     }
 
@@ -180,7 +180,7 @@ impl ClusterNode {
     }
 
     /// Returns the cpu and the memory of a pod that reserves such a node, as quantities.
-    pub(crate) fn placeholder(&self) -> [String; 2] {
+    pub fn placeholder(&self) -> [String; 2] {
         let Size { cpu, memory } = self.room();
         // Round down, so that small differences between nodes do not change an approved plan.
         let millicores = (cpu * PLACEHOLDER_SHARE * 4.0).floor().max(1.0) * 250.0;

@@ -2,13 +2,13 @@
 //! so they cannot contradict each other.
 //!
 //! A [`Layout`] says which pods run on which nodes. `scheduler` places more pods on it by their
-//! `score`, and `demand` finds the fewest nodes for them. `outlook` adds the growth from `history`,
-//! and `provider` knows who adds the nodes. Only `read`, `history`, `provider` and `volume` do I/O.
+//! `score`, `demand` finds the fewest nodes for them, and `growth` adds future pods. `provider` knows
+//! who adds the nodes. Only `read` and `provider` do I/O.
 
 mod demand;
-mod history;
+pub mod examples;
+mod growth;
 mod layout;
-mod outlook;
 mod pool;
 mod provider;
 mod read;
@@ -17,20 +17,17 @@ mod score;
 mod shortage;
 #[cfg(test)]
 mod tests;
-pub mod volume;
 
-pub(crate) use history::PoolHistory;
-pub use layout::{CONTROL_PLANE_LABELS, ClusterNode, Layout, PodShape};
-pub(crate) use outlook::{NodeForecast, PoolOutlook};
-pub use outlook::{pools_that_run_out, removable};
+pub use growth::{End, PoolNeed, PoolTrend};
+pub use layout::{CONTROL_PLANE_LABELS, ClusterNode, Layout, POOL_LABELS, PodShape, UNNAMED_POOL};
 pub use pool::Pool;
-pub use provider::{Autoscaler, PROVIDERS, Provider, providers};
-pub(crate) use provider::{karpenter_limits, karpenter_max_nodes};
+pub use provider::{
+    Autoscaler, PROVIDERS, Provider, Sources, karpenter_limits, karpenter_max_nodes, providers,
+};
 #[cfg(test)]
 pub(crate) use read::add_pod;
 pub(crate) use read::alike_pods;
 pub use shortage::Shortage;
 
-pub(crate) const MAX_SPARE_NODES: u32 = 100;
 /// The names of Petrel's placeholder pods start with this text.
-pub(crate) const SPARE_PREFIX: &str = "petrel-spare-";
+pub const SPARE_PREFIX: &str = "petrel-spare-";

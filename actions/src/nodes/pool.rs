@@ -9,7 +9,7 @@ pub struct Pool<'a> {
     pub name: String,
     layout: &'a Layout,
     /// The positions of its nodes in the layout, in ascending order. Never empty.
-    pub(super) places: Vec<usize>,
+    pub places: Vec<usize>,
     /// What a new node looks like in each zone. The zone with the fewest usable nodes comes first.
     pub(super) templates: Vec<usize>,
 }
@@ -42,7 +42,7 @@ impl Layout {
         places
     }
 
-    pub(super) fn place_of(&self, name: &str) -> Option<usize> {
+    pub fn place_of(&self, name: &str) -> Option<usize> {
         self.nodes.binary_search_by(|node| node.name.as_str().cmp(name)).ok()
     }
 }
@@ -77,7 +77,7 @@ impl<'a> Pool<'a> {
         self.places.iter().map(|place| &self.layout.nodes[*place])
     }
 
-    pub(super) fn has(&self, place: usize) -> bool {
+    pub fn has(&self, place: usize) -> bool {
         self.places.binary_search(&place).is_ok()
     }
 

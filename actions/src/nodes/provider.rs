@@ -29,7 +29,7 @@ pub struct Provider {
     /// The size of a fixed pool, or the limit of an autoscaled one. `u32::MAX` without a limit.
     pub max_nodes: u32,
     /// The targets of `scale-nodes`, the smallest first. A pool can have one for each zone.
-    pub(crate) targets: Vec<Target>,
+    pub targets: Vec<Target>,
 }
 
 impl Provider {
@@ -52,7 +52,7 @@ pub async fn providers(
 }
 
 /// The objects that size the pools of a cluster.
-pub(super) struct Sources {
+pub struct Sources {
     karpenter: Vec<KarpenterPool>,
     machines: Vec<Machine>,
     deployments: Vec<MachineDeployment>,
@@ -177,7 +177,7 @@ fn usage(limits: &KarpenterPool, pool: &Pool<'_>, resource: &str) -> (f64, f64) 
 }
 
 /// Returns how many nodes fit into the limits of a Karpenter pool.
-pub(crate) fn karpenter_max_nodes(limits: &KarpenterPool, pool: &Pool<'_>) -> u32 {
+pub fn karpenter_max_nodes(limits: &KarpenterPool, pool: &Pool<'_>) -> u32 {
     let nodes = |(resource, limit): (&String, &f64)| {
         let (used, each) = usage(limits, pool, resource);
         (each > 0.0).then(|| (f64::from(pool.size()) + ((limit - used) / each + 1e-6).floor()) as u32)
@@ -186,7 +186,7 @@ pub(crate) fn karpenter_max_nodes(limits: &KarpenterPool, pool: &Pool<'_>) -> u3
 }
 
 /// Returns the limits that must change so that a Karpenter pool can have this many nodes, and no more.
-pub(crate) fn karpenter_limits(limits: &KarpenterPool, pool: &Pool<'_>, nodes: u32) -> BTreeMap<String, f64> {
+pub fn karpenter_limits(limits: &KarpenterPool, pool: &Pool<'_>, nodes: u32) -> BTreeMap<String, f64> {
     let is_raise = nodes > karpenter_max_nodes(limits, pool);
     let changed = |(resource, limit): (&String, &f64)| {
         let (used, each) = usage(limits, pool, resource);

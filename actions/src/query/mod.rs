@@ -7,30 +7,13 @@
 
 mod describe;
 mod events;
-mod forecast;
 mod get;
 mod logs;
-mod node_row;
-mod nodes;
-mod nodes_list;
-mod question;
-mod rightsize;
+pub mod question;
 pub mod selector;
 mod top;
-mod volume;
 
-pub use self::forecast::{ForecastValue, PeakQuestion, forecast_peak};
 pub use question::{Answer, Plot, Query, QueryContext, QueryError, flag, option};
-pub use volume::volume_forecast;
 
-pub(crate) const ALL: &[&dyn Query] = &[
-    &get::Get,
-    &describe::Describe,
-    &logs::Logs,
-    &events::Events,
-    &top::Top,
-    &forecast::ForecastLoad,
-    &rightsize::Rightsize,
-    &nodes_list::NodesList,
-    &nodes::NodesForecast,
-];
+pub(crate) const ALL: &[&dyn Query] =
+    &[&get::Get, &describe::Describe, &logs::Logs, &events::Events, &top::Top];

@@ -126,12 +126,12 @@ impl dyn Query {
 }
 
 /// Returns the clap argument for the object that a query is about.
-pub(super) fn target(help: &'static str) -> Arg {
+pub fn target(help: &'static str) -> Arg {
     Arg::new("target").value_name("KIND/NAME").required(true).help(help)
 }
 
 /// Returns the text of an argument, or an empty text.
-pub(super) fn typed<'a>(matches: &'a clap::ArgMatches, name: &str) -> &'a str {
+pub fn typed<'a>(matches: &'a clap::ArgMatches, name: &str) -> &'a str {
     matches.get_one::<String>(name).map(String::as_str).unwrap_or_default()
 }
 
@@ -156,7 +156,7 @@ pub fn flag(name: &'static str, help: &'static str) -> Arg {
 }
 
 /// Returns `prod-eu/shop`, or `prod-eu` without a namespace.
-pub(super) fn place(cluster: &Cluster, namespace: Option<&str>) -> String {
+pub fn place(cluster: &Cluster, namespace: Option<&str>) -> String {
     match namespace {
         Some(namespace) => format!("{}/{namespace}", cluster.name()),
         None => cluster.name().to_string(),
@@ -169,7 +169,7 @@ pub(super) fn require_namespace<'a>(namespace: Option<&'a str>, about: &str) -> 
 }
 
 /// Returns the policy scope of a query about one object, such as `deploy/checkout`.
-pub(super) fn scope_of(typed: &str, namespace: Option<&str>) -> Scope {
+pub fn scope_of(typed: &str, namespace: Option<&str>) -> Scope {
     match reference(typed, namespace) {
         Ok(target) => Scope::of_object(&target.kind, target.namespace.as_deref(), &target.name),
         // Ignore the error here. The query itself reports it.
@@ -178,7 +178,7 @@ pub(super) fn scope_of(typed: &str, namespace: Option<&str>) -> Scope {
 }
 
 /// Parses a target such as `deploy/checkout`.
-pub(super) fn reference(typed: &str, namespace: Option<&str>) -> Result<ObjectRef> {
+pub fn reference(typed: &str, namespace: Option<&str>) -> Result<ObjectRef> {
     let named = parse_target(typed).map_err(|why| QueryError::Invalid(why.into()))?;
     let kind = cluster::by_word(&named.kind)
         .ok_or_else(|| QueryError::Invalid(format!("'{typed}' is not a known kind")))?;

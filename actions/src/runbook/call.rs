@@ -294,7 +294,9 @@ impl Planner<'_> {
         given: &[NamedFormula],
     ) -> Result<Vec<PlannedStep>> {
         let called = name.replace('_', "-");
-        let Some(action) = catalogue::built_in().iter().find(|action| action.name() == called) else {
+        let Some(action) =
+            self.scope.context.catalogue.built_in().actions().find(|action| action.name() == called)
+        else {
             return invalid(format!("there is no action {name}(…)"));
         };
         let (target, namespace) = match self.scope.bound(target).await? {

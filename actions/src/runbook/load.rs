@@ -1,7 +1,9 @@
 //! Turns a runbook into an action of the catalogue.
 
 use super::{ParameterType, Runbook, RunbookParameter, plan, rights};
-use crate::catalogue::{Action, Definition, Kind, Parameter, PlanContext, PlanError, Targets, quote};
+use crate::catalogue::{
+    Action, BuiltIn, Definition, Kind, Parameter, PlanContext, PlanError, Targets, quote,
+};
 use cluster::argument::ArgumentError;
 use cluster::objects::KindAndName;
 use cluster::{RbacResource, Right, Verb, by_word, short_kind};
@@ -24,12 +26,12 @@ impl Runbook {
     /// Returns the runbook as an action, and keeps it in memory until the process ends.
     /// Commands, rules and policies have `'static` references to actions.
     /// Loading the same runbook again needs no memory. Each edited version needs about 5 KB.
-    pub fn load(self) -> &'static dyn Action {
+    pub fn load(self, built_in: BuiltIn) -> &'static dyn Action {
         let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(same) = known.iter().find(|one| one.runbook == self) {
             return *same;
         }
-        let definition = leak(self.definition());
+        let definition = leak(self.definition(built_in));
         let loaded: &'static RunbookAction = leak(RunbookAction { runbook: self, definition });
         known.push(loaded);
         loaded
@@ -44,7 +46,7 @@ impl Runbook {
         format!("{}/example{options}{namespace} -c prod-eu", kind.to_ascii_lowercase())
     }
 
-    fn definition(&self) -> Definition {
+    fn definition(&self, built_in: BuiltIn) -> Definition {
         let kind = short_kind(&self.kind);
         let parameters: Vec<Parameter> = self.parameters.iter().map(RunbookParameter::parameter).collect();
         let arguments = self.example.clone().unwrap_or_else(|| self.placeholders(&kind));
@@ -60,7 +62,7 @@ impl Runbook {
             parameters: Vec::leak(parameters),
             example: text(&example),
             risk: self.risk,
-            rights: Vec::leak(rights::rights(self).into_iter().map(declared).collect()),
+            rights: Vec::leak(rights::rights(self, built_in).into_iter().map(declared).collect()),
         }
     }
 }
@@ -179,7 +181,7 @@ mod tests {
 
     #[test]
     fn a_runbook_is_an_action_with_a_command_and_an_example_that_parses() {
-        let action = runbook().load();
+        let action = runbook().load(BuiltIn::OWN);
         assert!(action.is_runbook());
         action.command().debug_assert();
         assert_eq!(
@@ -196,7 +198,7 @@ mod tests {
     #[test]
     fn the_name_of_a_custom_object_is_enough_and_becomes_no_path() {
         let read = |target: &str, many: bool| {
-            let action = Runbook { many, parameters: Vec::new(), ..runbook() }.load();
+            let action = Runbook { many, parameters: Vec::new(), ..runbook() }.load(BuiltIn::OWN);
             action.read(target, &serde_json::Map::new()).map(|(named, _)| named.name)
         };
         assert_eq!(read("events", false).unwrap(), "events");
@@ -222,7 +224,7 @@ mod tests {
             let help = "A text".to_string();
             let parameter =
                 RunbookParameter { name: name.into(), kind: ParameterType::Text, default: None, help };
-            let action = Runbook { parameters: vec![parameter], ..runbook() }.load();
+            let action = Runbook { parameters: vec![parameter], ..runbook() }.load(BuiltIn::OWN);
             let given = json!({name: value}).as_object().cloned().unwrap();
             let read = action.read("events", &given);
             assert_eq!(read.is_err(), is_refused, "{read:?}");
@@ -234,8 +236,8 @@ mod tests {
     fn equal_runbooks_are_kept_once() {
         let address = |action: &'static dyn Action| std::ptr::from_ref(action).cast::<()>();
         let other = Runbook { lasts: Some(Formula::Value(json!(60))), ..runbook() };
-        assert_eq!(address(runbook().load()), address(runbook().load()));
-        assert_ne!(address(runbook().load()), address(other.load()));
+        assert_eq!(address(runbook().load(BuiltIn::OWN)), address(runbook().load(BuiltIn::OWN)));
+        assert_ne!(address(runbook().load(BuiltIn::OWN)), address(other.load(BuiltIn::OWN)));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Finds the Kubernetes permissions that a runbook needs, from the kinds and calls in its file.
 
 use super::{Precondition, Runbook, Statement};
-use crate::catalogue::built_in;
+use crate::catalogue::BuiltIn;
 use cluster::Verb::{Create, Delete, Get, List, Patch};
 use cluster::claims;
 use cluster::objects::{WORKLOADS, can_adopt};
@@ -15,8 +15,11 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the permissions to plan, run and undo the runbook.
-pub fn rights(runbook: &Runbook) -> Vec<Right> {
-    needs(runbook).rights.into_iter().collect()
+pub fn rights(runbook: &Runbook, built_in: BuiltIn) -> Vec<Right> {
+    let RunbookRights { mut rights, actions, .. } = needs(runbook);
+    let called = built_in.actions().filter(|action| actions.contains(action.name()));
+    rights.extend(called.flat_map(|action| action.rights()));
+    rights.into_iter().collect()
 }
 
 impl Runbook {
@@ -46,6 +49,8 @@ fn needs(runbook: &Runbook) -> RunbookRights {
 #[derive(Default)]
 struct RunbookRights {
     rights: BTreeSet<Right>,
+    /// The actions that the runbook calls.
+    actions: BTreeSet<String>,
     kinds_in_use: BTreeSet<String>,
     /// The kinds of the objects that the runbook's variables contain.
     kinds: BTreeMap<String, String>,
@@ -221,9 +226,7 @@ impl RunbookRights {
             ("exec", [object, ..]) if self.kind_of(object).as_deref() == Some("Node") => {}
             ("exec", _) => self.rights.extend([Get, Create].map(|verb| Right { resource: POD_EXEC, verb })),
             _ => {
-                let called = name.replace('_', "-");
-                let action = built_in().iter().find(|action| action.name() == called);
-                self.rights.extend(action.iter().flat_map(|action| action.rights()));
+                self.actions.insert(name.replace('_', "-"));
             }
         }
     }

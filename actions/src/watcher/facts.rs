@@ -2,7 +2,7 @@
 
 use super::object::LONGEST_NAME;
 use crate::admission::{limit_range, quota};
-use crate::load::{autoscaling, pod_size};
+use crate::size::{autoscaling, pod_size};
 use crate::volumes::released_at;
 use cluster::views::core::{Container, PersistentVolume, PersistentVolumeClaim, PodSpec};
 use cluster::views::{Amounts, Budget, Hpa, Node, Pod, View, Workload, WorkloadKind, requests, typed, units};
@@ -35,7 +35,7 @@ const OF_ONE_POD: [&str; 3] = [
 
 /// Returns the inventory's entry for an object.
 /// Returns `None` if the object has no name or uid, which no API server returns.
-pub(crate) fn inventory_entry(cluster: &str, kind: &str, object: &Value) -> Option<KnownObject> {
+pub fn inventory_entry(cluster: &str, kind: &str, object: &Value) -> Option<KnownObject> {
     match kind {
         "Pod" => pod_entry(cluster, object),
         _ => other_entry(cluster, kind, object),

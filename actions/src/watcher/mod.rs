@@ -24,7 +24,7 @@ mod tracker;
 pub use cluster::objects::configuration::{TOO_LARGE_FIELD, comparable_configuration};
 pub use detect::CONTROLLERS;
 pub use facts::CONTACTS;
-pub(crate) use facts::inventory_entry;
+pub use facts::inventory_entry;
 pub use feed::Feed;
 pub use problem::{ObjectProblem, ProblemKey, ProblemKind};
 pub use tracker::ProblemChange;

@@ -62,7 +62,7 @@ fn has_secret(text: &str) -> bool {
 async fn no_plan_and_no_view_shows_the_copy_of_a_secret_with_the_default_role() {
     let (env, cluster) = release().await;
     let steps = vec![set("it.data.LOGIN", value("nobody"))];
-    load_runbooks(vec![runbook("reset-login", "ConfigMap", steps).load()]);
+    load_runbooks(vec![runbook("reset-login", "ConfigMap", steps).load(capacity::BUILT_IN)]);
     let mut all = Vec::new();
     for line in [
         "set-image deploy/site app=registry.example/site:2",

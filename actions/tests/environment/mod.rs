@@ -16,7 +16,7 @@ use tempfile::TempDir;
 const SETTINGS: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {LEVEL: warn}";
 
 /// The catalogue of the gates, runners and policies of a test. Each test has its own process.
-pub static CATALOGUE: LazyLock<Catalogue> = LazyLock::new(Catalogue::default);
+pub static CATALOGUE: LazyLock<Catalogue> = LazyLock::new(capacity::catalogue);
 
 pub fn load_runbooks(runbooks: Vec<&'static dyn Action>) {
     CATALOGUE.set_runbooks(runbooks);
@@ -86,6 +86,7 @@ impl Environment {
         action
             .plan(PlanContext {
                 action: action.name(),
+                catalogue: &CATALOGUE,
                 risk: action.definition().risk,
                 cluster,
                 target: &target,
@@ -115,7 +116,7 @@ impl Environment {
         namespace: Option<&str>,
     ) -> Result<Answer, QueryError> {
         let words: Vec<&str> = line.split_whitespace().collect();
-        let query = Catalogue::QUERIES.iter().find(|query| query.name() == words[0]).unwrap();
+        let query = capacity::BUILT_IN.queries().find(|query| query.name() == words[0]).unwrap();
         let matches = query.command().try_get_matches_from(&words);
         let matches = matches.map_err(|error| QueryError::Invalid(error.to_string()))?;
         query.answer(QueryContext { cluster, namespace, matches: &matches, ledger: None }).await
@@ -204,7 +205,7 @@ pub fn with_rights(practice: &Practice, rights: &[Right]) -> String {
 
 /// Returns all permissions in the roles that Petrel generates.
 pub fn all_rights() -> Vec<Right> {
-    let rules = NeededRights::by_all().rules().into_iter().flatten();
+    let rules = NeededRights::by_all(capacity::BUILT_IN).rules().into_iter().flatten();
     let rights =
         rules.flat_map(|(resource, verbs)| verbs.into_keys().map(move |verb| Right { resource, verb }));
     rights.collect()

@@ -132,7 +132,7 @@ async fn a_runbook_reads_only_what_the_requester_may_describe() {
         binds: None,
     };
     let breaks = runbook("test-payroll", "Deployment", [steps, vec![drill]].concat());
-    load_runbooks(vec![copies.load(), breaks.load()]);
+    load_runbooks(vec![copies.load(capacity::BUILT_IN), breaks.load(capacity::BUILT_IN)]);
     let rules = r#"
 [[rule]]
 name = "payroll is private"
@@ -178,8 +178,8 @@ async fn only_a_custom_kind_with_a_namespace_needs_one() {
         ..runbook(name, kind, vec![set("it.spec.size", value(0))])
     };
     load_runbooks(vec![
-        close("close-fleet", "Fleet.example.org").load(),
-        close("close-queues", "Queue.example.org").load(),
+        close("close-fleet", "Fleet.example.org").load(capacity::BUILT_IN),
+        close("close-queues", "Queue.example.org").load(capacity::BUILT_IN),
     ]);
     let rule = r#"
 [[rule]]

@@ -177,7 +177,9 @@ async fn ask_for_loop(name: &str, failures: u32, later: Option<Statement>) -> (E
         Some(Executed { code: (calls.fetch_add(1, SeqCst) < failures).into(), ..Executed::default() })
     });
     let on_both = each("name", value(["node-1", "node-2"]), 5, vec![exec_on(at("name"))]);
-    load_runbooks(vec![runbook(name, "Deployment", [on_both].into_iter().chain(later).collect()).load()]);
+    load_runbooks(vec![
+        runbook(name, "Deployment", [on_both].into_iter().chain(later).collect()).load(capacity::BUILT_IN),
+    ]);
     let id = env.ask(&format!("{name} deploy/checkout")).await;
     (env, id)
 }

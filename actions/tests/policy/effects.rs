@@ -34,7 +34,8 @@ async fn a_rule_against_zero_replicas_stops_every_command_that_sets_them() {
         checkout["spec"]["replicas"] = replicas.into();
         let name = format!("set-{replicas}");
         load_runbooks(vec![
-            runbook(&name, "Deployment", vec![set("it.spec.replicas", value(replicas))]).load(),
+            runbook(&name, "Deployment", vec![set("it.spec.replicas", value(replicas))])
+                .load(capacity::BUILT_IN),
         ]);
         let plans = [
             environment.plan(&format!("scale deploy/checkout {replicas}")).await,
@@ -57,8 +58,8 @@ async fn conditions_see_fields_images_evictions_and_commands() {
     let pod = call("object", [value("Pod"), value("db-0")]);
     load_runbooks(vec![
         runbook("sync-db", "StatefulSet", vec![step("exec", [pod, value(serde_json::json!(["sync"]))])])
-            .load(),
-        runbook("drop-it", "StatefulSet", vec![step("delete", [at("it")])]).load(),
+            .load(capacity::BUILT_IN),
+        runbook("drop-it", "StatefulSet", vec![step("delete", [at("it")])]).load(capacity::BUILT_IN),
     ]);
     let node = environment.object("Pod", "db-0")["spec"]["nodeName"].as_str().unwrap().to_string();
     let conditions = [

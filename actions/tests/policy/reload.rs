@@ -126,7 +126,7 @@ async fn a_rule_for_all_actions_includes_runbooks_loaded_later() {
     let check = async {
         // Load the runbook repeatedly, because other tests replace the loaded runbooks.
         while case.short(&handle.current()) != "allow by all" {
-            load_runbooks(vec![later.clone().load()]);
+            load_runbooks(vec![later.clone().load(capacity::BUILT_IN)]);
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
         stop.cancel();

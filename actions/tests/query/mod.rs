@@ -1,7 +1,6 @@
 //! Tests queries to a practice cluster.
 
 use crate::environment::Environment;
-use actions::catalogue::Catalogue;
 use actions::policy::Scope;
 use actions::query::Answer;
 use serde_json::json;
@@ -30,7 +29,7 @@ fn all(answer: &Answer) -> String {
 fn policy_sees_the_namespace_that_a_query_reads() {
     let scope = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
-        let query = Catalogue::QUERIES.iter().find(|query| query.name() == words[0]).unwrap();
+        let query = capacity::BUILT_IN.queries().find(|query| query.name() == words[0]).unwrap();
         query.scope(Some("shop"), &query.command().try_get_matches_from(&words).unwrap())
     };
     let (shop, payroll) = (Scope::of(Some("shop")), Scope::of(Some("payroll")));
@@ -55,7 +54,7 @@ fn policy_sees_a_list_of_events_as_the_query_events() {
     for (what, right) in
         [("ev", "events"), ("Events.events.k8s.io", "events"), ("event/x", "events"), ("pods", "get")]
     {
-        let get = Catalogue::QUERIES.iter().find(|query| query.name() == "get").unwrap();
+        let get = capacity::BUILT_IN.queries().find(|query| query.name() == "get").unwrap();
         let matches = get.command().try_get_matches_from(["get", what]).unwrap();
         assert_eq!(get.right(&matches), right, "{what}");
     }

@@ -7,7 +7,7 @@ use crate::{
     environment::{Environment, all_rights, config, with_rights},
     runner::changes::hpa::prometheus,
 };
-use actions::catalogue::{Catalogue, PlanError};
+use actions::catalogue::PlanError;
 use actions::policy::Policy;
 use actions::query::QueryError;
 use actions::rights::{MissingRights, NeededRights};
@@ -127,8 +127,10 @@ async fn every_command_works_with_the_rights_that_it_declares_and_no_others() {
                 Err(error) => panic!("{line}: {error}"),
             }
         } else {
-            let query =
-                Catalogue::QUERIES.iter().find(|query| query.name() == name).expect("an action or a query");
+            let query = capacity::BUILT_IN
+                .queries()
+                .find(|query| query.name() == name)
+                .expect("an action or a query");
             match environment.ask_on(&with(query.rights()), &line, Some("shop")).await {
                 Ok(answer) => format!("{answer:?}"),
                 Err(QueryError::Cluster(error)) => panic!("{line}: {error}"),
@@ -143,7 +145,7 @@ async fn every_command_works_with_the_rights_that_it_declares_and_no_others() {
     // Skip the `helm` actions, because their permissions depend on the chart.
     let actions =
         CATALOGUE.actions().into_iter().map(|action| action.name()).filter(|name| !name.starts_with("helm-"));
-    let names = actions.chain(Catalogue::QUERIES.iter().map(|query| query.name()));
+    let names = actions.chain(capacity::BUILT_IN.queries().map(|query| query.name()));
     assert_eq!(tried, names.map(String::from).collect(), "each action and query has a line here");
 }
 
@@ -154,7 +156,7 @@ async fn a_missing_right_is_named_with_the_commands_that_need_it() {
         let mut rights = all_rights();
         rights.retain(|right| !without.contains(&right.to_string().as_str()));
         let cluster = environment.also(&with_rights(&environment.practice, &rights), 5);
-        NeededRights::by_all().missing(&cluster).await.unwrap()
+        NeededRights::by_all(capacity::BUILT_IN).missing(&cluster).await.unwrap()
     };
     assert_eq!(missing(&[]).await, []);
     let found = missing(&["create jobs.batch", "patch deployments.apps"]).await;

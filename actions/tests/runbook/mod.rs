@@ -12,7 +12,7 @@ use model::Plan;
 
 /// Loads a runbook, and plans a command that runs it in the namespace `shop`.
 async fn plan(environment: &Environment, runbook: &Runbook, line: &str) -> Result<Plan, PlanError> {
-    load_runbooks(vec![runbook.clone().load()]);
+    load_runbooks(vec![runbook.clone().load(capacity::BUILT_IN)]);
     environment.plan(line).await
 }
 

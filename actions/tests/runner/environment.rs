@@ -327,6 +327,7 @@ impl Environment {
         let id = RequestId::new();
         let context = PlanContext {
             action: action.name(),
+            catalogue: &CATALOGUE,
             risk: action.definition().risk,
             cluster: &self.cluster(),
             target: &target,

@@ -60,8 +60,8 @@ impl App {
         self.ledger.now()
     }
 
-    pub fn load_source<'a>(&'a self, cluster: &'a cluster::Cluster) -> actions::load::LoadSource<'a> {
-        actions::load::LoadSource { cluster, ledger: Some(&self.ledger) }
+    pub fn load_source<'a>(&'a self, cluster: &'a cluster::Cluster) -> capacity::load::LoadSource<'a> {
+        capacity::load::LoadSource { cluster, ledger: Some(&self.ledger) }
     }
 
     /// Creates the shared state without starting workers or contacting clusters.

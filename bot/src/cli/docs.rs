@@ -27,7 +27,7 @@ impl Docs {
             Docs::Commands => grammar::reference(&grammar::Grammar::new(&standard_catalogue())),
             Docs::Program => program(),
             Docs::Metrics => Metrics::reference(),
-            Docs::Rbac => actions::rights::reference(),
+            Docs::Rbac => actions::rights::reference(capacity::BUILT_IN),
             Docs::Crd => web::operations::manifest::reference(&standard_catalogue()),
         }
     }

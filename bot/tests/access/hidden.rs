@@ -39,7 +39,7 @@ async fn a_cluster_in_which_a_person_may_read_nothing_looks_as_if_it_did_not_exi
         only_request: None,
     };
     let own = OwnCommand::ALL.iter().map(|own| own.command());
-    let commands = own.chain(Catalogue::QUERIES.iter().map(|query| query.command()));
+    let commands = own.chain(capacity::BUILT_IN.queries().map(|query| query.command()));
     let examples = commands.filter_map(|command| {
         let help = command.get_after_help()?.to_string();
         Some(help.strip_prefix("Example: ")?.to_string())

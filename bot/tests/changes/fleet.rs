@@ -1,10 +1,10 @@
 //! Tests the overview of all workloads, and the requests that change several of them.
 
 use crate::environment::{Environment, ROOM, served};
-use actions::load::last_full_hour;
 use app::cards::{Card, draw};
 use app::commands::reply::Reply;
 use axum::Router;
+use capacity::load::last_full_hour;
 use jiff::{SignedDuration, Timestamp};
 use ledger::testing::eventually;
 use model::{LoadDay, LoadMeasure, LoadSummary, ObjectRef, PatchKind};

@@ -69,7 +69,7 @@ fn events_of_any_message_are_limited_in_size_and_can_be_stored() {
 /// The rule language must know each action that rules may use.
 #[test]
 fn every_action_of_the_gate_can_be_written_in_a_rule() {
-    for action in actions::catalogue::built_in().iter().filter(|action| action.definition().is_for_rules()) {
+    for action in capacity::BUILT_IN.actions().filter(|action| action.definition().is_for_rules()) {
         let written = action.name().replace('-', "_");
         assert!(StepCatalogue::standard().shape(&written).is_some(), "{written} is in no rule's catalogue");
     }

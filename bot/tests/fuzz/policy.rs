@@ -46,11 +46,11 @@ target.busy"""
 fn a_policy_is_valid_or_refused_with_a_position() {
     let whole = include_str!("../../../docs/policy.example.toml");
     for good in ["", PEOPLE, whole] {
-        Policy::parse("policy.toml", good, &actions::catalogue::Catalogue::default())
+        Policy::parse("policy.toml", good, &capacity::catalogue())
             .unwrap_or_else(|error| panic!("a seed is refused: {error}"));
     }
     fuzz!(&[PEOPLE, RULES, TIMES], |text: &str| {
-        match Policy::parse("policy.toml", text, &actions::catalogue::Catalogue::default()) {
+        match Policy::parse("policy.toml", text, &capacity::catalogue()) {
             Err(error) => {
                 assert_inside(text, error.line, error.column);
                 assert!(!error.message.contains("report this as a bug"), "{error}");

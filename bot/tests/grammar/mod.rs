@@ -18,7 +18,7 @@ use std::sync::LazyLock;
 const PLACE: &str = "-n shop -c prod-eu";
 
 /// Has no runbooks until a test loads some. Each test has its own process.
-static CATALOGUE: LazyLock<Catalogue> = LazyLock::new(Catalogue::default);
+static CATALOGUE: LazyLock<Catalogue> = LazyLock::new(capacity::catalogue);
 static GRAMMAR: LazyLock<Grammar> = LazyLock::new(|| Grammar::new(&CATALOGUE));
 
 fn room_without_defaults() -> ParseContext<'static> {
@@ -93,7 +93,7 @@ fn example_of(command: clap::Command) -> String {
 #[test]
 fn the_example_of_every_command_parses_and_equals_its_canonical_form() {
     let actions = CATALOGUE.actions().into_iter().map(|action| action.command());
-    let queries = Catalogue::QUERIES.iter().map(|query| query.command());
+    let queries = capacity::BUILT_IN.queries().map(|query| query.command());
     let own = OwnCommand::ALL.iter().copied().map(OwnCommand::command);
     let examples: Vec<String> = actions.chain(queries).chain(own).map(example_of).collect();
     assert!(examples.len() > 20, "{examples:?}");

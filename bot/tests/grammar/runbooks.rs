@@ -30,7 +30,7 @@ fn load_kafka_scale_out() {
         before: Vec::new(),
         steps: Vec::new(),
     };
-    CATALOGUE.set_runbooks(vec![runbook.load()]);
+    CATALOGUE.set_runbooks(vec![runbook.load(capacity::BUILT_IN)]);
 }
 
 #[test]

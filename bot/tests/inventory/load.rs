@@ -1,8 +1,8 @@
 //! Tests the recorder of the load with a real database and a stand-in for Prometheus.
 
-use actions::load::{last_full_hour, sizings};
 use axum::extract::Query;
 use axum::http::StatusCode;
+use capacity::load::{last_full_hour, sizings};
 use capacity::recorder::LoadRecorder;
 use cluster::{Cluster, Clusters};
 use jiff::{SignedDuration, Timestamp};

@@ -6,9 +6,9 @@
 use super::course::{self, ChangeAuthor, OtherRequest};
 use super::harm;
 use super::step::{self, ScalerStep};
+use crate::load::LoadSource;
+use crate::standing::{PlanShape, PlannedWorkload, compute, learned_load, planned_load};
 use actions::catalogue::PlanError;
-use actions::load::LoadSource;
-use actions::standing::{PlanShape, PlannedWorkload, compute, learned_load, planned_load};
 use cluster::objects::{STEP_ANNOTATION, is_undo_key, request_of_key};
 use cluster::views::{PlanMark, Scaler, View, WithJson};
 use cluster::{Cluster, ClusterError};

@@ -1,9 +1,9 @@
 //! Checks whether a standing plan does harm, so that the previous autoscaler must take over.
 
+use crate::load::LoadSource;
+use crate::standing::{PlanReview, PlannedWorkload, planned_load};
 use actions::catalogue::PlanError;
 use actions::health;
-use actions::load::LoadSource;
-use actions::standing::{PlanReview, PlannedWorkload, planned_load};
 use cluster::Cluster;
 use connect::metric::WatchTimes;
 use forecast::capacity::scaling::{LOOK_BACK, ScalingModel};

@@ -1,5 +1,5 @@
 //! Standing plans: one approval, after which Petrel renews the settings of an autoscaler every few
-//! minutes. `actions::standing` has their arithmetic.
+//! minutes. `standing` has their arithmetic.
 
 mod course;
 mod follower;

@@ -1,7 +1,7 @@
 //! The writes of a standing plan. Each names the version of the object that the plan has seen (G7).
 
+use crate::catalogue::marked_patch;
 use actions::catalogue::change::merge_patch;
-use actions::catalogue::marked_patch;
 use cluster::objects::require_version;
 use cluster::views::{PlanMark, Replicas, Scaler, View, WithJson};
 use cluster::{Cluster, ClusterError, WriteMode};

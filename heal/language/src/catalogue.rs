@@ -2,7 +2,7 @@
 //! A few other steps exist only in rules.
 
 use super::ast::SubjectKind;
-use actions::catalogue::{self, Action, Catalogue, Definition, ParameterPosition, built_in};
+use actions::catalogue::{self, Action, Catalogue, Definition, ParameterPosition};
 use actions::runbook::Runbook;
 use cluster::objects::parse_target;
 use model::Risk;
@@ -169,7 +169,7 @@ impl StepCatalogue {
             own("notify", message()),
             own("escalate", message()),
         ];
-        let definitions = built_in().iter().map(|action| action.definition());
+        let definitions = capacity::BUILT_IN.actions().map(|action| action.definition());
         let actions = definitions.filter(|one| one.is_for_rules()).map(StepSyntax::of_action);
         StepCatalogue { shapes: actions.chain(own).collect() }
     }
@@ -178,7 +178,7 @@ impl StepCatalogue {
     /// Rules can use them, but runbooks cannot call each other.
     pub fn with(&self, runbooks: &[Runbook]) -> StepCatalogue {
         let shape = |runbook: &Runbook| {
-            let action = runbook.clone().load();
+            let action = runbook.clone().load(capacity::BUILT_IN);
             StepSyntax { is_action: false, ..StepSyntax::of_action(action.definition()) }.with_relative_size()
         };
         let added: Vec<StepSyntax> = runbooks.iter().map(shape).collect();
@@ -358,12 +358,12 @@ mod tests {
             ),
         ] {
             let (found, parameters) =
-                action_of(&Catalogue::default(), step, target, &given(parameters)).unwrap();
+                action_of(&capacity::catalogue(), step, target, &given(parameters)).unwrap();
             assert_eq!(found.name(), action);
             assert_eq!(found.read(target, &parameters).unwrap().1, stored, "{step}");
         }
         assert!(
-            action_of(&Catalogue::default(), "scale_up", "job/x", &given(json!({"replicas": 2}))).is_err()
+            action_of(&capacity::catalogue(), "scale_up", "job/x", &given(json!({"replicas": 2}))).is_err()
         );
     }
 }

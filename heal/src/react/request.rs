@@ -158,7 +158,7 @@ mod tests {
     async fn line(step: &str, kind: &str, parameters: Value) -> Result<String, String> {
         let target = Target::new("prod", Some("shop"), kind, "x");
         let parameters = parameters.as_object().cloned().unwrap_or_default();
-        let (catalogue, clusters) = (Catalogue::default(), Clusters::new(Vec::new()));
+        let (catalogue, clusters) = (capacity::catalogue(), Clusters::new(Vec::new()));
         let asked = build_step_request(&catalogue, &clusters, step, Some(&target), &parameters).await;
         asked.map(|asked| asked.line).map_err(|error| error.to_string())
     }

@@ -33,7 +33,7 @@ pub fn all(own: &[Runbook]) -> Vec<Runbook> {
 
 /// Makes all runbooks available as actions.
 pub fn load(catalogue: &Catalogue, own: &[Runbook]) {
-    catalogue.set_runbooks(all(own).into_iter().map(Runbook::load).collect());
+    catalogue.set_runbooks(all(own).into_iter().map(|runbook| runbook.load(capacity::BUILT_IN)).collect());
 }
 
 #[cfg(test)]

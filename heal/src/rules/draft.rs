@@ -1,6 +1,6 @@
 //! Writes a draft of a runbook from the actions that people took during an incident.
 
-use actions::catalogue::{Action, Kind, ParameterPosition, built_in};
+use actions::catalogue::{Action, Kind, ParameterPosition};
 use actions::runbook::ParameterType;
 use cluster::by_word;
 use language::{accepts_text, format, parse, quoted};
@@ -161,7 +161,8 @@ fn groups(changes: &[ManualRequest]) -> Vec<Vec<&ManualRequest>> {
 fn arguments(change: &ManualRequest) -> Option<Vec<DraftArgument>> {
     // Drills are not allowed in runbooks.
     let is_fault = matches!(change.action.as_str(), action_name::DRILL | action_name::INJECT_DELAY);
-    let action: &dyn Action = *built_in().iter().find(|one| one.name() == change.action && !is_fault)?;
+    let action: &dyn Action =
+        capacity::BUILT_IN.actions().find(|one| one.name() == change.action && !is_fault)?;
     if !action.definition().is_for_rules() {
         return None;
     }
@@ -313,7 +314,8 @@ mod tests {
 
     fn change(line: &str, succeeded: bool) -> ManualRequest {
         let words = shell_words::split(line).unwrap();
-        let (named, parameters) = match built_in().iter().find(|action| action.name() == words[0]) {
+        let (named, parameters) = match capacity::BUILT_IN.actions().find(|action| action.name() == words[0])
+        {
             Some(action) => action.parse(&action.command().try_get_matches_from(&words).unwrap()).unwrap(),
             None => (cluster::objects::KindAndName { kind: "Node".into(), name: "n1".into() }, json!({})),
         };
@@ -352,7 +354,7 @@ mod tests {
 
     #[test]
     fn every_action_gives_a_valid_draft() {
-        for action in built_in() {
+        for action in capacity::BUILT_IN.actions() {
             let example = action.definition().example;
             let end = example.find(" -n ").or(example.find(" -c ")).unwrap_or(example.len());
             let changes = [change(&example[..end], true), change("drain node/n1,n2", true)];

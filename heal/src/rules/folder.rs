@@ -128,7 +128,7 @@ impl RulesHandle {
 
 /// Returns a catalogue with the runbooks that are built into Petrel.
 pub fn standard_catalogue() -> Catalogue {
-    let catalogue = Catalogue::default();
+    let catalogue = capacity::catalogue();
     built_in::load(&catalogue, &[]);
     catalogue
 }

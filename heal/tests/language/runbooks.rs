@@ -28,7 +28,7 @@ fn every_built_in_runbook_is_valid_and_formatted() {
 fn every_built_in_runbook_becomes_an_action_with_a_command() {
     for (_, source) in built_in() {
         for runbook in &parsed(&source).runbooks {
-            let action = compile_runbook(&runbook.value).load();
+            let action = compile_runbook(&runbook.value).load(capacity::BUILT_IN);
             action.command().debug_assert();
             assert_eq!(action.name(), runbook.value.name.value);
         }

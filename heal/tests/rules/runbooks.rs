@@ -1,4 +1,3 @@
-use actions::catalogue::Catalogue;
 use heal::rules::{RuleFile, Rules, RulesHandle};
 use language::StepCatalogue;
 use std::fs;
@@ -17,14 +16,14 @@ const GROW: &str = r#"runbook "web-grow" {
 fn a_runbook_in_the_folder_is_an_action_until_its_file_changes() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("shop.heal");
-    let catalogue = Catalogue::default();
+    let catalogue = capacity::catalogue();
     let rules = RulesHandle::new(Some(folder.path().into()), &catalogue);
     let about = || catalogue.action("web-grow").map(|action| action.definition().about);
     fs::write(&file, GROW).unwrap();
     assert!(rules.reload().unwrap());
     assert_eq!(about(), Some("Add replicas"));
     assert!(catalogue.action("kafka-scale-out").is_some(), "built-in runbooks are always there");
-    assert!(Catalogue::default().action("web-grow").is_none(), "other catalogues stay as they are");
+    assert!(capacity::catalogue().action("web-grow").is_none(), "other catalogues stay as they are");
     fs::write(&file, GROW.replace("Add replicas", "Grow")).unwrap();
     assert!(rules.reload().unwrap());
     assert_eq!(about(), Some("Grow"));
@@ -42,7 +41,7 @@ fn a_runbook_in_the_folder_is_an_action_until_its_file_changes() {
 fn a_user_can_replace_a_built_in_runbook() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("a.heal"), GROW.replace("web-grow", "kafka-scale-out")).unwrap();
-    let catalogue = Catalogue::default();
+    let catalogue = capacity::catalogue();
     RulesHandle::new(Some(folder.path().into()), &catalogue).reload().unwrap();
     let found: Vec<_> =
         catalogue.actions().into_iter().filter(|action| action.name() == "kafka-scale-out").collect();
@@ -83,7 +82,7 @@ fn the_rights_of_a_runbook_follow_from_the_kinds_in_its_file() {
 "#;
     let file = RuleFile { name: "a.heal".into(), source: source.into() };
     let rules = Rules::load(&[file], &StepCatalogue::standard()).unwrap();
-    let rights = rules.runbooks[0].clone().load().rights();
+    let rights = rules.runbooks[0].clone().load(capacity::BUILT_IN).rights();
     let rights: Vec<String> = rights.iter().map(ToString::to_string).collect();
     assert_eq!(
         rights,

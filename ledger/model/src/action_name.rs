@@ -29,6 +29,19 @@ pub const SET_IMAGE: &str = "set-image";
 pub const SET_RESOURCES: &str = "set-resources";
 pub const UNDO: &str = "undo";
 
+/// The actions that are written in Rust, in the order in which people see them.
+#[rustfmt::skip]
+pub const BUILT_IN: [&str; 29] = [
+    RESTART, SCALE, ROLLBACK, PAUSE, RESUME, SET_IMAGE, SET_RESOURCES, RESIZE, PREPARE, "delete-pod", "run-job",
+    RUN_ON, "rotate-logs", DRILL, HPA, FLOOR, SCALE_NODES, "spare-nodes", DRAIN, INJECT_DELAY, APPLY, RESTORE,
+    CONFIG_SET, EXTERNAL, HELM_INSTALL, HELM_UPGRADE, HELM_ROLLBACK, HELM_UNINSTALL, UNDO,
+];
+
+/// Returns true if the action with this name is written in Rust, and is not a runbook.
+pub fn is_built_in(action: &str) -> bool {
+    BUILT_IN.contains(&action)
+}
+
 /// Returns true for a runbook that deletes a member of a data store with its disk, such as
 /// `kafka-rebuild-broker`.
 pub fn is_rebuild(action: &str) -> bool {

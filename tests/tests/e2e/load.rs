@@ -1,6 +1,6 @@
 //! Tests the stored load history and the advice on sizes, with a real Prometheus.
 
-use actions::load::{LoadSource, SizeFinding, sizings};
+use capacity::load::{LoadSource, SizeFinding, sizings};
 use serde_json::json;
 use standins::wait;
 use std::{fmt::Write, time::Duration};
@@ -130,7 +130,7 @@ async fn the_history_survives_rollouts_and_prometheus_and_all_advice_agrees() {
         live.minutes(&stopped.workload, "cpu", now, Duration::from_hours(3)).await.expect("the load");
     assert_eq!(minutes.values().sum(), 0.0);
     let summary = live.summary(&checkout.workload, now).await.expect("a summary");
-    assert_eq!(actions::load::advise(&checkout.size, &summary).expect("advice").words().join(", "), advice);
+    assert_eq!(capacity::load::advise(&checkout.size, &summary).expect("advice").words().join(", "), advice);
 
     // These labels select no series, as if Prometheus had lost them.
     let cluster = read(json!({"url": prometheus.url, "labels": {"lost": "yes"}}));

@@ -72,6 +72,7 @@ impl Submission<'_> {
             identity::cluster_for(&who.person, policy, &cluster).map_err(Unplanned::no_plan)?;
         let context = PlanContext {
             action: action.name(),
+            catalogue: &gate.catalogue,
             risk: action.definition().risk,
             cluster: &as_requester,
             target: &ask.target,

@@ -58,7 +58,7 @@ pub(super) fn has_file(ask: &Ask) -> bool {
 
 /// Returns the parameter and the text of the attached file.
 fn file<'a>(action: &str, parameters: &'a Value) -> Option<(String, &'a str)> {
-    let name = catalogue::built_in_action(action)?.definition().file()?.key();
+    let name = catalogue::file_parameter(action)?.key();
     parameters[&name].as_str().map(|text| (name, text))
 }
 

@@ -14,7 +14,7 @@ use text::mask::Secrets;
 
 /// A part of a plan's diff, with the effects that it shows.
 #[derive(Clone, Default)]
-pub(crate) struct Diff {
+pub struct Diff {
     pub text: String,
     pub effects: Vec<MaskedEffect>,
 }

@@ -200,7 +200,7 @@ impl<'a> Impact<'a> {
     }
 }
 
-pub(crate) fn add_missing(all: &mut Vec<String>, more: Vec<String>) {
+pub fn add_missing(all: &mut Vec<String>, more: Vec<String>) {
     let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
     all.extend(new);
 }

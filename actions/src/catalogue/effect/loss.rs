@@ -28,7 +28,7 @@ pub(super) fn warnings(effect: &Effect) -> impl Iterator<Item = Warning> {
 }
 
 /// Returns a warning if the undo of an effect destroys something.
-pub fn of_undo(effect: &Effect) -> Option<Warning> {
+pub(crate) fn of_undo(effect: &Effect) -> Option<Warning> {
     let lost = Loss::of(&effect.object.kind, &effect.after, &effect.before)?;
     let subject = format!("after an undo, {}", effect.name());
     Some(warning(lost, &subject, |claims| Severity::UndoDestroys { claims }))
@@ -46,7 +46,7 @@ pub fn record_autoscaler_loss(workload: &Value, blast: &mut BlastRadius) -> Opti
 
 /// Returns a warning if a step of a runbook changes when a StatefulSet deletes its volume claims.
 /// [`warnings`] checks each step alone, so it misses what later steps and the undo do with it.
-pub fn of_new_retention(effect: &Effect) -> Option<Warning> {
+pub(crate) fn of_new_retention(effect: &Effect) -> Option<Warning> {
     let what = "gets another retention policy, so a later step or an undo may delete its volume claims";
     let is_new = effect.object.kind == "StatefulSet" && changes_retention(&effect.before, &effect.after);
     let text = || format!("{} {what}, with all their data", effect.name());

@@ -7,17 +7,19 @@
 
 mod diff;
 mod impact;
-pub(crate) mod loss;
+pub mod loss;
 mod privileges;
 pub mod rights;
 mod tally;
 mod warning;
 
+pub use diff::Diff;
+pub(crate) use diff::mask_field;
 pub(super) use diff::warn_of_hidden_values;
-pub(crate) use diff::{Diff, mask_field};
-pub(crate) use impact::{Impact, add_missing};
+pub(crate) use impact::Impact;
+pub use impact::add_missing;
 pub(super) use privileges::{new_privileges, powerful_change};
-pub(crate) use tally::scaled;
+pub use tally::scaled;
 pub(crate) use warning::{NO_REPLICA, Severity, Warning, warnings};
 
 use cluster::objects::{controlled_by, spec::scale_target, without_replicas};
@@ -26,12 +28,12 @@ use model::ObjectRef;
 use serde_json::Value;
 
 /// How many dry runs Petrel sends to the cluster at the same time.
-pub(super) const CONCURRENT_CALLS: usize = 10;
+pub const CONCURRENT_CALLS: usize = 10;
 
 /// The creation, change or deletion of one object. Null means that the object does not exist at
 /// that time. In a runbook, both states can contain formulas that only the run evaluates.
 #[derive(Clone)]
-pub(crate) struct Effect {
+pub struct Effect {
     /// The reference has a uid if the object exists.
     pub object: ObjectRef,
     pub before: Value,

@@ -40,7 +40,7 @@ impl Tally {
 }
 
 /// Returns the impact of a change from one number of pods to another.
-pub(crate) fn scaled(from: u32, to: u32) -> BlastRadius {
+pub fn scaled(from: u32, to: u32) -> BlastRadius {
     let mut count = PodCount::default();
     count.scale(from, to);
     count.sum()

@@ -1,7 +1,7 @@
 //! Words the warning that a LimitRange refuses the pods of a plan.
 
 use crate::admission::limit_range::{Breach, Violation, rules, violations};
-use crate::load::pod_size;
+use crate::size::pod_size;
 use cluster::is_dns_label;
 use cluster::views::core::{Container, LimitRange, PodSpec};
 

@@ -1,7 +1,7 @@
 //! Whether nodes, quotas, LimitRanges and disruption budgets leave room for a change.
 
 pub(super) mod budgets;
-pub(super) mod growth;
+pub mod growth;
 mod limit_range;
 pub(super) mod nodes;
-pub(super) mod quota;
+pub mod quota;

@@ -1,13 +1,13 @@
 //! The object that an action changes, with its pods, disruption budgets and autoscalers.
 
-pub(super) mod bounds;
+pub mod bounds;
 pub(super) mod pause;
 mod resized;
 pub(super) mod restart;
 pub(super) mod rollback;
 mod rolled_back;
-pub(super) mod scale;
-pub(super) mod set_image;
+pub mod scale;
+pub mod set_image;
 pub(super) mod set_resources;
 
 use super::action::{PlanContext, PlanError};

@@ -273,7 +273,7 @@ async fn plan_replicas(context: PlanContext<'_>, subject: &LiveTarget, wanted: u
 }
 
 /// Returns the impact and the risk of going from `now` to `wanted` replicas.
-pub(in crate::catalogue) async fn impact(
+pub async fn impact(
     subject: &LiveTarget,
     now: u32,
     wanted: u32,

@@ -114,7 +114,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 /// Returns the container, its index, and the name of its list (`containers` or `initContainers`).
-pub(in crate::catalogue) fn find_container<'a>(
+pub fn find_container<'a>(
     subject: &'a LiveTarget,
     name: &str,
 ) -> Result<(&'static str, usize, &'a Container)> {

@@ -250,7 +250,9 @@ async fn a_drain_that_ends_without_an_eviction_has_changed_nothing() {
     let cleanup = Statement::OnStop(None, vec![set("it.metadata.labels.cleaned", value("yes"))]);
     let drain = step("drain", [call("object", [value("Node"), value("node-1")])]);
     let steps = vec![drain, cleanup, set("it.metadata.labels.seen", value("yes"))];
-    crate::environment::load_runbooks(vec![runbook("drain-and-fail", "Deployment", steps).load()]);
+    crate::environment::load_runbooks(vec![
+        runbook("drain-and-fail", "Deployment", steps).load(capacity::BUILT_IN),
+    ]);
     for (keep, is_cancelled) in [(2, false), (2, true), (1, false), (1, true)] {
         let has_evicted = keep == 1;
         let env = cordoned(
@@ -286,7 +288,9 @@ async fn a_freeze_stops_the_cleanup_after_an_interrupted_drain_without_an_evicti
         wait(600, is_released),
         set("it.metadata.labels.seen", value("yes")),
     ];
-    crate::environment::load_runbooks(vec![runbook("drain-and-clean", "Deployment", steps).load()]);
+    crate::environment::load_runbooks(vec![
+        runbook("drain-and-clean", "Deployment", steps).load(capacity::BUILT_IN),
+    ]);
     let env = cordoned("runner_drain_cleanup", deployment("checkout", 2, "shop/app:1")).await.with_rules("");
     env.deployment("cart", 0).await;
     keep_pods(&env, 2).await;
@@ -308,7 +312,9 @@ async fn a_freeze_stops_the_cleanup_of_a_cancelled_drain_only_if_it_has_evicted_
     let cleanup = Statement::OnStop(None, vec![set("it.metadata.labels.cleaned", value("yes"))]);
     let drain = step("drain", [call("object", [value("Node"), value("node-1")])]);
     let steps = vec![drain, cleanup, set("it.metadata.labels.seen", value("yes"))];
-    crate::environment::load_runbooks(vec![runbook("drain-and-stop", "Deployment", steps).load()]);
+    crate::environment::load_runbooks(vec![
+        runbook("drain-and-stop", "Deployment", steps).load(capacity::BUILT_IN),
+    ]);
     for (keep, is_cleaned) in [(2, false), (1, true)] {
         let name = format!("runner_drain_stop_{keep}");
         let env = cordoned(&name, deployment("checkout", 2, "shop/app:1")).await.with_rules("");
@@ -330,7 +336,9 @@ async fn a_freeze_stops_a_cleanup_that_waits_before_the_first_change() {
     let cleanup = vec![wait(600, is_released), set("it.metadata.labels.cleaned", value("yes"))];
     let drain = step("drain", [call("object", [value("Node"), value("node-1")])]);
     let steps = vec![drain, Statement::OnStop(None, cleanup), set("it.metadata.labels.seen", value("yes"))];
-    crate::environment::load_runbooks(vec![runbook("drain-and-wait", "Deployment", steps).load()]);
+    crate::environment::load_runbooks(vec![
+        runbook("drain-and-wait", "Deployment", steps).load(capacity::BUILT_IN),
+    ]);
     let env =
         cordoned("runner_drain_stop_wait", deployment("checkout", 2, "shop/app:1")).await.with_rules("");
     env.deployment("cart", 0).await;
@@ -376,7 +384,9 @@ async fn a_freeze_holds_back_the_change_after_a_drain_without_an_eviction() {
     let is_released = op(now("it.spec.replicas"), model::FormulaOperation::Equal, value(1));
     let steps =
         vec![step("drain", [node()]), wait(600, is_released), set("it.metadata.labels.seen", value("yes"))];
-    crate::environment::load_runbooks(vec![runbook("drain-then-label", "Deployment", steps).load()]);
+    crate::environment::load_runbooks(vec![
+        runbook("drain-then-label", "Deployment", steps).load(capacity::BUILT_IN),
+    ]);
     let env =
         cordoned("runner_drain_idle_first", deployment("checkout", 2, "shop/app:1")).await.with_rules("");
     env.deployment("cart", 0).await;

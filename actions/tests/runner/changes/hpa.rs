@@ -3,7 +3,7 @@
 use crate::metric::standin::StandIn;
 use crate::runner::environment::{Environment, NAMESPACE, deployment};
 use actions::catalogue::PlanError;
-use actions::query::{PeakQuestion, forecast_peak};
+use capacity::query::{PeakQuestion, forecast_peak};
 use model::{Condition, Plan, PodChange, RequestState, Risk, SafetyLevel, ScalerSetting, StandingPlan};
 use serde_json::{Value, json};
 use std::f64::consts::TAU;
@@ -266,7 +266,7 @@ async fn the_peak_for_an_autoscaler_lies_in_the_future() {
     let question = PeakQuestion { namespace: NAMESPACE, target, metric: "cpu", horizon, quantile: 0.5 };
     let now = "2026-11-21T12:00:07Z".parse().unwrap();
     let peak =
-        forecast_peak(actions::load::LoadSource { cluster: &env.cluster(), ledger: None }, question, now)
+        forecast_peak(capacity::load::LoadSource { cluster: &env.cluster(), ledger: None }, question, now)
             .await
             .unwrap();
     assert!((1..=120).contains(&(peak.at - now.as_second())), "{peak:?}");

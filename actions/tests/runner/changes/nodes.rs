@@ -3,7 +3,6 @@
 //! The status of the pool verifies the change.
 
 use crate::runner::environment::{Environment, NAMESPACE, deployment, eventually};
-use actions::catalogue::Catalogue;
 use actions::query::QueryContext;
 use model::RequestState;
 use serde_json::{Value, json};
@@ -55,7 +54,7 @@ async fn provide_machines(env: &Environment) {
 
 async fn forecast(env: &Environment) -> actions::query::Answer {
     let command =
-        Catalogue::QUERIES.iter().find(|query| query.name() == "nodes-forecast").expect("the query");
+        capacity::BUILT_IN.queries().find(|query| query.name() == "nodes-forecast").expect("the query");
     let matches = command.command().try_get_matches_from(["nodes-forecast"]).expect("a line");
     command
         .answer(QueryContext { cluster: &env.cluster(), namespace: None, matches: &matches, ledger: None })

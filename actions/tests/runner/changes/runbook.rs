@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// Creates an environment with exactly the permissions that the runbook declares.
 async fn environment(name: &str, runbook: Runbook) -> (Environment, tempfile::NamedTempFile) {
-    let action = runbook.load();
+    let action = runbook.load(capacity::BUILT_IN);
     load_runbooks(vec![action]);
     let env = Environment::new(name).await;
     let file = tempfile::NamedTempFile::new().expect("a file");
@@ -30,7 +30,7 @@ async fn cpu_limits(env: &Environment) -> Vec<Value> {
 async fn a_temporary_runbook_does_not_build_on_another_temporary_change() {
     let steps = vec![set("it.spec.replicas", value(6))];
     let runbook = Runbook { lasts: Some(value(3600)), ..runbook("boost", "Deployment", steps) };
-    load_runbooks(vec![runbook.load()]);
+    load_runbooks(vec![runbook.load(capacity::BUILT_IN)]);
     let env = Environment::new("runbook_overlap").await;
     env.deployment("checkout", 2).await;
     env.deployment("cart", 2).await;
@@ -322,7 +322,7 @@ async fn a_json_patch_creates_a_missing_map_and_keeps_an_existing_one() {
     let restarts = vec![remove.clone(), step("restart", [at("it")]), add.clone()];
     let runbooks =
         [runbook("plain", "Deployment", vec![remove, add]), runbook("restarts", "Deployment", restarts)];
-    load_runbooks(runbooks.map(Runbook::load).into());
+    load_runbooks(runbooks.map(|runbook| runbook.load(capacity::BUILT_IN)).into());
     let env = Environment::new("runbook_maps").await;
     let _runner = env.runner("w1").await;
     for (name, keys) in [("plain", 1), ("restarts", 2)] {
@@ -348,8 +348,8 @@ async fn a_set_keeps_what_an_earlier_command_has_put_into_a_new_map() {
     let (first, later) =
         (vec![Statement::Set(fields.clone())], vec![step("restart", [at("it")]), Statement::Set(fields)]);
     load_runbooks(vec![
-        runbook("first", "Deployment", first).load(),
-        runbook("later", "Deployment", later).load(),
+        runbook("first", "Deployment", first).load(capacity::BUILT_IN),
+        runbook("later", "Deployment", later).load(capacity::BUILT_IN),
     ]);
     let env = Environment::new("runbook_new_maps").await;
     let _runner = env.runner("w1").await;

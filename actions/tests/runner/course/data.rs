@@ -33,7 +33,7 @@ fn has_claim(env: &Environment) -> bool {
 /// Creates an environment with a runbook, a Deployment `web`, and all rights.
 async fn environment(runbook: Runbook) -> Environment {
     let name = runbook.name.replace('-', "_");
-    load_runbooks(vec![runbook.load()]);
+    load_runbooks(vec![runbook.load(capacity::BUILT_IN)]);
     let env = Environment::new(&name).await;
     env.deployment("web", 1).await;
     env.admin();

@@ -27,7 +27,7 @@ fn service(url: &str) -> EndpointConfig {
 
 /// Creates a cluster with a Deployment, and a runbook for it that calls the service `es`.
 pub async fn environment(name: &str, service_at: &str, runbook: Runbook) -> Environment {
-    load_runbooks(vec![runbook.load()]);
+    load_runbooks(vec![runbook.load(capacity::BUILT_IN)]);
     let mut env =
         Environment::new(name).await.configured(|config| config.endpoints = vec![service(service_at)]);
     env.can_arrive_for = std::time::Duration::from_secs(10);
@@ -503,7 +503,7 @@ async fn commands_for_the_same_node_run_one_after_the_other() {
     let write = |what: &str| exec(&format!("echo {what} >> {}", file.path().display()));
     let each = each("node", at("it"), 5, vec![write("first"), write("second")]);
     let runbook = Runbook { many: true, ..runbook("write-it", "Node", vec![each]) };
-    load_runbooks(vec![runbook.load()]);
+    load_runbooks(vec![runbook.load(capacity::BUILT_IN)]);
     let env = Environment::new("outside_order").await;
     let env = env.configured(|config| config.hosts = vec![machine.config("*", &["sh"])]);
     let nodes = env.cluster().list("v1", "Node", None, None, None, 10).await.expect("nodes");

@@ -4,7 +4,7 @@ use crate::runner::environment::{NAMESPACE, RunnerTask};
 use crate::runner::releases::chart_sources::source;
 use crate::runner::releases::charts::{SECRET, submit, upgrade};
 use crate::runner::releases::release::{Helm, LEVEL};
-use actions::catalogue::{Catalogue, masked_plan};
+use actions::catalogue::masked_plan;
 use actions::query::QueryContext;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use engine::gate::{Rejection, SubmitOutcome};
@@ -309,7 +309,7 @@ stringData: {dsn: "app/{{ .Values.login }}@db", salt: {{ $generated }} }
     let _runner = helm.env.runner("w1").await;
     let chart = helm.upload("1.0.0", COPIES).await;
     helm.succeeds(&format!("helm-install web {chart} --set login=correcthorse")).await;
-    let query = Catalogue::QUERIES.iter().find(|query| query.name() == "describe").expect("the query");
+    let query = capacity::BUILT_IN.queries().find(|query| query.name() == "describe").expect("the query");
     let cluster = helm.env.cluster();
     for target in ["deploy/web".to_string(), format!("pod/{}", helm.env.pod("web").await)] {
         let matches = query.command().get_matches_from(["describe", target.as_str()]);

@@ -272,7 +272,8 @@ async fn a_restart_that_a_restored_database_has_forgotten_is_not_repeated() {
 async fn an_error_of_the_last_check_shows_no_secret() {
     let amount = call("quantity", [at("it.data.n")]);
     load_runbooks(vec![
-        runbook("copy", "ConfigMap", vec![set("it.data.copy", call("text", [amount]))]).load(),
+        runbook("copy", "ConfigMap", vec![set("it.data.copy", call("text", [amount]))])
+            .load(capacity::BUILT_IN),
     ]);
     let env = Environment::new("first_secret").await;
     let store = |n: &str| {

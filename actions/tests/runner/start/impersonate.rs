@@ -117,7 +117,7 @@ async fn a_requester_who_has_lost_the_right_changes_nothing_and_reads_which_righ
 async fn a_cleanup_needs_the_rights_of_the_requester_when_it_is_planned() {
     let grow = |name, cleanup| {
         let steps = vec![set("it.spec.replicas", value(3)), Statement::OnStop(None, vec![cleanup])];
-        runbook(name, "Deployment", steps).load()
+        runbook(name, "Deployment", steps).load(capacity::BUILT_IN)
     };
     let (shrink, remove) = (set("it.spec.replicas", value(2)), step("delete", [at("it")]));
     load_runbooks(vec![grow("grow-or-shrink", shrink), grow("grow-or-delete", remove)]);
@@ -176,7 +176,8 @@ async fn a_runbook_with_a_command_gets_no_plan_unless_the_requester_may_run_comm
         "rules": [{"apiGroups": ["*"], "resources": ["pods", "deployments"], "verbs": ["get", "list"]}]}));
     let pod = call("object", [value("Pod"), value(env.pod("checkout").await)]);
     load_runbooks(vec![
-        runbook("flush", "Deployment", vec![step("exec", [pod, value(json!(["sync"]))])]).load(),
+        runbook("flush", "Deployment", vec![step("exec", [pod, value(json!(["sync"]))])])
+            .load(capacity::BUILT_IN),
     ]);
     let env = env.with_rules("[[rule]]\nname = 'flush'\naction = 'flush'\ndecide = 'allow'\n");
     let ask = env.planned("flush deploy/checkout", |_| {}).await.ask;
@@ -188,7 +189,7 @@ async fn a_runbook_with_a_command_gets_no_plan_unless_the_requester_may_run_comm
 #[tokio::test]
 async fn a_plan_needs_the_rights_for_steps_without_a_dry_run_too() {
     let steps = vec![wait(1, value(true)), step("delete", [at("it")])];
-    load_runbooks(vec![runbook("remove", "ConfigMap", steps).load()]);
+    load_runbooks(vec![runbook("remove", "ConfigMap", steps).load(capacity::BUILT_IN)]);
     let rule = "[[rule]]\nname = 'remove'\naction = 'remove'\ndecide = 'allow'\n";
     let env = environment("runner_all_rights").await.with_rules(rule);
     let grant = |rules: Value| {
@@ -224,7 +225,8 @@ async fn a_change_is_refused_if_petrel_could_not_check_or_undo_it() {
     let env = environment("runner_own_rights").await;
     let cleanup = Statement::OnStop(None, vec![step("delete", [at("it")])]);
     load_runbooks(vec![
-        runbook("tidy", "Deployment", vec![set("it.spec.replicas", value(3)), cleanup]).load(),
+        runbook("tidy", "Deployment", vec![set("it.spec.replicas", value(3)), cleanup])
+            .load(capacity::BUILT_IN),
     ]);
     let env = env.with_rules("[[rule]]\nname = 'tidy'\naction = 'tidy'\ndecide = 'allow'\n");
     env.practice.apply(json!({"apiVersion": RBAC, "kind": "ClusterRole", "metadata": {"name": "change"},

@@ -1,7 +1,6 @@
 //! Tests changes while a node is down. Its pods are not ready, and stay terminating if deleted.
 
 use crate::runner::environment::{Environment, NAMESPACE, deployment, eventually};
-use actions::catalogue::Catalogue;
 use actions::query::QueryContext;
 use cluster::readiness::{Readiness, health};
 use jiff::Timestamp;
@@ -138,7 +137,7 @@ async fn logs_and_commands_avoid_a_lost_pod_and_its_deletion_waits_only_for_the_
     let cluster = env.cluster();
     let chosen = cluster::owner::running_pod(&cluster, Some(NAMESPACE), "Deployment", "db").await;
     assert_eq!(chosen.expect("an answer").as_ref(), Some(&pods[1]));
-    let logs = Catalogue::QUERIES.iter().find(|query| query.name() == "logs").expect("the query");
+    let logs = capacity::BUILT_IN.queries().find(|query| query.name() == "logs").expect("the query");
     let matches = logs.command().try_get_matches_from(["logs", "deploy/db"]).expect("a line");
     let context =
         QueryContext { cluster: &cluster, namespace: Some(NAMESPACE), matches: &matches, ledger: None };

@@ -49,7 +49,7 @@ async fn the_undo_of_a_runbook_restores_its_fields_and_can_itself_be_undone() {
         set("it.spec.template.spec.containers.app.image", value("shop/app:2")),
         set("it.spec.minReadySeconds", value(1)),
     ];
-    load_runbooks(vec![runbook("tune", "Deployment", steps).load()]);
+    load_runbooks(vec![runbook("tune", "Deployment", steps).load(capacity::BUILT_IN)]);
     let env = Environment::new("undo_ended_runbook").await;
     env.deployment("checkout", 2).await;
     let _runner = env.runner("w1").await;

@@ -16,7 +16,9 @@ async fn in_effect(env: &Environment, steps: Vec<Statement>) -> RequestId {
 }
 
 async fn in_effect_on(env: &Environment, kind: &str, steps: Vec<Statement>) -> RequestId {
-    load_runbooks(vec![Runbook { lasts: Some(value(3600)), ..runbook("boost", kind, steps) }.load()]);
+    load_runbooks(vec![
+        Runbook { lasts: Some(value(3600)), ..runbook("boost", kind, steps) }.load(capacity::BUILT_IN),
+    ]);
     let id = env.ask(&format!("boost {kind}/checkout")).await;
     let is_in_effect = async || {
         let view = env.view(id).await;
@@ -136,7 +138,9 @@ async fn the_undo_after_a_failure_keeps_what_others_have_changed_between_two_ste
         set("it.spec.progressDeadlineSeconds", value(900)),
         wait(1, op(now("it.spec.replicas"), FormulaOperation::Equal, value(9))),
     ];
-    load_runbooks(vec![Runbook { undo_on_failure: true, ..runbook("tune", "Deployment", steps) }.load()]);
+    load_runbooks(vec![
+        Runbook { undo_on_failure: true, ..runbook("tune", "Deployment", steps) }.load(capacity::BUILT_IN),
+    ]);
     let env = Environment::new("runbook_between_steps").await;
     env.deployment("checkout", 2).await;
     let _runner = env.runner("w1").await;
@@ -285,7 +289,9 @@ async fn a_late_change_of_a_service_type_keeps_a_port_that_others_have_added() {
         wait(3600, op(now("it.spec.publishNotReadyAddresses"), FormulaOperation::Equal, value(true))),
         set("it.spec.type", value("ClusterIP")),
     ];
-    load_runbooks(vec![Runbook { undo_on_failure: true, ..runbook("hide", "Service", steps) }.load()]);
+    load_runbooks(vec![
+        Runbook { undo_on_failure: true, ..runbook("hide", "Service", steps) }.load(capacity::BUILT_IN),
+    ]);
     let env = Environment::new("runbook_late_service_type").await;
     let _runner = env.runner("w1").await;
     let (http, admin) =
@@ -309,7 +315,9 @@ async fn a_late_change_of_a_strategy_keeps_the_settings_of_others() {
         wait(3600, op(now("it.spec.strategy.type"), FormulaOperation::Equal, value("RollingUpdate"))),
         set("it.spec.strategy.type", value("RollingUpdate")),
     ];
-    load_runbooks(vec![Runbook { undo_on_failure: true, ..runbook("roll", "Deployment", steps) }.load()]);
+    load_runbooks(vec![
+        Runbook { undo_on_failure: true, ..runbook("roll", "Deployment", steps) }.load(capacity::BUILT_IN),
+    ]);
     let env = Environment::new("runbook_late_strategy").await;
     env.deployment("checkout", 2).await;
     change(&env, json!({"strategy": {"type": "Recreate", "rollingUpdate": null}})).await;
@@ -333,7 +341,7 @@ async fn the_undo_replaces_the_pod_that_blocks_a_stateful_set() {
     let image = || Some(env.get("Pod", "checkout-0")?["spec"]["containers"][0]["image"].clone());
     let crash = set("it.spec.template.spec.containers.app.image", value("crash"));
     let boost = Runbook { lasts: Some(value(3600)), ..runbook("boost", "StatefulSet", vec![crash]) };
-    load_runbooks(vec![boost.load()]);
+    load_runbooks(vec![boost.load(capacity::BUILT_IN)]);
     let id = env.ask("boost StatefulSet/checkout").await;
     let notes = env.view(id).await.request.plan.blast.notes;
     assert!(notes.iter().any(|note| note.starts_with("an undo deletes the pods")), "{notes:?}");
@@ -396,7 +404,7 @@ async fn a_runbook_that_undoes_its_failures_warns_of_an_irreversible_change() {
     let env = Environment::new("runbook_irreversible").await;
     env.practice.apply(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "level", "namespace": NAMESPACE}}));
     let seal = runbook("seal", "ConfigMap", vec![set("it.immutable", value(true))]);
-    load_runbooks(vec![Runbook { undo_on_failure: true, ..seal }.load()]);
+    load_runbooks(vec![Runbook { undo_on_failure: true, ..seal }.load(capacity::BUILT_IN)]);
     assert!(env.planned("seal ConfigMap/level", |_| {}).await.plan.blast.is_irreversible);
 }
 
@@ -407,7 +415,9 @@ async fn a_side_effect_does_not_count_as_a_change_by_others_if_the_run_ends_earl
         wait(3600, op(now("it.spec.replicas"), FormulaOperation::Equal, value(9))),
         set("it.spec.revisionHistoryLimit", value(3)),
     ];
-    load_runbooks(vec![Runbook { lasts: Some(value(3600)), ..runbook("roll", "Deployment", steps) }.load()]);
+    load_runbooks(vec![
+        Runbook { lasts: Some(value(3600)), ..runbook("roll", "Deployment", steps) }.load(capacity::BUILT_IN),
+    ]);
     let env = Environment::new("temporary_runbook_early_end").await;
     env.deployment("checkout", 2).await;
     change(&env, json!({"strategy": {"type": "Recreate", "rollingUpdate": null}})).await;

@@ -243,7 +243,7 @@ mod tests {
     fn a_planning_error_that_can_name_other_namespaces_needs_all_of_them() {
         let target = Target::new("prod", Some("shop"), "Deployment", "checkout");
         assert_eq!(no_plan("scale", &target), Access::describe(&target));
-        let names = catalogue::built_in().iter().map(|action| action.name());
+        let names = capacity::BUILT_IN.actions().map(|action| action.name());
         for action in names.filter(|name| name.starts_with("helm-")).chain(["drain", "apply"]) {
             assert_eq!(no_plan(action, &target), requests("prod"), "{action}");
         }

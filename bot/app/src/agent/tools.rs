@@ -59,7 +59,7 @@ pub fn line(tool: &str, arguments: Map<String, Value>) -> Result<Option<String>,
 /// Returns the names of all read-only commands.
 fn reads() -> impl Iterator<Item = &'static str> {
     let own = OwnCommand::ALL.iter().filter(|own| own.reads() || **own == OwnCommand::Help);
-    Catalogue::QUERIES.iter().map(|query| query.name()).chain(own.map(|own| own.name()))
+    capacity::BUILT_IN.queries().map(|query| query.name()).chain(own.map(|own| own.name()))
 }
 
 fn tool_name(command: &str) -> String {
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn no_tool_decides_or_changes_an_incident() {
         let tools: Vec<String> =
-            all(&Catalogue::default()).iter().map(|tool| tool.name.to_string()).collect();
+            all(&capacity::catalogue()).iter().map(|tool| tool.name.to_string()).collect();
         for command in [
             "approve",
             "deny",
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn every_tool_fits_into_the_limits_of_language_models() {
-        let tools = all(&Catalogue::default());
+        let tools = all(&capacity::catalogue());
         assert!(tools.len() <= 128);
         for tool in tools {
             let about = tool.description.unwrap_or_default();

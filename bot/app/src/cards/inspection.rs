@@ -2,7 +2,7 @@
 
 use super::{Button, Card, CardField, Tone, draw, visible::without_markup};
 use crate::access::{Guard, findings::access, guard};
-use actions::catalogue::{Action, built_in_action};
+use actions::catalogue::Action;
 use actions::inspection::UNAPPROVED;
 use cluster::objects::WORKLOADS;
 use heal::inspection::{CheckResult, Findings, StoredFinding};
@@ -141,7 +141,7 @@ fn fix(cluster: &str, group: &Findings, one: &StoredFinding, at: usize) -> Optio
         definition.targets.kinds.contains(&one.kind.as_str())
             && definition.parameters.iter().all(|parameter| !parameter.is_required)
     };
-    if !built_in_action(command).is_none_or(fits) {
+    if !capacity::BUILT_IN.action(command).is_none_or(fits) {
         return None;
     }
     let namespace = one.namespace.as_ref().map(|name| format!(" -n {name}")).unwrap_or_default();

@@ -2,7 +2,7 @@
 //! under the previous autoscaler.
 
 use super::chart::canvas::{self, ChartError, Colours, Drawing, Drawn, Theme, caption};
-use actions::standing::PlanReview;
+use capacity::standing::PlanReview;
 use forecast::capacity::scaling::MinuteLoad;
 use jiff::tz::TimeZone;
 use model::ObjectRef;

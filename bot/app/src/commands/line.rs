@@ -11,7 +11,6 @@ use crate::access::{Guard, guard::no_plan};
 use crate::cards::{Card, CardField, Tone};
 use crate::settings::Room;
 use crate::shown::{Audience, query_has_free_text};
-use actions::catalogue::built_in_action;
 use actions::policy::{Access, Policy};
 use cluster::objects::KindAndName;
 use jiff::Timestamp;
@@ -174,7 +173,7 @@ pub fn ask_from_person(
     typed: &str,
 ) -> Result<Ask, Refusal> {
     let at = command.at.map(|at| policy.planned_start(at, caller.now)).transpose()?;
-    let lead = built_in_action(command.action).map(|action| action.lead_time(&command.parameters));
+    let lead = capacity::BUILT_IN.action(command.action).map(|action| action.lead_time(&command.parameters));
     Ok(Ask {
         person: caller.who.person.clone(),
         room: caller.room.clone(),

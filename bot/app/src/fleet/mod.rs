@@ -9,8 +9,8 @@ pub use row::{FleetRow, Order, Totals};
 
 use crate::App;
 use crate::access::{Guard, guard, permission};
-use actions::load::{Sizing, sizings};
 use actions::policy::{Access, Principal, Scope};
+use capacity::load::{Sizing, sizings};
 use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
 use jiff::Timestamp;

@@ -2,7 +2,7 @@
 
 use super::Cents;
 use crate::cards::Tone;
-use actions::load::{SizeFinding, Sizing};
+use capacity::load::{SizeFinding, Sizing};
 use model::{Prices, Resources, Target};
 
 /// The amounts are averages over time, for all pods together. Money is per month.

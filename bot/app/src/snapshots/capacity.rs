@@ -1,6 +1,6 @@
 //! Forecasts which node pools and volumes will soon be full.
 
-use actions::nodes::{pools_that_run_out, volume};
+use capacity::nodes::{pools_that_run_out, volume};
 use cluster::Cluster;
 use jiff::Timestamp;
 use ledger::Ledger;

@@ -124,7 +124,7 @@ impl AddArgs {
         let admin = location.connection(name, &self.context)?;
         let roles = account::Roles { is_read_only: self.read_only, replaces: self.replace_roles, people };
         let account::Account { credentials, is_new, has_kept_roles, is_read_only, deleted_bindings } =
-            account::create(&admin, roles)
+            account::create(&admin, roles, capacity::BUILT_IN)
                 .await
                 .with_context(|| format!("cannot create an account with context {}", self.context))?;
         let verb = if is_new { "created the" } else { "found the existing" };
@@ -135,7 +135,7 @@ impl AddArgs {
         for binding in deleted_bindings {
             println!("deleted the ClusterRoleBinding {binding}");
         }
-        let mut needed = NeededRights::by_all();
+        let mut needed = NeededRights::by_all(capacity::BUILT_IN);
         // An account that impersonates people can make changes with their rights.
         if is_read_only && !impersonates {
             needed = needed.without_changes();

@@ -1,7 +1,6 @@
 //! Translates a configuration of Botkube 1.x: <https://docs.botkube.io/configuration/>.
 
 use super::botkube_chart::with_defaults;
-use actions::catalogue::Catalogue;
 use serde_json::{Map, Value, json};
 use text::json::items;
 
@@ -81,7 +80,8 @@ pub fn translate(text: &str) -> Result<ImportedConfig, String> {
         let kubectl: Vec<bool> = kubectl.map(|one| changes(&from["rbac"], &one.context["rbac"])).collect();
         let mut room = json!({"id": room_id(channel, &rooms, &mut to_do), "cluster": cluster});
         if !kubectl.contains(&true) {
-            let reads = Catalogue::QUERIES.iter().map(|query| query.name()).filter(|_| !kubectl.is_empty());
+            let reads =
+                capacity::BUILT_IN.queries().map(|query| query.name()).filter(|_| !kubectl.is_empty());
             room["commands"] = reads.collect::<Vec<_>>().into();
         }
         may_change |= kubectl.contains(&true);

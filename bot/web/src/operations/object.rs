@@ -188,9 +188,9 @@ mod tests {
     fn a_signature_is_valid_only_for_the_same_object_cluster_and_namespace() {
         let keys = test_keys();
         let mut signed = object();
-        sign(&Catalogue::default(), &mut signed, "prod-eu", "ann@example.org", &keys).unwrap();
+        sign(&capacity::catalogue(), &mut signed, "prod-eu", "ann@example.org", &keys).unwrap();
         let read =
-            |object: &Value, cluster: &str| Operation::read(&Catalogue::default(), object, cluster, &keys);
+            |object: &Value, cluster: &str| Operation::read(&capacity::catalogue(), object, cluster, &keys);
         let operation = read(&signed, "prod-eu").unwrap();
         assert_eq!(operation.actor.as_str(), "kubernetes:prod-eu:ann@example.org");
         assert_eq!(operation.line.unwrap(), "scale --why=sale deployment/checkout 6 -n shop -c prod-eu");
@@ -212,7 +212,7 @@ mod tests {
         object["spec"] = json!({"action": {"removed": {"target": "deploy/checkout"}}, "requestedBy": "ann"});
         let signature = keys.sign(KIND, &signed(&object, "prod-eu", &id.to_string()));
         object["metadata"]["annotations"][SIGNATURE] = format!("{id} {signature}").into();
-        let operation = Operation::read(&Catalogue::default(), &object, "prod-eu", &keys).unwrap();
+        let operation = Operation::read(&capacity::catalogue(), &object, "prod-eu", &keys).unwrap();
         assert_eq!(operation.id, id);
         assert!(operation.line.unwrap_err().contains("no action 'removed'"));
     }
@@ -223,7 +223,7 @@ mod tests {
             let mut object = object();
             object["spec"]["requestedBy"] = "ann".into();
             *object.pointer_mut(pointer).unwrap() = value;
-            sign(&Catalogue::default(), &mut object, "prod-eu", "ann", &test_keys()).unwrap_err()
+            sign(&capacity::catalogue(), &mut object, "prod-eu", "ann", &test_keys()).unwrap_err()
         };
         assert!(refused("/spec/requestedBy", json!("bob")).contains("leave it out"));
         assert!(refused("/spec/action", json!({})).contains("exactly one action"));
@@ -240,6 +240,6 @@ mod tests {
         assert!(refused("/spec/action", approval("ns/payroll")).contains("another namespace"));
         let mut own = object();
         own["spec"]["action"] = approval("ns/shop");
-        line(&Catalogue::default(), &own, "prod-eu").unwrap();
+        line(&capacity::catalogue(), &own, "prod-eu").unwrap();
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{ComputedStep, Growth, StepTarget, sizes};
 use actions::catalogue::PlanError;
-use actions::nodes::volume::{VolumeOutlook, outlook};
+use capacity::nodes::volume::{VolumeOutlook, outlook};
 use cluster::views::core::PersistentVolumeClaim;
 use cluster::views::{View, amount_of, units};
 use language::EXPAND_VOLUMES;

@@ -37,7 +37,7 @@ clusters: [{name: main, watch: true, impersonate: true}]
     let objects = helm.render(VALUES);
 
     let policy = policy_of(&objects);
-    let needed = NeededRights::by_all().and_impersonating(policy.kubernetes_users());
+    let needed = NeededRights::by_all(capacity::BUILT_IN).and_impersonating(policy.kubernetes_users());
     assert_eq!(cluster_role_rules(&objects), cluster_role_rules(&documents(&needed.manifest())));
 }
 
@@ -151,12 +151,8 @@ fn is_refused(policy: &Policy, ask: &Ask) -> bool {
 }
 
 fn policy_of(objects: &[Value]) -> Policy {
-    Policy::parse(
-        "policy.toml",
-        data_entry(objects, "policy.toml"),
-        &actions::catalogue::Catalogue::default(),
-    )
-    .expect("a valid policy")
+    Policy::parse("policy.toml", data_entry(objects, "policy.toml"), &capacity::catalogue())
+        .expect("a valid policy")
 }
 
 fn cluster_role_rules(objects: &[Value]) -> Vec<Value> {

@@ -73,6 +73,7 @@ async fn why_obsolete(runner: &Runner, waiting: &Request, done: &Request) -> Opt
     let cluster = identity::cluster_for(&ask.person, &policy, &cluster).ok()?;
     let context = PlanContext {
         action: action.name(),
+        catalogue: &runner.catalogue,
         risk: action.definition().risk,
         cluster: &cluster,
         target: &ask.target,

@@ -83,6 +83,7 @@ pub(crate) async fn check_plan(attempt: &mut Attempt<'_>, step: &Step) -> Result
     let corrects = gate::corrected_by(&attempt.runner.ledger, request).await?;
     let context = PlanContext {
         action: action.name(),
+        catalogue: &attempt.runner.catalogue,
         risk: action.definition().risk,
         cluster: &attempt.access.as_requester()?,
         target: &request.ask.target,

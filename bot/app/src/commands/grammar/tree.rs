@@ -95,7 +95,7 @@ impl Grammar {
 
     /// Returns the grammar without runbooks, which never changes.
     pub fn built_in() -> &'static Grammar {
-        static BUILT_IN: LazyLock<Grammar> = LazyLock::new(|| Grammar::new(&Catalogue::default()));
+        static BUILT_IN: LazyLock<Grammar> = LazyLock::new(|| Grammar::new(&capacity::catalogue()));
         &BUILT_IN
     }
 
@@ -108,7 +108,7 @@ impl Grammar {
             return cached;
         }
         let actions = self.catalogue.actions().into_iter().map(CommandEntry::Action);
-        let queries = Catalogue::QUERIES.iter().map(|query| CommandEntry::Query(*query));
+        let queries = capacity::BUILT_IN.queries().map(|query| CommandEntry::Query(query));
         let entries: Arc<[CommandEntry]> =
             actions.chain(queries).chain(OwnCommand::ALL.iter().copied().map(CommandEntry::Own)).collect();
         let actions = entries.iter().filter(|entry| matches!(entry, CommandEntry::Action(_)));

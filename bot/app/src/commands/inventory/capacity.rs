@@ -88,7 +88,7 @@ fn resize_buttons(rows: &[FleetRow]) -> Vec<Button> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use actions::load::SizeFinding;
+    use capacity::load::SizeFinding;
 
     #[test]
     fn the_rows_and_the_row_of_the_others_add_up_to_the_totals() {

@@ -8,7 +8,6 @@ use crate::cards::{Button, ButtonAction, ButtonStyle, Card, CardField, Code, Tab
 use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::line::target;
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
-use actions::catalogue;
 use actions::policy::{Facts, RequestFacts};
 use cluster::objects::KindAndName;
 use ledger::{Activity, Drift, DriftFilter};
@@ -120,7 +119,8 @@ async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
 /// Returns "Accept", and "Restore" if `restore` supports the kind.
 fn buttons(kind: &str) -> Vec<Button> {
     let mut buttons = vec![Button::action(ButtonAction::AcceptDrift, "Accept", ButtonStyle::Plain)];
-    if catalogue::built_in_action(action_name::RESTORE)
+    if capacity::BUILT_IN
+        .action(action_name::RESTORE)
         .is_some_and(|action| action.definition().targets.kinds.contains(&kind))
     {
         buttons.push(Button::action(ButtonAction::Restore, "Restore", ButtonStyle::Plain));

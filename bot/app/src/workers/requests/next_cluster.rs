@@ -221,7 +221,7 @@ async fn may_have_effect(app: &App, request: &Request) -> Result<bool, LedgerErr
 /// Builds the same request for the next cluster, which is the first one in `then`. The remaining
 /// clusters stay in `then`.
 fn next(ask: &Ask, key: &str) -> Option<Ask> {
-    let definition = catalogue::built_in_action(&ask.action)?.definition();
+    let definition = capacity::BUILT_IN.action(&ask.action)?.definition();
     let (parameter, then) = definition.given(catalogue::Kind::NextClusters, &ask.parameters)?;
     let (cluster, rest) = then.split_once(',').unwrap_or((then, ""));
     let target = Target { cluster: cluster.trim().into(), uid: None, ..ask.target.clone() };

@@ -124,7 +124,7 @@ impl Simulation {
         let config = test_config(folder.path(), &kubeconfig, &prometheus::start(answers.clone()).await?)?;
         let mut approver_groups = BTreeSet::from(["approvers".to_string()]);
         let runbooks = runbooks.iter().map(|runbook| shorten_waits(runbook.clone(), &mut approver_groups));
-        config.catalogue.set_runbooks(runbooks.map(Runbook::load).collect());
+        config.catalogue.set_runbooks(runbooks.map(|runbook| runbook.load(capacity::BUILT_IN)).collect());
         let policy = PolicyHandle::fixed(test_policy(&approver_groups, &config.catalogue)?);
         let database = database::open_once(&config.database).await?;
         let app = App::new(config, database.ledger.clone(), policy, CancellationToken::new());

@@ -11,7 +11,6 @@ use crate::console::draw::message::RoomReader;
 use crate::console::draw::room::RoomPage;
 use crate::console::pages::requests;
 use crate::console::problem::ErrorPage;
-use actions::catalogue::Catalogue;
 use app::cards::draw::refusal;
 use app::cards::{ButtonAction, Card};
 use app::chat::inbox;
@@ -258,7 +257,7 @@ async fn answer_in_place(
     let shown = |card: &Card| json!({ "notice": html! { div.answer { (notice(card)) (commands(card, &clicks)) } }.into_string() });
     let opened = |id: RequestId| json!({ "location": format!("/requests/{id}") });
     let now = app.now();
-    if Catalogue::QUERIES.iter().any(|query| text.split(' ').next() == Some(query.name())) {
+    if capacity::BUILT_IN.queries().any(|query| text.split(' ').next() == Some(query.name())) {
         check_length(text)?;
         check_rate(app, viewer, text)?;
         let key = key(viewer, sent)?;

@@ -1,7 +1,6 @@
 //! Draws the findings of inspections in a cluster, as a page or as a file.
 
 use super::{parts::time, prose::prose};
-use actions::catalogue::built_in_action;
 use actions::inspection::{UNAPPROVED, check};
 use app::address;
 use app::cards::inspection::{label, summary, worst};
@@ -146,7 +145,7 @@ impl FindingsReport<'_> {
             action.definition().targets.kinds.contains(&one.kind.as_str())
         };
         // Check the object's kind only for actions. The query `logs` also accepts pods.
-        if !built_in_action(command).is_none_or(fits) {
+        if !capacity::BUILT_IN.action(command).is_none_or(fits) {
             return None;
         }
         Some((self.form(command, one), label(command)))

@@ -6,7 +6,6 @@ use super::{
     parts::{cluster_badge, code, state_pill, time, tone},
     prose::prose,
 };
-use actions::catalogue::built_in_action;
 use actions::words;
 use app::address;
 use app::cards::draw::{span, state_words};
@@ -154,7 +153,8 @@ fn timeline(view: &RequestView) -> Vec<RequestTimelineLine> {
         more: request.ask.why.as_deref().map(visible::without_markup),
     }];
     if request.revision > 1 {
-        let adapts = built_in_action(&request.plan.action).is_some_and(|action| action.adapts_at_start());
+        let adapts =
+            capacity::BUILT_IN.action(&request.plan.action).is_some_and(|action| action.adapts_at_start());
         let text = match request.ask.not_before {
             Some(_) if adapts => "The cluster had changed, so Petrel adapted the plan.",
             _ => "The target had changed, so Petrel made a new plan. Earlier approvals no longer count.",

@@ -4,7 +4,6 @@ use crate::console::auth::viewer::Viewer;
 use crate::console::chat::command::EDIT;
 use crate::console::chat::rooms::{offers, rooms};
 use crate::console::draw::object::CommandLink;
-use actions::catalogue::built_in_action;
 use app::{App, address};
 use model::{Target, action_name};
 
@@ -53,7 +52,8 @@ pub fn links(app: &App, viewer: &Viewer, target: &Target) -> (Vec<CommandLink>, 
         }
     }
     // Only the kinds that `restore` accepts have stored versions.
-    let has_versions = built_in_action(action_name::RESTORE)
+    let has_versions = capacity::BUILT_IN
+        .action(action_name::RESTORE)
         .is_some_and(|restore| restore.definition().targets.kinds.contains(&target.kind.as_str()));
     let namespace =
         if target.kind == "Namespace" { Some(target.name.as_str()) } else { target.namespace.as_deref() };

@@ -6,7 +6,6 @@ use crate::ast::{Part, Term, Text};
 use crate::check::value::MONTH;
 use crate::problem::{Problem, safe_excerpt};
 use crate::{Span, suggest};
-use actions::catalogue::{Catalogue, built_in};
 use actions::runbook::ParameterType;
 use std::collections::BTreeMap;
 use text::duration;
@@ -19,10 +18,10 @@ impl Checker<'_> {
         let is_word = |word: &str| {
             !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit())
         };
-        let mut commands = built_in()
-            .iter()
+        let mut commands = capacity::BUILT_IN
+            .actions()
             .map(|action| action.name())
-            .chain(Catalogue::QUERIES.iter().map(|query| query.name()));
+            .chain(capacity::BUILT_IN.queries().map(|query| query.name()));
         if name.value.len() > 60 || !name.value.split('-').all(is_word) {
             let help = "use small letters, with dashes between words: \"kafka-scale-out\"";
             self.error(name.span, "this is not a valid name for a runbook", help);

@@ -97,7 +97,7 @@ async fn removable<'a>(app: &App, nodes: &[&'a KnownObject], now: Timestamp) -> 
     for name in clusters {
         let of_cluster = async move {
             let cluster = app.clusters.get(name).ok()?;
-            let forecast = actions::nodes::removable(&cluster, Some(&app.ledger), now);
+            let forecast = capacity::nodes::removable(&cluster, Some(&app.ledger), now);
             Some((name, tokio::time::timeout(PATIENCE, forecast).await.ok()?.ok()?))
         };
         asked.push(of_cluster.boxed());

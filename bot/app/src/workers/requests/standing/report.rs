@@ -2,8 +2,8 @@
 
 use crate::access::guard::Guard;
 use crate::cards::{Button, Card, Table, Tone, draw};
-use actions::catalogue::scaling_in_words;
-use actions::standing::PlanReview;
+use capacity::catalogue::scaling_in_words;
+use capacity::standing::PlanReview;
 use forecast::capacity::scaling::PodUsage;
 use forecast::capacity::watch::Bounds;
 use model::{PlanEnd, Prices, Request, StandingPlan};

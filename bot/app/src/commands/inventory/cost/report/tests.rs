@@ -1,8 +1,8 @@
 use super::*;
 use crate::commands::inventory::volumes::tests::known;
 use crate::commands::inventory::volumes::volumes;
-use actions::load::SizeFinding;
 use actions::volumes::USUAL_IDLE_TIME;
+use capacity::load::SizeFinding;
 use serde_json::{Value, json};
 
 const GIB: f64 = (1_u64 << 30) as f64;

@@ -1,0 +1,399 @@
+//! `forecast` shows the expected load of a workload and its uncertainty.
+
+use super::volume_forecast;
+use crate::load::LoadSource;
+use ::forecast::{Forecast, Series};
+use actions::policy::Scope;
+use actions::query::question::{
+    Answer, Plot, Query, QueryContext, QueryError, Result, option, place, reference, scope_of, target, typed,
+};
+use cluster::objects::accept;
+use cluster::views::{Bound, Pod, Workload, millis};
+use cluster::{ClusterError, DAEMON_SETS, DEPLOYMENTS, NAMESPACES, PODS, Right, STATEFUL_SETS, Verb, may};
+use connect::metric::{MetricHistory, NoForecast, Range, SETTLED, account, amount, moment, resolution};
+use futures::future::BoxFuture;
+use jiff::Timestamp;
+use std::time::Duration;
+use text::duration::duration;
+
+/// Kinds that run continuously, so their load can be forecast.
+const SUPPORTED_KINDS: &[&str] = &["Deployment", "StatefulSet", "DaemonSet", "Rollout", "Namespace"];
+
+const MIN_HORIZON: Duration = Duration::from_secs(30 * 60);
+const MAX_HORIZON: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// A label and its value, as in [`Answer::fields`].
+type AnswerField = (String, String);
+
+pub struct ForecastLoad;
+
+impl Query for ForecastLoad {
+    fn name(&self) -> &'static str {
+        "forecast"
+    }
+
+    fn command(&self) -> clap::Command {
+        clap::Command::new("forecast")
+            .about("Forecast the load of a workload or a namespace, with prediction intervals")
+            .arg(target("The workload, namespace or volume claim: deploy/checkout, ns/shop, pvc/data-0"))
+            .arg(
+                option("metric", "METRIC", "cpu, memory, qps, replicas, or a configured metric")
+                    .default_value("cpu"),
+            )
+            .arg(
+                option("horizon", "TIME", "How far ahead: 6h, 24h, 7d")
+                    .default_value("24h")
+                    .value_parser(parse_horizon),
+            )
+            .after_help("Example: forecast deploy/checkout --horizon 24h -n shop -c prod-eu")
+    }
+
+    fn scope(&self, namespace: Option<&str>, matches: &clap::ArgMatches) -> Scope {
+        scope_of(typed(matches, "target"), namespace)
+    }
+
+    fn rights(&self) -> Vec<Right> {
+        [
+            may([Verb::Get], [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, cluster::ARGO_ROLLOUTS, NAMESPACES]),
+            may([Verb::List], [PODS]),
+        ]
+        .concat()
+    }
+
+    fn answer<'a>(&self, context: QueryContext<'a>) -> BoxFuture<'a, Result<Answer>> {
+        let QueryContext { cluster, namespace, matches, ledger } = context;
+        Box::pin(async move {
+            let target = reference(typed(matches, "target"), namespace)?;
+            if let ("PersistentVolumeClaim", Some(namespace)) = (target.kind.as_str(), namespace) {
+                return volume_forecast(cluster, namespace, &target.name, cluster.now()).await;
+            }
+            let question = LoadQuestion {
+                namespace,
+                target: typed(matches, "target"),
+                metric: typed(matches, "metric"),
+                horizon: matches.get_one::<Duration>("horizon").copied().unwrap_or_default(),
+            };
+            answer_forecast(LoadSource { cluster, ledger }, question, cluster.now()).await
+        })
+    }
+}
+
+fn parse_horizon(text: &str) -> Result<Duration, String> {
+    match text::duration::parse(text) {
+        Ok(length) if (MIN_HORIZON..=MAX_HORIZON).contains(&length) => Ok(length),
+        Ok(_) => Err(format!("'{text}' is out of range; write 30m to 30d")),
+        Err(_) => Err(format!("'{text}' is not a duration; write 6h, 24h or 7d")),
+    }
+}
+
+/// The load to forecast.
+#[derive(Clone, Copy)]
+struct LoadQuestion<'a> {
+    namespace: Option<&'a str>,
+    /// A workload or a namespace, such as `deploy/checkout` or `ns/shop`.
+    target: &'a str,
+    metric: &'a str,
+    horizon: Duration,
+}
+
+/// The current object of a workload or namespace, and its past load.
+struct MeasuredTarget {
+    /// `None` for a namespace.
+    workload: Option<Workload>,
+    history: MetricHistory,
+}
+
+async fn answer_forecast(
+    source: LoadSource<'_>,
+    question: LoadQuestion<'_>,
+    now: Timestamp,
+) -> Result<Answer> {
+    let MeasuredTarget { workload, history } = measure(source, question, now).await?;
+    let cluster = source.cluster;
+    let LoadQuestion { metric, horizon, .. } = question;
+    let target = reference(question.target, question.namespace)?;
+    let total_resources = match workload {
+        // Without the pods, the answer only lacks the resources of injected sidecars.
+        Some(workload) => {
+            total_resources(&workload, &workload.pods(cluster).await.unwrap_or_default().items, metric)
+        }
+        None => TotalResources::default(),
+    };
+    let subject = ForecastSubject {
+        metric: metric.to_string(),
+        workload: format!("{} {}", target.kind, target.name),
+        location: place(cluster, target.namespace.as_deref()),
+        horizon,
+        total_resources,
+    };
+    // Use another thread, because tens of milliseconds of computing would block async tasks.
+    let answer = tokio::task::spawn_blocking(move || subject.answer(history, now)).await;
+    answer.map_err(|_| internal_error())
+}
+
+async fn measure(
+    source: LoadSource<'_>,
+    question: LoadQuestion<'_>,
+    now: Timestamp,
+) -> Result<MeasuredTarget> {
+    let target = reference(question.target, question.namespace)?;
+    accept(&target.kind, SUPPORTED_KINDS, "has no continuous load").map_err(QueryError::Invalid)?;
+    source.cluster.prometheus()?;
+    let workload = match source.cluster.get_with_template(&target).await {
+        Err(error @ ClusterError::NotFound { .. }) => return Err(QueryError::Invalid(error.to_string())),
+        object => Workload::at(&target, &object?),
+    };
+    let history = Box::pin(source.history(&target, question.metric, question.horizon, now)).await?;
+    Ok(MeasuredTarget { workload, history })
+}
+
+/// Asks for the highest load in the near future.
+#[derive(Clone, Copy, Debug)]
+pub struct PeakQuestion<'a> {
+    /// The only namespace that the caller may read.
+    pub namespace: &'a str,
+    /// A workload or a namespace, such as `deploy/checkout` or `ns/shop`.
+    pub target: &'a str,
+    pub metric: &'a str,
+    pub horizon: Duration,
+    /// The probability that the load stays below the answer.
+    pub quantile: f64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct ForecastValue {
+    /// The highest load in the requested time, in the metric's unit.
+    pub value: f64,
+    /// The time of the highest load, as a Unix timestamp.
+    pub at: i64,
+    /// The time of the newest sample in the forecast, as a Unix timestamp.
+    pub newest: i64,
+}
+
+/// Returns the highest forecast load. Fails if Prometheus warns about missing data, because
+/// autoscalers use this value.
+pub async fn forecast_peak(
+    source: LoadSource<'_>,
+    question: PeakQuestion<'_>,
+    now: Timestamp,
+) -> Result<ForecastValue> {
+    let PeakQuestion { namespace, target, metric, horizon, quantile } = question;
+    let object = reference(target, Some(namespace))?;
+    if object.namespace.is_none() && object.name != namespace {
+        return Err(QueryError::Invalid(format!("{target} is not in the namespace {namespace}")));
+    }
+    let load = LoadQuestion { namespace: Some(namespace), target, metric, horizon };
+    let history = measure(source, load, now).await?.history;
+    if !history.warnings.is_empty() {
+        let why = format!("parts of the history are missing: {}", history.warnings.join("; "));
+        return Err(NoForecast::Refused(why).into());
+    }
+    let newest = history.newest.unwrap_or_default();
+    // The history ends a few minutes ago, so the first steps of its forecast are already over.
+    let (length, step) = resolution(horizon);
+    let end = Range::before(now - SETTLED, length, step).end();
+    let past = (now.as_second().abs_diff(end) / step.as_secs()) as usize;
+    let computed = tokio::task::spawn_blocking(move || history.forecast_further(horizon, past, now)).await;
+    let (series, forecast) = computed.map_err(|_| internal_error())??;
+    let values = forecast.quantile(quantile);
+    let highest = past + peak_index(values.iter().skip(past).copied()).ok_or_else(internal_error)?;
+    let at = series.time_at(series.values().len() + highest).unwrap_or_default();
+    Ok(ForecastValue { value: values[highest], at, newest })
+}
+
+/// Returns the index of the first maximum, or `None` if `values` is empty.
+fn peak_index(values: impl Iterator<Item = f64>) -> Option<usize> {
+    values.enumerate().max_by(|(i, a), (j, b)| a.total_cmp(b).then(j.cmp(i))).map(|(index, _)| index)
+}
+
+fn internal_error() -> QueryError {
+    QueryError::Invalid("Petrel failed to compute the forecast; please report this as a bug".into())
+}
+
+struct ForecastSubject {
+    metric: String,
+    workload: String,
+    /// The cluster and the namespace, such as `prod-eu/shop`.
+    location: String,
+    horizon: Duration,
+    total_resources: TotalResources,
+}
+
+/// The total requests and limits of all replicas.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct TotalResources {
+    requests: Option<f64>,
+    limits: Option<f64>,
+}
+
+/// The amount of a resource that the forecast is compared with.
+#[derive(Clone, Copy)]
+struct LoadCeiling {
+    value: f64,
+    /// Either `limit` or `request`.
+    name: &'static str,
+}
+
+impl TotalResources {
+    /// Returns the limit, or the request if there is no limit.
+    fn ceiling(self) -> Option<LoadCeiling> {
+        let limit = self.limits.map(|value| LoadCeiling { value, name: "limit" });
+        limit.or(self.requests.map(|value| LoadCeiling { value, name: "request" }))
+    }
+}
+
+/// Returns true if containers can have requests and limits for this metric.
+fn is_resource(metric: &str) -> bool {
+    matches!(metric, "cpu" | "memory")
+}
+
+fn total_resources(workload: &Workload, pods: &[Pod], metric: &str) -> TotalResources {
+    if !is_resource(metric) {
+        return TotalResources::default();
+    }
+    let containers = workload.admitted_containers(pods);
+    // If one container has no limit, the whole workload has none.
+    let sum = |bound: Bound| {
+        let sum: Option<i128> = containers.iter().map(|one| bound.of(one, metric).map(millis)).sum();
+        Some(sum? as f64 / 1000.0 * f64::from(workload.replicas())).filter(|sum| *sum > 0.0)
+    };
+    TotalResources { requests: sum(Bound::Request), limits: sum(Bound::Limit) }
+}
+
+impl ForecastSubject {
+    fn answer(&self, history: MetricHistory, now: Timestamp) -> Answer {
+        let warnings = history.warnings.clone();
+        match history.forecast(self.horizon, now) {
+            Ok((series, forecast)) => self.success(series, forecast, &warnings),
+            Err(reason) => self.refusal(&reason.to_string(), &warnings),
+        }
+    }
+
+    fn title(&self) -> String {
+        let ahead = duration(self.horizon.as_secs() as i64);
+        format!("{} of {} in {}, next {ahead}", self.metric, self.workload, self.location)
+    }
+
+    fn refusal(&self, why: &str, warnings: &[String]) -> Answer {
+        Answer {
+            title: format!("No forecast: {}", self.title()),
+            text: Some(format!("{}{}.", why[..1].to_uppercase(), &why[1..])),
+            fields: missing_data_field(warnings).into_iter().collect(),
+            ..Answer::default()
+        }
+    }
+
+    fn success(&self, series: Series, forecast: Forecast, warnings: &[String]) -> Answer {
+        let Some(peak_step) = peak_index(forecast.mean.iter().copied()) else {
+            return self.refusal("the forecast period is empty", warnings);
+        };
+        let outlook = Outlook { metric: &self.metric, series: &series, forecast: &forecast, peak_step };
+        let ceiling = self.total_resources.ceiling();
+        let text = match ceiling {
+            Some(ceiling) => format!("{} {}", outlook.describe_peak(), outlook.compare_with(ceiling)),
+            None => outlook.describe_peak(),
+        };
+        let mut fields = outlook.load_fields();
+        fields.extend(self.resource_fields());
+        fields.extend(account(&series, &forecast).into_iter().map(|(label, text)| (label.to_string(), text)));
+        fields.extend(missing_data_field(warnings));
+        let plot = Plot {
+            title: format!("{} ({})", self.title(), unit(&self.metric)),
+            alt: format!("{}: {text}", self.title()),
+            capacity: ceiling.map(|ceiling| ceiling.value),
+            series,
+            forecast,
+        };
+        Answer {
+            title: self.title(),
+            text: Some(text),
+            fields,
+            plot: Some(Box::new(plot)),
+            ..Answer::default()
+        }
+    }
+
+    fn resource_fields(&self) -> Vec<AnswerField> {
+        if !is_resource(&self.metric) {
+            return Vec::new();
+        }
+        let show =
+            |total: Option<f64>| total.map_or_else(|| "none".into(), |total| amount(&self.metric, total));
+        let TotalResources { requests, limits } = self.total_resources;
+        vec![("requests".into(), show(requests)), ("limits".into(), show(limits))]
+    }
+}
+
+/// Describes a computed forecast in words.
+struct Outlook<'a> {
+    metric: &'a str,
+    series: &'a Series,
+    forecast: &'a Forecast,
+    /// The step of the forecast with the highest mean.
+    peak_step: usize,
+}
+
+impl Outlook<'_> {
+    fn describe_peak(&self) -> String {
+        let likely = self.forecast.interval(0.8);
+        format!(
+            "Expected to peak at {} around {} (80 % likely between {} and {}).",
+            self.amount(self.peak()),
+            self.time_of(self.peak_step),
+            self.amount(likely.lower[self.peak_step]),
+            self.amount(likely.upper[self.peak_step])
+        )
+    }
+
+    fn compare_with(&self, ceiling: LoadCeiling) -> String {
+        let ceiling_text = format!("the {} of {}", ceiling.name, self.amount(ceiling.value));
+        let exceeds = |value: &f64| *value > ceiling.value;
+        let possible = self.forecast.interval(0.95);
+        if let Some(step) = self.forecast.mean.iter().position(exceeds) {
+            format!("The load is expected to exceed {ceiling_text} starting at {}.", self.time_of(step))
+        } else if let Some(step) = possible.upper.iter().position(exceeds) {
+            format!("The load may exceed {ceiling_text} starting at {} (95 % interval).", self.time_of(step))
+        } else {
+            format!("That is {:.0} % of {ceiling_text}.", self.peak() / ceiling.value * 100.0)
+        }
+    }
+
+    fn load_fields(&self) -> Vec<AnswerField> {
+        let samples = self.series.values();
+        let current = samples.iter().rev().find(|value| value.is_finite()).copied().unwrap_or(f64::NAN);
+        let worst = self.forecast.interval(0.95).upper.iter().copied().fold(f64::MIN, f64::max);
+        let peak = format!("{}, 95 %: up to {}", self.amount(self.peak()), self.amount(worst));
+        vec![("now".into(), self.amount(current)), ("peak".into(), peak)]
+    }
+
+    fn peak(&self) -> f64 {
+        self.forecast.mean[self.peak_step]
+    }
+
+    fn amount(&self, value: f64) -> String {
+        amount(self.metric, value)
+    }
+
+    /// The forecast continues the series, so its first step follows the last sample.
+    fn time_of(&self, step: usize) -> String {
+        moment(self.series, self.series.values().len() + step)
+    }
+}
+
+fn unit(metric: &str) -> &str {
+    match metric {
+        "cpu" => "cores",
+        "memory" => "bytes",
+        "qps" => "requests a second",
+        "replicas" => "pods",
+        _ => "as measured",
+    }
+}
+
+fn missing_data_field(warnings: &[String]) -> Option<AnswerField> {
+    let text = format!("Prometheus warns that data may be missing: {}", warnings.join("; "));
+    (!warnings.is_empty()).then(|| ("partial".to_string(), text))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,164 @@
+//! Compares the pods of a standing plan with a replay of the previous autoscaler.
+
+use super::load::{learned_load, planned_load};
+use super::shape::{self, PlanShape};
+use crate::load::LoadSource;
+use actions::catalogue::{PlanError, Result};
+use cluster::Cluster;
+use cluster::views::{Bound, Pod, View, Workload, units, with_template_of};
+use forecast::capacity::Replica;
+use forecast::capacity::scaling::{LOOK_BACK, MinuteLoad, PodUsage, within_reach};
+use forecast::capacity::watch::{Bounds, WatchRecord};
+use jiff::Timestamp;
+use model::{ObjectRef, Prices, StandingPlan};
+use std::ops::Range;
+use std::time::Duration;
+
+pub(super) const HOURS_PER_MONTH: f64 = 730.0;
+/// The replay of the previous autoscaler begins this much earlier, so that it has settled.
+const LEAD_IN: Duration = Duration::from_hours(1);
+/// How much history the model of a report or a proposal learns from.
+pub(super) const LEARNED: Duration = Duration::from_hours(14 * 24);
+
+/// What a plan needs to know about its workload.
+pub struct PlannedWorkload {
+    pub pod: Replica,
+    /// The memory request of a pod.
+    pub bytes: f64,
+    pub slowest_start: Option<Duration>,
+    /// The CPU request and limit in the template, without what admission adds.
+    declared: Option<Replica>,
+}
+
+impl PlannedWorkload {
+    pub async fn view(cluster: &Cluster, workload: &ObjectRef) -> Result<Workload> {
+        let object = cluster.get(workload).await?;
+        let object = match cluster.template_holder(&object).await? {
+            Some(holder) => with_template_of(object, &holder),
+            None => object,
+        };
+        Workload::read(&object).map_err(|why| PlanError::Invalid(why.to_string()))
+    }
+
+    pub async fn read(cluster: &Cluster, view: Workload) -> Result<PlannedWorkload> {
+        PlannedWorkload::of(&view, &view.pods::<Pod>(cluster).await?.items)
+    }
+
+    pub async fn of_plan(cluster: &Cluster, plan: &StandingPlan) -> Result<PlannedWorkload> {
+        PlannedWorkload::read(cluster, PlannedWorkload::view(cluster, &plan.terms.workload).await?).await
+    }
+
+    pub(super) fn of(view: &Workload, pods: &[Pod]) -> Result<PlannedWorkload> {
+        let containers = view.admitted_containers(pods).into_iter();
+        Ok(PlannedWorkload {
+            pod: shape::replica(view, pods)?,
+            bytes: containers.filter_map(|container| Bound::Request.of(container, "memory").map(units)).sum(),
+            slowest_start: pods.iter().filter_map(shape::ready_after).max(),
+            declared: shape::replica(view, &[]).ok(),
+        })
+    }
+
+    pub fn has_size_of(&self, view: &Workload) -> bool {
+        self.declared == shape::replica(view, &[]).ok()
+    }
+
+    pub fn shape(&self, plan: &StandingPlan, cluster: &Cluster) -> PlanShape {
+        PlanShape::new(plan, self.pod, cluster.capacity().calendar.clock())
+    }
+}
+
+/// The load of a period, with the pods of a plan and those of the previous autoscaler.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PlanReview {
+    pub load: MinuteLoad,
+    pub pods: MinuteLoad,
+    pub previous_pods: MinuteLoad,
+    /// The load that one pod serves.
+    pub cores_per_pod: f64,
+    /// The cores and the bytes that one pod requests.
+    pub requests: (f64, f64),
+    pub record: WatchRecord,
+    /// The longest start-up among the present pods.
+    pub slowest_start: Option<Duration>,
+}
+
+impl PlanReview {
+    /// Covers the minutes of `pods`, which are the ready ones among the `wanted`. `load` can begin earlier.
+    pub(super) fn new(
+        workload: &PlannedWorkload,
+        shape: &PlanShape,
+        bounds: &Bounds,
+        load: &MinuteLoad,
+        pods: &MinuteLoad,
+        wanted: &MinuteLoad,
+    ) -> PlanReview {
+        let period = |minutes: &MinuteLoad| minutes.before(pods.end(), pods.length());
+        let (pod, previous_pods) = (&shape.scaling.pod, period(&shape.previous.pods(load, &shape.scaling)));
+        let previous_pods = within_reach(&previous_pods, pods, wanted, pod.start_up);
+        // Both must count the same minutes.
+        let (load, previous_pods) = (period(load), previous_pods.where_known(pods));
+        let usage = |pods: &MinuteLoad| PodUsage::of(&load, pods, pod, bounds.busy(pod.burst));
+        PlanReview {
+            record: WatchRecord { planned: usage(pods), previous: usage(&previous_pods), error: None },
+            cores_per_pod: pod.carries(1.0),
+            requests: (workload.pod.request, workload.bytes),
+            slowest_start: workload.slowest_start,
+            pods: pods.clone(),
+            load,
+            previous_pods,
+        }
+    }
+
+    /// Reads what has happened in a period.
+    pub async fn measure(
+        source: LoadSource<'_>,
+        plan: &StandingPlan,
+        workload: &PlannedWorkload,
+        bounds: &Bounds,
+        period: Range<Timestamp>,
+    ) -> Result<PlanReview> {
+        let seconds = period.end.duration_since(period.start).unsigned_abs().as_secs();
+        let length = Duration::from_mins(seconds.div_ceil(60).max(1));
+        let load = planned_load(source, &plan.terms, period.end, length + LEAD_IN).await?;
+        // kube-state-metrics does not count the ready pods of a Rollout.
+        let metric = if plan.terms.workload.kind == "Rollout" { "replicas" } else { "ready" };
+        let pods = source.minutes(&plan.terms.workload, metric, period.end, length).await?;
+        let wanted = source.minutes(&plan.terms.workload, "replicas", period.end, length + LEAD_IN).await?;
+        Ok(PlanReview::new(workload, &workload.shape(plan, source.cluster), bounds, &load, &pods, &wanted))
+    }
+
+    /// Like [`PlanReview::measure`], with the error of a model that has learned only from the time
+    /// before the period.
+    pub async fn with_error(
+        source: LoadSource<'_>,
+        plan: &StandingPlan,
+        bounds: &Bounds,
+        period: Range<Timestamp>,
+    ) -> Result<PlanReview> {
+        let workload = PlannedWorkload::of_plan(source.cluster, plan).await?;
+        let mut review = PlanReview::measure(source, plan, &workload, bounds, period.clone()).await?;
+        let history = learned_load(source, &plan.terms, period.start, LEARNED).await?;
+        let load = planned_load(source, &plan.terms, period.end, review.load.length() + LOOK_BACK).await?;
+        let (shape, since) = (workload.shape(plan, source.cluster), review.load.start());
+        review.record.error = compute(move || shape.learn(&history).error(&load, since)).await?;
+        Ok(review)
+    }
+
+    /// Returns the price of the requests of these pods.
+    pub fn cost(&self, usage: &PodUsage, prices: &Prices) -> f64 {
+        let (cores, bytes) = self.requests;
+        prices.compute(cores, bytes, 0.0) * usage.pod_hours / HOURS_PER_MONTH
+    }
+
+    /// Returns how much less the plan's pods have cost than those of the previous autoscaler.
+    pub fn saved(&self, prices: &Prices) -> f64 {
+        self.cost(&self.record.previous, prices) - self.cost(&self.record.planned, prices)
+    }
+}
+
+/// Runs arithmetic that would block the async threads.
+pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    let failed =
+        |_| PlanError::Invalid("Petrel failed to compute a forecast; please report this as a bug".into());
+    tokio::task::spawn_blocking(work).await.map_err(failed)
+}
