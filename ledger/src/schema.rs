@@ -1,6 +1,6 @@
 //! Migrates the schema, and sets the permissions of the serving role.
 
-use crate::convert::{Conversion, Converter, FIRST_MIGRATION_OF_FORMAT, refuse_active_runs};
+use crate::convert::{Conversion, Converter, OldFormat, refuse_active_runs};
 use crate::database::address::connect;
 use crate::database::error::{LedgerError, Result, sql};
 use crate::database::pool::Pool;
@@ -287,10 +287,9 @@ pub(crate) async fn connect_as_owner(owner_url: &str, serving_role: &str) -> Res
     Ok(owner)
 }
 
-/// Whether the database needs a conversion.
-pub(crate) async fn is_old_format(owner: &mut PgConnection) -> Result<bool> {
-    let applied = applied_versions(owner).await?;
-    Ok(!applied.is_empty() && !applied.contains(&FIRST_MIGRATION_OF_FORMAT))
+/// Returns the format of a database that needs a conversion.
+pub(crate) async fn old_format(owner: &mut PgConnection) -> Result<Option<OldFormat>> {
+    Ok(OldFormat::of(&applied_versions(owner).await?))
 }
 
 /// Lists the first rights with which a role could gain those of the owner, such as `CREATEROLE` or
@@ -351,19 +350,19 @@ async fn upgrade(owner: &mut PgConnection, converter: Option<&Converter<'_>>) ->
     let db_error = sql("migrate the database");
     // Creates the table of migrations, and fails if it lists an unknown one.
     MIGRATIONS.run_to(0, &mut *owner).await.map_err(migration_error)?;
-    let is_old_format = is_old_format(owner).await?;
+    let old_format = old_format(owner).await?;
     let mut tx = owner.begin().await.map_err(db_error)?;
     let upgraded = async {
-        if is_old_format {
+        if old_format.is_some() {
             // A replica that starts now waits at its check of the version.
             tx.execute("lock table _sqlx_migrations").await.map_err(db_error)?;
             refuse_active_runs(&mut tx).await?;
             refuse_replicas(&mut tx).await?;
         }
-        let conversion = match converter {
-            Some(converter) if is_old_format => Some(converter.convert(&mut tx).await?),
-            None if is_old_format => return Err(LedgerError::OldFormat),
-            _ => {
+        let conversion = match (old_format, converter) {
+            (Some(format), Some(converter)) => Some(converter.convert(&mut tx, format).await?),
+            (Some(_), None) => return Err(LedgerError::OldFormat),
+            (None, _) => {
                 apply_up_to(&mut tx, i64::MAX).await?;
                 None
             }

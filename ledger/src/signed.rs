@@ -10,6 +10,7 @@ use crate::{Ledger, LedgerError, Result, sql};
 use futures::TryStreamExt;
 use model::Keys;
 use serde::Serialize;
+use serde_json::Value;
 use sqlx::{AssertSqlSafe, PgExecutor};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -20,8 +21,9 @@ const MAX_IGNORED: usize = 1_000;
 /// Maximum length of an ignored row in the log, in characters.
 const MAX_LOGGED_ROW_CHARS: usize = 200;
 
-/// The columns of a row that one signature covers. The signature is a MAC of the kind and of all
-/// fields with their names, so a new or renamed field needs a conversion (`crate::convert`).
+/// The columns of a row that one signature covers. The signature is a MAC of the kind and of the
+/// fields that are not null, with their names. So a new optional field keeps all signatures valid.
+/// Any other new field, and a new name, needs a conversion (`crate::convert`).
 pub(crate) trait Document: FromRecord + Serialize + Send + Unpin + 'static {
     /// Separates the signatures of different documents, and names them in messages.
     const KIND: &str;
@@ -36,8 +38,18 @@ pub(crate) trait Document: FromRecord + Serialize + Send + Unpin + 'static {
 
     /// Returns the signature to store with these columns.
     fn sign(&self, keys: &Keys) -> String {
-        keys.sign(Self::KIND, self)
+        keys.sign(Self::KIND, &signed_fields(self))
     }
+}
+
+/// Returns the fields that are not null, sorted by name.
+fn signed_fields(document: &impl Serialize) -> Vec<(String, Value)> {
+    let Ok(Value::Object(fields)) = serde_json::to_value(document) else {
+        unreachable!("a document is a struct of strings, numbers and lists")
+    };
+    let mut fields: Vec<_> = fields.into_iter().filter(|(_, value)| !value.is_null()).collect();
+    fields.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+    fields
 }
 
 /// A document and its signature, as the database returned them.
@@ -55,7 +67,7 @@ impl<T: Document> Signed<T> {
 
     /// Returns the document if Petrel signed it. Otherwise logs and counts the row.
     pub fn verify(self, ledger: &Ledger) -> Option<T> {
-        if ledger.keys.verify(T::KIND, &self.document, self.signature().unwrap_or_default()) {
+        if ledger.keys.verify(T::KIND, &signed_fields(&self.document), self.signature().unwrap_or_default()) {
             return Some(self.document);
         }
         ledger.ignore(&format!("{} {}", T::KIND, self.document.name()), "Petrel did not sign it");
@@ -156,5 +168,28 @@ impl Ledger {
     /// Number of rows that this process ignored, at most 1,000.
     pub fn forged_rows(&self) -> u64 {
         self.ignored_rows().len() as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_optional_field_changes_a_signature_only_if_it_is_set() {
+        #[derive(Serialize)]
+        struct Old {
+            id: u8,
+            by: &'static str,
+        }
+        #[derive(Serialize)]
+        struct New {
+            by: &'static str,
+            why: Option<&'static str>,
+            id: u8,
+        }
+        let old = signed_fields(&Old { id: 1, by: "ann" });
+        assert_eq!(signed_fields(&New { id: 1, by: "ann", why: None }), old);
+        assert_ne!(signed_fields(&New { id: 1, by: "ann", why: Some("") }), old);
     }
 }

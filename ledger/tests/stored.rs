@@ -18,6 +18,10 @@ const UNSIGNED: &str = "4f315e7";
 const SIGNED: &str = "427e8b93";
 /// The last migration of [`SIGNED`].
 const FORMAT_2: i64 = 197;
+/// The first version with standing plans.
+const STANDING: &str = "0ac79efa";
+/// The last migration of [`STANDING`].
+const FORMAT_3: i64 = 355;
 
 /// At this time, one request of [`SIGNED`] still waits for its planned start.
 const CONVERTED_AT: &str = "2027-01-06T00:00:00Z";
@@ -55,9 +59,9 @@ impl StoredDatabase {
         Ledger::connect(&settings).await.unwrap()
     }
 
-    /// Creates an empty database of format 2.
-    async fn empty() -> StoredDatabase {
-        let (url, owner_url) = test_database("format2").await.unwrap();
+    /// Creates an empty database whose last migration is `version`.
+    async fn empty(version: i64) -> StoredDatabase {
+        let (url, owner_url) = test_database("format").await.unwrap();
         psql(&owner_url, b"drop schema public cascade; create schema public");
         let stored = StoredDatabase {
             owner: owner(&owner_url).await,
@@ -66,12 +70,12 @@ impl StoredDatabase {
             keys: test_keys(),
             lost_keys: vec![],
         };
-        stored.migrate_to_format_2().await;
+        stored.migrate_to(version).await;
         stored
     }
 
-    async fn migrate_to_format_2(&self) {
-        sqlx::migrate!("../migrations").run_to(FORMAT_2, &self.owner).await.unwrap();
+    async fn migrate_to(&self, version: i64) {
+        sqlx::migrate!("../migrations").run_to(version, &self.owner).await.unwrap();
     }
 
     fn converter(&self) -> Converter<'_> {
@@ -140,7 +144,9 @@ const COPY: RequestId = RequestId(uuid::Uuid::from_u128(1));
 
 #[tokio::test]
 async fn every_stored_request_and_incident_opens_and_passes_verification() {
-    for (commit, requests, incidents, waiting, expired) in [(UNSIGNED, 4, 2, 0, 1), (SIGNED, 52, 4, 1, 3)] {
+    for (commit, requests, incidents, waiting, expired) in
+        [(UNSIGNED, 4, 2, 0, 1), (SIGNED, 52, 4, 1, 3), (STANDING, 46, 4, 1, 0)]
+    {
         let Some(stored) = StoredDatabase::restore(commit).await else { return };
         let (log, old_signatures) = (stored.texts("select e from entry e").await, stored.signatures().await);
         let steps = stored.texts("select s.intended_at from step s").await.len();
@@ -217,26 +223,57 @@ async fn converted_documents_keep_their_values_and_can_be_searched() {
     assert!(!temporary.is_empty() && !in_shop.is_empty());
 }
 
-#[tokio::test]
-async fn the_other_kinds_of_signed_rows_get_a_valid_new_signature() {
-    let stored = StoredDatabase::empty().await;
+/// Returns a database with these rows, but without the rows to which they refer.
+async fn with_rows(version: i64, rows: &str) -> StoredDatabase {
+    let stored = StoredDatabase::empty(version).await;
     let without_parents = "alter table answer drop constraint answer_request_fkey;
         alter table pull_request drop constraint pull_request_request_fkey;
         alter table investigation drop constraint investigation_incident_fkey;
+        alter table if exists standing_plan drop constraint standing_plan_request_fkey;
         alter table event_waiting disable trigger user";
     write(&stored.owner, without_parents).await;
-    write(&stored.owner, include_str!("format_2.sql")).await;
-    let old = stored.signatures().await;
-    let (_, ledger) = stored.upgrade().await;
-    let new = stored.signatures().await;
-    assert_eq!((old.len(), new.len()), (14, 14));
-    let kept: Vec<_> = new.iter().filter(|one| old.contains(one) || !one.1.contains(':')).collect();
-    assert!(kept.is_empty(), "{kept:?}");
-    assert_eq!(verify(&ledger).await.faults.len(), 1, "only the audit position is beyond this log");
-    assert_eq!(ledger.people().passkeys(&Person("ann".into())).await.unwrap().len(), 1);
-    assert!(ledger.chat().gateway_session("app").await.unwrap().is_some());
-    assert_ne!(ledger.incidents().storm("prod").await.unwrap(), incident::Storm::Calm);
-    assert_eq!(ledger.forged_rows(), 0);
+    write(&stored.owner, rows).await;
+    stored
+}
+
+#[tokio::test]
+async fn the_other_kinds_of_signed_rows_get_a_valid_new_signature() {
+    for (version, rows, count) in
+        [(FORMAT_2, include_str!("format_2.sql"), 14), (FORMAT_3, include_str!("format_3.sql"), 15)]
+    {
+        let stored = with_rows(version, rows).await;
+        let old = stored.signatures().await;
+        let (_, ledger) = stored.upgrade().await;
+        let new = stored.signatures().await;
+        assert_eq!((old.len(), new.len()), (count, count));
+        let kept: Vec<_> = new.iter().filter(|one| old.contains(one) || !one.1.contains(':')).collect();
+        assert!(kept.is_empty(), "{kept:?}");
+        assert_eq!(verify(&ledger).await.faults.len(), 1, "only the audit position is beyond this log");
+        assert_eq!(ledger.people().passkeys(&Person("ann".into())).await.unwrap().len(), 1);
+        assert!(ledger.chat().gateway_session("app").await.unwrap().is_some());
+        assert_ne!(ledger.incidents().storm("prod").await.unwrap(), incident::Storm::Calm);
+        assert_eq!(ledger.forged_rows(), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_standing_plan_goes_on() {
+    let (_, ledger) = with_rows(FORMAT_3, include_str!("format_3.sql")).await.upgrade().await;
+    let plans = ledger.standing().active(Some("prod")).await.unwrap();
+    let [StandingPlan { terms, state, .. }] = &plans[..] else { panic!("{plans:?}") };
+    assert_eq!((terms.rest.min, state.written.min, &state.ending), (4, 9, &None));
+}
+
+#[tokio::test]
+async fn a_row_with_an_invalid_signature_of_format_3_stays_unverified() {
+    let Some(stored) = StoredDatabase::restore(STANDING).await else { return };
+    let changes = "alter table request disable trigger user; alter table standing_plan disable trigger user;
+        update request set policy = 'other' where state = 'awaiting';
+        update standing_plan set ended_at = null where workload like '%checkout'";
+    write(&stored.owner, changes).await;
+    let (conversion, ledger) = stored.upgrade().await;
+    assert_eq!(conversion.map(|done| (done.requests, done.refused, done.waiting)), Some((45, 1, 0)));
+    assert_eq!(ledger.standing().active(None).await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -284,7 +321,7 @@ async fn a_refused_conversion_changes_nothing() {
 
 #[tokio::test]
 async fn after_a_preparation_no_run_starts_and_the_conversion_succeeds() {
-    for commit in [UNSIGNED, SIGNED] {
+    for commit in [UNSIGNED, SIGNED, STANDING] {
         let Some(stored) = StoredDatabase::restore(commit).await else { return };
         let state = async || {
             let version = stored.texts("select max(version) from _sqlx_migrations").await;
@@ -341,7 +378,7 @@ async fn a_key_that_the_file_lacks_prevents_the_conversion_until_it_is_named_as_
 
 #[tokio::test]
 async fn a_migration_that_waits_for_a_backup_blocks_nobody() {
-    let stored = StoredDatabase::empty().await;
+    let stored = StoredDatabase::empty(FORMAT_2).await;
     let mut backup = stored.owner.begin().await.unwrap();
     backup.execute("select from request").await.unwrap();
     let others = async {
@@ -413,7 +450,7 @@ async fn rows_that_differ_from_the_log_stay_unsigned_and_are_reported() {
 #[tokio::test]
 async fn a_row_from_after_the_first_signatures_is_not_adopted() {
     let Some(stored) = StoredDatabase::restore(UNSIGNED).await else { return };
-    stored.migrate_to_format_2().await;
+    stored.migrate_to(FORMAT_2).await;
     write(&stored.owner, COPY_REQUEST).await;
     let (conversion, ledger) = stored.upgrade().await;
     assert_eq!(

@@ -6,7 +6,7 @@ metadata:
   labels: {{- include "petrel.labels" . | nindent 4 }}
   annotations:
     # If this number grows, stop.yaml stops the old pods before the new ones start.
-    petrel.dev/stored-format: "3"
+    petrel.dev/stored-format: "4"
 spec:
   replicas: {{ .Values.replicas }}
   strategy:

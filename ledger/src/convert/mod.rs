@@ -1,31 +1,30 @@
-//! Converts a database of an older stored format to the present one, which is format 3. Only this
+//! Converts a database of an older stored format to the present one, which is format 4. Only this
 //! folder knows older formats. Format 1 has no signatures. Format 2 has older names, and a list of
-//! signed fields for each kind of row.
+//! signed fields for each kind of row. The signatures of format 3 also cover empty columns.
 //!
 //! The conversion runs in the transaction of `petrel migrate`, as the owner of the schema:
 //!
-//! 1. In the schema of format 2, it marks each row that it trusts: the old signature is valid
-//!    ([`signatures`]), or the row is older than signatures and agrees with the log ([`unsigned`]).
-//! 2. It applies the remaining migrations.
-//! 3. It rewrites the documents of marked rows ([`documents`]).
-//! 4. It replaces each mark by the row's present signature ([`sign`]).
-//! 5. It lists the waiting requests in `outdated_plan`, so that the gate plans them again. The
+//! 1. In the last schema of the old format, it marks each row that it trusts: the old signature is
+//!    valid ([`signatures`]), or the row is older than signatures and agrees with the log ([`unsigned`]).
+//! 2. For each later format, it applies the migrations, and rewrites the documents of marked rows
+//!    ([`to_format_3`], [`to_format_4`]).
+//! 3. It lists the waiting requests in `outdated_plan`, so that the gate plans them again. The
 //!    others expire: their time is over, or they have no trusted plan.
+//! 4. It replaces each mark by the row's present signature ([`sign`]).
 //!
 //! [`prepare`] tries all this beforehand, while the older replicas still serve.
 //!
 //! A mark is a random text in place of a signature. It is never committed, so nobody can forge it.
 //! A row without a mark keeps its invalid signature, and `petrel audit verify` reports it. Entries
 //! of the audit log stay as they are.
-//!
-//! To change the format further, add a migration, and a rule in [`documents`] if a document or a
-//! new column needs one. A new field of a `Document` needs nothing else.
 
-mod documents;
 mod prepare;
 mod rows;
+mod rule;
 mod sign;
 mod signatures;
+mod to_format_3;
+mod to_format_4;
 mod unsigned;
 
 pub use prepare::PREPARED_FOR;
@@ -42,13 +41,41 @@ use serde_json::json;
 use sqlx::{Executor, PgConnection};
 use uuid::Uuid;
 
-/// A database without this migration has an older format.
-pub(crate) const FIRST_MIGRATION_OF_FORMAT: i64 = 220;
+const FIRST_MIGRATION_OF_FORMAT_3: i64 = 220;
+const FIRST_MIGRATION_OF_FORMAT_4: i64 = 400;
 /// Completes the schema of format 2 with the marks of the unsigned part of the log.
 const LAST_MIGRATION_OF_FORMAT_2: i64 = 215;
 
 const CONVERT: &str = "convert the stored format";
 const NOT_STARTED: &str = "Petrel was upgraded before this request started. Request the change again.";
+
+/// The stored format of a database that needs a conversion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OldFormat {
+    /// A database of format 2 can still have the unsigned rows of format 1.
+    UpToTwo,
+    Three,
+}
+
+impl OldFormat {
+    /// Returns `None` for the present format, and for an empty database.
+    pub fn of(applied_migrations: &[i64]) -> Option<OldFormat> {
+        if applied_migrations.is_empty() || applied_migrations.contains(&FIRST_MIGRATION_OF_FORMAT_4) {
+            None
+        } else if applied_migrations.contains(&FIRST_MIGRATION_OF_FORMAT_3) {
+            Some(OldFormat::Three)
+        } else {
+            Some(OldFormat::UpToTwo)
+        }
+    }
+
+    fn last_migration(self) -> i64 {
+        match self {
+            OldFormat::UpToTwo => LAST_MIGRATION_OF_FORMAT_2,
+            OldFormat::Three => FIRST_MIGRATION_OF_FORMAT_4 - 1,
+        }
+    }
+}
 
 /// What [`crate::Ledger::convert`] needs.
 pub struct Converter<'a> {
@@ -76,21 +103,23 @@ pub struct Conversion {
 }
 
 impl Converter<'_> {
-    pub(crate) async fn convert(&self, tx: &mut PgConnection) -> Result<Conversion> {
+    pub(crate) async fn convert(&self, tx: &mut PgConnection, from: OldFormat) -> Result<Conversion> {
         let mark = Uuid::new_v4().to_string();
         tx.execute(prepare::END_HOLD).await.map_err(sql(CONVERT))?;
-        apply_up_to(tx, LAST_MIGRATION_OF_FORMAT_2).await?;
+        migrate_up_to(tx, from.last_migration()).await?;
         // With a wrong key, all rows would stay unverified for ever.
         check_keys(&mut *tx, self.keys).await?;
-        signatures::refuse_missing_keys(tx, &[&self.keys.ids()[..], self.lost_keys].concat()).await?;
-        switch_triggers(tx, "disable").await?;
-        signatures::mark_valid(tx, self.keys, &mark).await?;
-        let unlinked = unsigned::mark_logged(tx, self, &mark).await?;
+        signatures::refuse_missing_keys(tx, from, &[&self.keys.ids()[..], self.lost_keys].concat()).await?;
+        signatures::mark_valid(tx, from, self.keys, &mark).await?;
+        let mut unlinked = 0;
+        if from == OldFormat::UpToTwo {
+            unlinked = unsigned::mark_logged(tx, self, &mark).await?;
+            migrate_up_to(tx, OldFormat::Three.last_migration()).await?;
+            to_format_3::rewrite(tx, self.keys, &mark).await?;
+        }
+        migrate_up_to(tx, i64::MAX).await?;
+        to_format_4::rewrite(tx, self.keys, &mark).await?;
 
-        apply_up_to(tx, i64::MAX).await?;
-        // Migrations can add triggers.
-        switch_triggers(tx, "disable").await?;
-        documents::rewrite(tx, self.keys, &mark).await?;
         let count = sqlx::query_as(
             "select (select count(*) from request where ask_signature = $1 and plan_signature = $1),
                  (select count(*) from incident where signature = $1),
@@ -123,6 +152,12 @@ impl Converter<'_> {
     }
 }
 
+/// Applies migrations, and disables the triggers, also those that the migrations have added.
+async fn migrate_up_to(tx: &mut PgConnection, last: i64) -> Result<()> {
+    apply_up_to(tx, last).await?;
+    switch_triggers(tx, "disable").await
+}
+
 /// Fails if a run has started and not ended. In older formats, a temporary change is such a run.
 pub(crate) async fn refuse_active_runs(tx: &mut PgConnection) -> Result<()> {
     let query = sqlx::query_as(
@@ -137,6 +172,7 @@ pub(crate) async fn refuse_active_runs(tx: &mut PgConnection) -> Result<()> {
 
 /// Lists the trusted requests that can still start in `outdated_plan`. Returns their number.
 async fn list_outdated(tx: &mut PgConnection, mark: &str, now: Timestamp) -> Result<u64> {
+    tx.execute("delete from outdated_plan").await.map_err(sql(CONVERT))?;
     let query = sqlx::query(
         "insert into outdated_plan (request)
          select id from request r join encrypted_plan p on (p.request, p.revision) = (r.id, r.revision)

@@ -1,8 +1,8 @@
 //! Makes sure that a conversion will succeed, while the older replicas still serve. An upgrade
 //! stops them only afterwards, so a refusal never leaves Petrel down.
 
-use super::{Conversion, Converter, refuse_active_runs};
-use crate::schema::{connect_as_owner, is_old_format};
+use super::{Conversion, Converter, OldFormat, refuse_active_runs};
+use crate::schema::{connect_as_owner, old_format};
 use crate::{Ledger, LedgerError, Result, sql};
 use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection};
 use std::time::Duration;
@@ -28,12 +28,10 @@ impl Ledger {
         patience: Duration,
     ) -> Result<Option<Conversion>> {
         let mut owner = connect_as_owner(owner_url, serving_role).await?;
-        if !is_old_format(&mut owner).await? {
-            return Ok(None);
-        }
+        let Some(format) = old_format(&mut owner).await? else { return Ok(None) };
         let deadline = Instant::now() + patience;
         loop {
-            match rehearse_and_hold(&mut owner, converter).await {
+            match rehearse_and_hold(&mut owner, converter, format).await {
                 Err(error) if can_pass(&error) && Instant::now() < deadline => sleep(RETRY_DELAY).await,
                 result => return result.map(Some),
             }
@@ -45,7 +43,11 @@ fn can_pass(error: &LedgerError) -> bool {
     matches!(error, LedgerError::ActiveRuns(_)) || error.is_lock_timeout()
 }
 
-async fn rehearse_and_hold(owner: &mut PgConnection, converter: &Converter<'_>) -> Result<Conversion> {
+async fn rehearse_and_hold(
+    owner: &mut PgConnection,
+    converter: &Converter<'_>,
+    format: OldFormat,
+) -> Result<Conversion> {
     let db_error = sql(PREPARE);
     // Do not disturb an active run with locks.
     refuse_active_runs(owner).await?;
@@ -54,7 +56,7 @@ async fn rehearse_and_hold(owner: &mut PgConnection, converter: &Converter<'_>) 
         lock_all_tables(&mut tx).await?;
         refuse_active_runs(&mut tx).await?;
         tx.execute("savepoint rehearsal").await.map_err(db_error)?;
-        let conversion = converter.convert(&mut tx).await?;
+        let conversion = converter.convert(&mut tx, format).await?;
         tx.execute("set constraints all immediate; rollback to rehearsal").await.map_err(db_error)?;
         hold_new_runs(&mut tx).await.map(|()| conversion)
     };

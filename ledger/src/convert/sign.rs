@@ -14,7 +14,9 @@ use crate::people::{passkey::PasskeyRow, session::SessionRow};
 use crate::requests::request_row::{AskColumns, Cancellation, PlanColumns, Success};
 use crate::requests::{pull_request::PullRow, vote_row::VoteRow};
 use crate::runs::run_row::{Approval, Verification};
-use crate::runs::{answer_row::AnswerRow, step_row::StepRow};
+use crate::runs::{
+    answer_row::AnswerRow, standing::StandingColumns, step_row::StepRow, temporary::TemporaryColumns,
+};
 use crate::signals::{event::ReceivedEvent, inspection::AcceptedRow, objective::ObjectiveRow};
 use crate::signed::Document;
 use model::Keys;
@@ -26,7 +28,7 @@ pub(super) async fn sign_marked(tx: &mut PgConnection, keys: &Keys, mark: &str) 
 ($($document:ty),+) => { $(Box::pin(sign::<$document>(tx, keys, mark)).await?;)+ };
 }
     sign_all!(AskColumns, PlanColumns, Cancellation, Success, VoteRow, PullRow);
-    sign_all!(Approval, Verification, StepRow, AnswerRow);
+    sign_all!(Approval, Verification, StepRow, AnswerRow, TemporaryColumns, StandingColumns);
     sign_all!(
         IncidentRow,
         AlertState,

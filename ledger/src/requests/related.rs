@@ -1,6 +1,8 @@
 //! Requests that change the same fields, and what they have to do with each other.
 
+use super::request_row::Cancellation;
 use crate::database::connection::DbConnection;
+use crate::signed::Signed;
 use crate::{Requests, Result, Wake, sql};
 use model::RequestId;
 use serde::Serialize;
@@ -101,8 +103,12 @@ impl Requests<'_> {
 
     /// Returns true if the person who has cancelled a request has also chosen its undo.
     pub async fn is_undo_chosen(self, request: RequestId) -> Result<bool> {
-        let query = sqlx::query_scalar!("select cancel_undoes from request where id = $1", request.0);
-        Ok(query.fetch_optional(&self.pool).await.map_err(sql("read a cancellation"))? == Some(true))
+        let query = sqlx::query_scalar!(
+            r#"select r as "cancellation!: Signed<Cancellation>" from request r where id = $1 and cancel_undoes"#,
+            request.0
+        );
+        let row = query.fetch_optional(&self.pool).await.map_err(sql("read a cancellation"))?;
+        Ok(row.and_then(|row| row.verify(&self)).is_some())
     }
 }
 

@@ -347,7 +347,12 @@ async fn write_cancellation(
          where id = $1",
         request.id.0,
         cancelled_by.map(Actor::as_str),
-        cancelled_by.map(|by| Cancellation { id: request.id.0, cancel: Some(by.to_string()) }.sign(keys)),
+        cancelled_by.map(|by| Cancellation {
+            id: request.id.0,
+            cancel: Some(by.to_string()),
+            cancel_undoes: undoes
+        }
+        .sign(keys)),
         request.state.as_str(),
         request.note,
         utc(request.updated_at),

@@ -111,6 +111,8 @@ row! {
         pub id: Uuid,
         /// Who cancelled the request.
         pub cancel: Option<String>,
+        /// Whether that person has also chosen the undo.
+        pub cancel_undoes: bool,
     }
 }
 

@@ -272,28 +272,28 @@ impl Runs<'_> {
             "with kept as (
                 update run set lease_until = now() + make_interval(secs => $3)
                 where id = $1 and token = $2 and worker is not null returning request)
-             select id, cancel, cancel_signature from request join kept on kept.request = request.id",
+             select id, cancel, cancel_undoes, cancel_signature from request join kept on kept.request = request.id",
             fence.run.0,
             fence.token,
             lease.as_secs_f64()
         );
         let row = query.fetch_optional(&self.pool).await.map_err(sql("renew a lease"))?;
         let row = row.ok_or(LedgerError::Fenced(fence.run))?;
-        let cancellation = Cancellation { id: row.id, cancel: row.cancel };
+        let cancellation = Cancellation { id: row.id, cancel: row.cancel, cancel_undoes: row.cancel_undoes };
         Ok(Cancellation::by(Signed::stored(cancellation, row.cancel_signature), &self))
     }
 
     /// Like [`Self::heartbeat`], but writes nothing, and so does not wait for the disk.
     pub async fn cancellation(self, fence: &Fence) -> Result<Option<Actor>> {
         let query = sqlx::query!(
-            "select r.id, cancel, cancel_signature from run u join request r on r.id = u.request
+            "select r.id, cancel, cancel_undoes, cancel_signature from run u join request r on r.id = u.request
              where u.id = $1 and token = $2 and worker is not null",
             fence.run.0,
             fence.token
         );
         let row = query.fetch_optional(&self.pool).await.map_err(sql("read a cancellation"))?;
         let row = row.ok_or(LedgerError::Fenced(fence.run))?;
-        let cancellation = Cancellation { id: row.id, cancel: row.cancel };
+        let cancellation = Cancellation { id: row.id, cancel: row.cancel, cancel_undoes: row.cancel_undoes };
         Ok(Cancellation::by(Signed::stored(cancellation, row.cancel_signature), &self))
     }
 

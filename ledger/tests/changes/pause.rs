@@ -133,7 +133,7 @@ async fn an_answer_does_not_continue_a_run_that_leaves_its_target_meanwhile() {
     let paused = RunQuestion { step: 0, asks: QuestionKind::Paused { by: request.id }, asked_at: at(4) };
     let stored = serde_json::to_string(&paused).unwrap();
     let signature =
-        ledger.keys().sign("question", &serde_json::json!({"id": claim.run.id, "question": stored}));
+        ledger.keys().sign("question", &serde_json::json!([["id", claim.run.id], ["question", stored]]));
     let leave =
         "update run set frees_target = true, waits_until = null, due_at = null, question = $1::text::json,
         question_signature = $2";

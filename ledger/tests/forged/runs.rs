@@ -100,6 +100,20 @@ async fn nobody_can_remove_a_cancellation_or_extend_the_time_for_votes() {
 }
 
 #[tokio::test]
+async fn only_the_person_who_cancels_a_run_can_choose_its_undo() {
+    let (ledger, pool) = fresh_with_sql("hostileundo").await;
+    let (kept, undone) =
+        (submitted(&ledger, "web", allow()).await, submitted(&ledger, "cart", allow()).await);
+    ledger.runs().claim_runs("w", LEASE, 2, at(1)).await.unwrap();
+    let (requests, ann) = (ledger.requests(), "console:ann".parse().unwrap());
+    requests.cancel(kept.id, &ann, None, None, at(2)).await.unwrap();
+    requests.cancel_and(ledger::AfterCancel::Undo, undone.id, &ann, None, None, at(2)).await.unwrap();
+    write(&pool, "update request set cancel_undoes = true").await;
+    assert!(requests.is_undo_chosen(undone.id).await.unwrap());
+    assert!(!requests.is_undo_chosen(kept.id).await.unwrap());
+}
+
+#[tokio::test]
 async fn a_forged_success_does_not_count() {
     let (ledger, pool) = fresh_with_sql("hostilesuccess").await;
     let honest = submitted(&ledger, "honest", allow()).await;

@@ -10,7 +10,7 @@ fn the_databases_of_released_versions_open_after_petrel_migrate() {
     if !stored.exists() {
         return println!("skipped: no shared/stored beside the checkout");
     }
-    for commit in ["4f315e7", "427e8b93"] {
+    for commit in ["4f315e7", "427e8b93", "0ac79efa"] {
         let mut check = Command::new("python3");
         check.arg(stored.join("check.py")).arg(program("petrel")).arg(stored.join(commit));
         let output = check.output().expect("python3");

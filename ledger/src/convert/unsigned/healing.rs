@@ -1,7 +1,7 @@
 //! Marks incidents, healings, circuit breakers and silences.
 
 use super::old_log::{OldEntry, OldLog, readable};
-use crate::convert::{CONVERT, documents};
+use crate::convert::{CONVERT, to_format_3};
 use crate::database::time::utc;
 use crate::{Result, sql};
 use jiff::Timestamp;
@@ -95,7 +95,7 @@ async fn mark_incidents(tx: &mut PgConnection, log: &IncidentLog, now: Timestamp
 
 async fn mark_attempts(tx: &mut PgConnection, log: &IncidentLog, now: Timestamp, mark: &str) -> Result<()> {
     for OldAttempt { id, incident, doc } in unsigned(tx, "attempt").await? {
-        let Ok(attempt) = HealingAttempt::deserialize(documents::attempt(doc)) else { continue };
+        let Ok(attempt) = HealingAttempt::deserialize(to_format_3::attempt(doc)) else { continue };
         let fields = json!({"healing": id, "rule": attempt.rule});
         if log.of(incident).iter().any(|one| one.kind == entry_kind::INCIDENT_PROPOSED && one.has(&fields)) {
             let update = sqlx::query(
@@ -149,7 +149,7 @@ async fn unsigned<T: DeserializeOwned>(tx: &mut PgConnection, table: &'static st
 /// the log does not have its subject, its healings and its end.
 fn as_history(row: &OldIncident, entries: &[OldEntry]) -> Option<(String, String)> {
     let (mut incident, stored) =
-        (Incident::deserialize(documents::incident(row.doc.clone())).ok()?, &row.doc);
+        (Incident::deserialize(to_format_3::incident(row.doc.clone())).ok()?, &row.doc);
     let is_logged =
         |kind: &str, fields: Value| entries.iter().any(|one| one.kind == kind && one.has(&fields));
     let is_opened = incident.id.0 == row.id

@@ -1,9 +1,9 @@
-//! Gives the documents of marked rows their present keys, and fills the columns that repeat parts
-//! of them. Each rule works on plain JSON, and leaves a document that already has its form.
+//! Gives the documents of formats 1 and 2 the keys of format 3, and fills the columns that repeat
+//! parts of them.
 
 use super::CONVERT;
-use super::rows::update_rows;
-use crate::database::record::{JsonText, Record};
+use super::rule::{Rule, apply, document, fill, rename};
+use crate::database::record::JsonText;
 use crate::database::rows::read;
 use crate::encrypted::{decrypt, encrypt};
 use crate::{Result, sql};
@@ -12,11 +12,7 @@ use serde_json::{Value, json};
 use sqlx::{Executor, PgConnection};
 use uuid::Uuid;
 
-/// Returns the new columns of a row, or `None` if its document is unreadable.
-type Rule = fn(&Record, &Keys) -> Option<Value>;
-
-/// Table, column of the signature that covers the new columns, and rule.
-const RULES: &[(&str, &str, Rule)] = &[
+const RULES: &[Rule] = &[
     ("request", "ask_signature", |row, _| {
         Some(json!({"has_callback": !document(row, "parameters")?["callback"].is_null()}))
     }),
@@ -48,18 +44,13 @@ const RULES: &[(&str, &str, Rule)] = &[
 /// Changes of columns that need no document.
 const COLUMNS: &str = r#"
     update run set digest = r.digest from request r where (r.id, r.revision) = (run.request, run.revision);
-    -- Only active runs use these, and the audit log has each question.
-    update run set question = null, watch = null where question is not null or watch is not null;
     update picture set guard = replace(guard::text, '"asker":', '"requester":')::json where guard::text like '%"asker":%';
     update room_message set guard = replace(guard::text, '"asker":', '"requester":')::json where guard::text like '%"asker":%';
     update room_message set signature = null where card is null"#;
 
 pub(super) async fn rewrite(tx: &mut PgConnection, keys: &Keys, mark: &str) -> Result<()> {
     tx.execute(COLUMNS).await.map_err(sql(CONVERT))?;
-    for &(table, signature, rule) in RULES {
-        update_rows(tx, table, &format!("{signature} = '{mark}'"), |row| Ok(rule(row, keys))).await?;
-    }
-    Ok(())
+    apply(tx, RULES, keys, mark).await
 }
 
 pub(super) fn plan(mut plan: Value) -> Value {
@@ -157,23 +148,6 @@ fn incident_columns(doc: Value, handling: Value) -> Option<Value> {
         "namespace": group["namespace"], "severity": doc["severity"].as_u64()?, "began_at": doc["times"]["began"],
         "taken_by": taken_by, "doc": doc, "handling": handling,
     }))
-}
-
-fn document(row: &Record, column: &str) -> Option<Value> {
-    read(&row.get::<JsonText>(column).ok()?.0).ok()
-}
-
-fn rename(object: &mut Value, old: &str, new: &str) {
-    if let Some(value) = object.as_object_mut().and_then(|fields| fields.remove(old)) {
-        object[new] = value;
-    }
-}
-
-/// Adds a field that older documents lack.
-fn fill(object: &mut Value, key: &str, value: Value) {
-    if let Some(fields) = object.as_object_mut() {
-        fields.entry(key).or_insert(value);
-    }
 }
 
 #[cfg(test)]

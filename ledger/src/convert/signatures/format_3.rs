@@ -1,0 +1,50 @@
+//! The signatures of format 3. Each covers all columns of its document, also empty ones.
+
+use super::Signature;
+use super::fields::object;
+
+#[rustfmt::skip]
+pub(super) const SIGNATURES: &[Signature] = &[
+    ("accepted_finding", "signature", "accepted finding", |row| object(row, "cluster finding doc")),
+    ("alert", "signature", "alert", |row| object(row, "fingerprint incident is_active severity doc")),
+    ("alert", "event_signature", "alert event", |row| object(row, "fingerprint source event")),
+    ("answer", "signature", "answer", |row| object(row, "request question person actor groups choice reason at")),
+    ("attempt", "signature", "attempt", |row| object(row, "id doc")),
+    ("audit_position", "signature", "audit position", |row| object(row, "receiver seq")),
+    ("breaker", "signature", "breaker", |row| object(row, "rule group_key revision doc")),
+    ("event_waiting", "signature", "event", |row| object(row, "key intake body at")),
+    ("gateway_session", "signature", "gateway session", |row| object(row, "application session bot url seq")),
+    ("identity", "signature", "link", |row| object(row, "actor person by_actor linked_at")),
+    ("inbox", "signature", "message", |row| object(row, "id key actor room event reply_to at")),
+    ("incident", "signature", "incident", |row| object(row,
+        "id revision group_key cluster namespace severity began_at taken_by doc handling")),
+    ("investigation", "signature", "investigation", |row| object(row, "key incident actor room asked_at")),
+    ("link_offer", "signature", "code", |row| object(row, "person actor room key code:bytes expires_at")),
+    ("object_version", "signature", "version", |row| object(row,
+        "cluster kind namespace name number request config")),
+    ("object_version", "accept_signature", "accepted version", |row| object(row,
+        "cluster kind namespace name number accepted_by config")),
+    ("objective", "signature", "objective", |row| object(row, "cluster name doc")),
+    ("passkey", "signature", "passkey", |row| object(row, "id person key:bytes counter added_at")),
+    ("pull_request", "signature", "pull request", |row| object(row, "request repository number url state base")),
+    ("request", "ask_signature", "request", |row| object(row,
+        "id key actor person room line why ticket action parameters has_callback cluster namespace kind name \
+         break_glass dry_run approval_reason not_before created_at")),
+    ("request", "plan_signature", "plan", |row| object(row,
+        "id revision plan summary is_temporary digest:bytes decision policy")),
+    ("request", "cancel_signature", "cancellation", |row| object(row, "id cancel")),
+    ("request", "success_signature", "success", |row| object(row, "id")),
+    ("room_message", "signature", "room card", |row| object(row, "card_id room only_for request card")),
+    ("run", "approval", "approval", |row| object(row, "id request revision digest:bytes start_by")),
+    ("run", "verified_signature", "verified", |row| object(row, "id")),
+    ("session", "signature", "session", |row| object(row, "id actor groups expires_at token")),
+    ("silence", "signature", "silence", |row| object(row, "id until doc")),
+    ("standing_plan", "signature", "standing plan", |row| object(row,
+        "request workload cluster began_at terms state ended_at")),
+    ("step", "signature", "step", |row| object(row, "run phase index state intent outcome intended_at ended_at")),
+    ("storm", "signature", "storm", |row| object(row, "cluster is_active doc")),
+    ("temporary_change", "signature", "temporary change", |row| object(row,
+        "run request began_at ends_at way_back ended_by taken_over_by")),
+    ("vote", "signature", "vote", |row| object(row,
+        "request revision person actor groups verdict digest:bytes reason typed at")),
+];
