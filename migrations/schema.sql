@@ -1280,6 +1280,7 @@ CREATE TABLE object_version (
     accept_signature text,
     signature text,
     changed_fields text[],
+    approved json,
     CONSTRAINT object_version_at_check CHECK (/* each time is in the years 1 to 9999 */),
     CONSTRAINT object_version_changes_check CHECK (((array_ndims(changes) = 1) AND (array_lower(changes, 1) = 1) AND (array_position(changes, NULL::text) IS NULL))),
     CONSTRAINT object_version_number_check CHECK ((number > 0))

@@ -154,7 +154,7 @@ const GRANTS: &[(&str, &str)] = &[
     (
         "object_version",
         "select, insert (cluster, kind, namespace, name, number, at, manager, request, changes,
-             changed_fields, config, signature),
+             changed_fields, config, approved, signature),
          update (accepted_by, accept_signature), delete",
     ),
     ("load_day", "select, insert (cluster, workload, day, samples), update (samples), delete"),

@@ -103,6 +103,25 @@ async fn a_version_names_a_request_only_once_for_a_recent_step_on_its_object() {
 }
 
 #[tokio::test]
+async fn a_request_approves_only_the_fields_that_it_changes() {
+    let (ledger, _) = fresh("inventory_fields").await;
+    accept(&ledger, &change_cart(&ledger, "cart:1", None).await).await;
+    change_cart(&ledger, "cart:by-hand", None).await;
+    let (request, _) = begun(&ledger, "cart").await;
+    let mut scaled = seen("Deployment", "cart", 1, deployment("cart:by-hand", 5), 4);
+    scaled.configurations[0].request = Some(request);
+    store(&ledger, vec![scaled], &[], 4).await;
+
+    let filter = DriftFilter { clusters: vec!["prod-eu".into()], ..DriftFilter::default() };
+    let Drift { newest, approved_configuration, .. } =
+        ledger.inventory().drift(&filter).await.unwrap().remove(0);
+    assert_eq!(approved_configuration, deployment("cart:1", 5));
+    assert_eq!((newest.manager.as_str(), newest.at), ("kubectl-edit", at(3)));
+    accept(&ledger, &newest).await;
+    assert_eq!(drifted_from(&ledger).await, None);
+}
+
+#[tokio::test]
 async fn a_new_key_makes_no_version_and_hides_no_change_of_a_secret() {
     let (ledger, _) = fresh("inventory_new_key").await;
     // Stores `cart` as a watcher with these keys sees it. Returns the newest version.

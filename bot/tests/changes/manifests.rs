@@ -135,7 +135,7 @@ async fn people_restore_or_accept_a_change_that_nobody_approved() {
 
     change_by_hand(&env, "shop/checkout:by-hand").await;
     assert_eq!(env.post("ann", "drift deploy/checkout").await, None);
-    let card = env.titled("ops", "ann", "differs from version").await;
+    let card = env.titled("ops", "ann", "checkout differs from what people approved").await;
     assert!(card.code.as_ref().is_some_and(|code| code.text.contains("shop/checkout:by-hand")), "{card:?}");
     assert_eq!(env.click("ann", "restore", &card).await, None);
     let request = env.titled("ops", "ann", "by-hand → approved").await;
@@ -166,6 +166,40 @@ async fn people_restore_or_accept_a_change_that_nobody_approved() {
         env.reply_with_key("ann", "drift accept deploy/checkout", "1").await;
     }
     assert_eq!(env.records("drift.accepted").await.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_does_not_approve_an_earlier_change_by_hand() {
+    let env = Environment::new("manifests_drift_fields").await;
+    env.is_known().await;
+    let checkout = || env.object("apps/v1", "Deployment", "checkout")["spec"].clone();
+    let container = || checkout()["template"]["spec"]["containers"][0].clone();
+    let newest = VersionFilter::of(&Target { uid: None, ..examples::target("checkout") }, 1);
+    let run = async |line: &str| {
+        let card = env.ask(line).await;
+        env.approve(&card).await;
+        testing::eventually("the version of the request", async || {
+            let versions = env.app.ledger.inventory().versions(&newest).await.unwrap();
+            versions[0].request.map(|id| id.to_string()) == card.subject.map(|id| id.to_string())
+        })
+        .await;
+    };
+    run(&format!(
+        "set-image deploy/checkout {}=shop/checkout:approved",
+        container()["name"].as_str().unwrap()
+    ))
+    .await;
+    change_by_hand(&env, "shop/checkout:by-hand").await;
+    run("scale deploy/checkout 5").await;
+    env.answer("ann", "inspect --only drift", &["1 finding", "approved → by-hand"]).await;
+
+    run("restore deploy/checkout").await;
+    assert_eq!(
+        (&container()["image"], &checkout()["replicas"]),
+        (&"shop/checkout:approved".into(), &5.into())
+    );
+    assert_eq!(env.post("ann", "drift").await, None);
+    env.titled("ops", "ann", "Nothing differs from what people approved").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,6 @@
-//! Finds objects that changed without approval. A version is approved if a Petrel request created
-//! it, or if a person accepted it. Both need a signature that covers the configuration (G10).
+//! Finds the objects that differ from their approved configuration, and accepts differences.
 
+use super::approved::last_approved;
 use crate::audit::entry_body::body_text;
 use crate::database::record::JsonText;
 use crate::database::time::{timestamp, utc};
@@ -12,14 +12,16 @@ use model::{Actor, CardId, ObjectVersion, Person, RequestId, Target, differences
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-/// An object whose configuration differs from its last approved version.
+/// An object that differs from its approved configuration.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Drift {
     pub uid: Uuid,
-    /// The newest version, with its differences from the approved version.
+    /// The newest version, with its differences from the approved configuration. Author and time
+    /// are those of the last change that nobody has approved.
     pub newest: ObjectVersion,
-    /// The number of the last approved version.
+    /// The number of the last version that a request has made or a person has accepted.
     pub approved: u32,
+    pub approved_configuration: Value,
 }
 
 impl Drift {
@@ -38,8 +40,8 @@ pub struct DriftFilter {
 }
 
 impl Inventory<'_> {
-    /// Lists objects that differ from their last approved version. Leaves out objects that never
-    /// had an approved version.
+    /// Lists objects that differ from their approved configuration. Leaves out objects that never
+    /// had one.
     pub async fn drift(self, filter: &DriftFilter) -> Result<Vec<Drift>> {
         let query = sqlx::query!(
             r#"/* inventory.drift */ with newest as (
@@ -60,7 +62,8 @@ impl Inventory<'_> {
                      select * from object_version v
                      where (v.cluster, v.kind, v.namespace, v.name) = (k.cluster, k.kind, k.namespace, k.name)
                      order by number desc limit 1) v)
-             select n.cluster, n.kind, n.namespace, n.name, n.uid, n.number, n.at, n.manager, n.request,
+             select n.cluster, n.kind, n.namespace, n.name, n.uid, n.number, coalesce(u.at, n.at) as "at!",
+                 u.manager as "manager?", u.request as "request?",
                  n.config::text as "config!", r.version as "requested?: Signed<VersionRow>",
                  a.version as "accepted?: Signed<Acceptance>"
              from newest n
@@ -78,6 +81,13 @@ impl Inventory<'_> {
                  where v.cluster = n.cluster and v.kind = n.kind and v.namespace = n.namespace and v.name = n.name
                      and v.accept_signature is not null
                  order by number desc limit 1) a on true
+             -- The last change that nobody has approved.
+             left join lateral (
+                 select at, manager, request from object_version v
+                 where v.cluster = n.cluster and v.kind = n.kind and v.namespace = n.namespace and v.name = n.name
+                     and not exists (select from request where request.id = v.request
+                         and request.state in ('running', 'verifying', 'succeeded', 'unverified'))
+                 order by number desc limit 1) u on true
              where r.number is not null or a.number is not null
              order by n.cluster, n.kind, n.namespace, n.name"#,
             &filter.clusters,
@@ -87,18 +97,12 @@ impl Inventory<'_> {
         let rows = query.fetch_all(&self.pool).await.map_err(sql("look for unapproved changes"))?;
         let mut drift = Vec::new();
         for row in rows {
-            let accepted =
-                row.accepted.and_then(|row| row.verify(&self)).map(|row| (row.number, row.config.0));
-            let requested = row.requested.and_then(|row| VersionRow::verified(row, &self));
-            let requested = requested.map(|row| (row.number, row.config.0));
-            let Some((approved, config)) = accepted.max(requested) else { continue };
-            let (Some(approved_config), Some(newest_config)) = (
-                self.parse_or_ignore::<Value>("version", &config),
-                self.parse_or_ignore("version", &row.config),
-            ) else {
+            let Some((approved, approved_configuration)) = last_approved(&self, row.requested, row.accepted)
+            else {
                 continue;
             };
-            let changes = differences(&approved_config, &newest_config);
+            let Some(configuration) = self.parse_or_ignore("version", &row.config) else { continue };
+            let changes = differences(&approved_configuration, &configuration);
             if !changes.is_empty() {
                 let newest = ObjectVersion {
                     cluster: row.cluster,
@@ -107,11 +111,16 @@ impl Inventory<'_> {
                     name: row.name,
                     number: row.number.unsigned_abs(),
                     at: timestamp(row.at),
-                    manager: row.manager,
+                    manager: row.manager.unwrap_or_default(),
                     request: row.request.map(RequestId),
                     changes,
                 };
-                drift.push(Drift { uid: row.uid, newest, approved: approved.unsigned_abs() });
+                drift.push(Drift {
+                    uid: row.uid,
+                    newest,
+                    approved: approved.unsigned_abs(),
+                    approved_configuration,
+                });
             }
         }
         Ok(drift)

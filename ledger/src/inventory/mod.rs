@@ -1,5 +1,6 @@
 //! The objects of all clusters, with their versions and events.
 
+mod approved;
 pub(crate) mod cluster_event;
 pub(crate) mod drift;
 mod layout;

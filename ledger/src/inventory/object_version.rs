@@ -1,5 +1,6 @@
 //! The versions of the configuration of objects in the inventory.
 
+use super::approved::approved_parts;
 use super::version_author::OpenSteps;
 use super::version_row::VersionRow;
 use crate::database::connection::DbConnection;
@@ -211,7 +212,9 @@ pub(crate) async fn store_versions(
     for ((key, object), stored) in keys.into_iter().zip(objects).zip(stored) {
         let steps = open_steps.remove(&object.object.uid).unwrap_or_default();
         let versions = new_versions(&stored, object, steps);
-        rows.extend(versions.iter().map(|version| signed_row(ledger, cluster, key, version)));
+        let approved = approved_parts(ledger, tx, &object.object, &stored, &versions).await?;
+        let row = |(version, approved)| signed_row(ledger, cluster, key, version, approved);
+        rows.extend(versions.iter().zip(approved).map(row));
     }
     if rows.is_empty() { Ok(()) } else { insert_versions(tx, rows).await }
 }
@@ -223,10 +226,10 @@ async fn insert_versions(tx: &mut DbConnection, rows: Vec<Value>) -> Result<()> 
              -- Returns only the versions that were not stored before.
              insert into object_version (
                  cluster, kind, namespace, name, number,
-                 at, manager, request, changes, changed_fields, config, signature)
+                 at, manager, request, changes, changed_fields, config, approved, signature)
              select
                  cluster, kind, namespace, name, number,
-                 at, manager, request, changes, changed_fields, config, signature
+                 at, manager, request, changes, changed_fields, config, approved, signature
              from json_populate_recordset(null::object_version, $1::text::json)
              on conflict do nothing
              returning cluster, kind, namespace, name, number, octet_length(config::text) as bytes
@@ -257,11 +260,17 @@ async fn insert_versions(tx: &mut DbConnection, rows: Vec<Value>) -> Result<()> 
 }
 
 /// Returns a signed row of the table `object_version` as JSON.
-fn signed_row(ledger: &Ledger, cluster: &str, key: VersionKey<'_>, version: &NewVersion) -> Value {
+fn signed_row(
+    ledger: &Ledger,
+    cluster: &str,
+    key: VersionKey<'_>,
+    version: &NewVersion,
+    approved: Option<Value>,
+) -> Value {
     let VersionKey { kind, namespace, name } = key;
     let SeenConfiguration { doc, at, manager, request, .. } = &version.configuration;
     let (number, request) = (version.number, request.map(|request| request.0));
-    let config = JsonText(without_nul(&doc.to_string()));
+    let text = |config: &Value| JsonText(without_nul(&config.to_string()));
     let signed = VersionRow {
         cluster: cluster.into(),
         kind: kind.into(),
@@ -269,13 +278,14 @@ fn signed_row(ledger: &Ledger, cluster: &str, key: VersionKey<'_>, version: &New
         name: name.into(),
         number,
         request,
-        config,
+        config: text(doc),
+        approved: approved.as_ref().map(text),
     };
     let (texts, fields): (Vec<_>, Vec<_>) =
         version.changes.iter().map(|change| (&change.text, change.field)).unzip();
     json!({
         "cluster": cluster, "kind": kind, "namespace": namespace, "name": name, "number": number,
         "at": at, "manager": manager, "request": request, "changes": texts, "changed_fields": fields,
-        "config": doc, "signature": signed.sign(&ledger.keys),
+        "config": doc, "approved": approved, "signature": signed.sign(&ledger.keys),
     })
 }

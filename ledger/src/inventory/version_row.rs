@@ -16,6 +16,8 @@ row! {
         pub number: i32,
         pub request: Option<Uuid>,
         pub config: JsonText,
+        /// What is approved after a request's version, if that is not all of `config`.
+        pub approved: Option<JsonText>,
     }
 }
 

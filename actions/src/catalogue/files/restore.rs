@@ -83,20 +83,19 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         PlanError::Invalid("earlier versions are only available with Petrel's database".into())
     })?;
     let Parameters { version } = read_parameters(context.parameters)?;
-    let number = match version {
-        Some(number) => number,
-        None => approved(ledger, &subject).await?,
+    let (name, wanted) = match version {
+        Some(number) => (format!("version {number}"), signed_version(ledger, &subject, number).await?),
+        None => ("the approved configuration".into(), approved(ledger, &subject).await?),
     };
-    let wanted = signed_version(ledger, &subject, number).await?;
     let now =
         watcher::comparable_configuration(context.cluster.name(), &subject.object, ledger.keys(), &wanted);
     if [&now, &wanted].iter().any(|version| version.get(watcher::TOO_LARGE_FIELD).is_some()) {
-        let why = format!("version {number} or the present object is too large to compare; use apply");
+        let why = format!("{name} or the present object is too large to compare; use apply");
         return Err(PlanError::Invalid(why));
     }
     let mut kept = Vec::new();
     let mut new = restored(&subject.object, &now, &wanted, "", &mut kept).map_err(|field| {
-        let why = format!("version {number} had a secret in {field}, and Petrel keeps no secrets");
+        let why = format!("{name} had a secret in {field}, and Petrel keeps no secrets");
         PlanError::Invalid(format!("{why}; restore the rest with apply"))
     })?;
     let mut unknown_autoscalers = None;
@@ -115,7 +114,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let (mut blast, risk) = impact.finish();
     let note = |field: &String| format!("{field} keeps its present value, because Petrel keeps no secrets");
     blast.notes.extend(kept.iter().map(note).chain(unknown_autoscalers));
-    let summary = format!("restore version {number} of {}", subject.kind_and_name());
+    let summary = format!("restore {name} of {}", subject.kind_and_name());
     Draft { summary, about_replicas: true, blast, risk: Some(risk), conditions, within_s, ..draft }
         .plan(context, &subject)
 }
@@ -137,16 +136,21 @@ async fn signed_version(ledger: &Ledger, subject: &LiveTarget, number: u32) -> R
     Ok(wanted)
 }
 
-/// Returns the last version that people approved. Fails if the object does not differ from it.
-async fn approved(ledger: &Ledger, subject: &LiveTarget) -> Result<u32> {
+/// Returns the configuration that people approved. Fails if the object does not differ from it.
+async fn approved(ledger: &Ledger, subject: &LiveTarget) -> Result<Value> {
     let Target { cluster, namespace, uid, .. } = subject.target.clone();
     let object = uid.and_then(|uid| uid.parse().ok());
     let filter = DriftFilter { clusters: vec![cluster], namespace, object };
     let found = ledger.inventory().drift(&filter).await?;
-    found.first().filter(|_| object.is_some()).map(|drift| drift.approved).ok_or_else(|| {
-        let why = format!("{} does not differ from what people approved", subject.kind_and_name());
-        PlanError::Invalid(format!("{why}; name a version, as `versions` lists them"))
-    })
+    found
+        .into_iter()
+        .next()
+        .filter(|_| object.is_some())
+        .map(|drift| drift.approved_configuration)
+        .ok_or_else(|| {
+            let why = format!("{} does not differ from what people approved", subject.kind_and_name());
+            PlanError::Invalid(format!("{why}; name a version, as `versions` lists them"))
+        })
 }
 
 /// Returns the live object with the stored configuration `wanted` restored.

@@ -1,5 +1,6 @@
 //! What Petrel stores about the objects of a cluster.
 
+mod approved;
 mod cluster_event;
 mod image;
 mod inventory;
@@ -10,6 +11,7 @@ mod scheduling;
 mod target;
 mod verdict;
 
+pub use approved::*;
 pub use cluster_event::*;
 pub use image::*;
 pub use inventory::*;

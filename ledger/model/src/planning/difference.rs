@@ -120,7 +120,7 @@ fn compare_by_name<'a>(
 
 /// Returns each item's name and the number of earlier items with that name. Names can repeat, for
 /// example in `volumeMounts`.
-fn item_keys(list: &[Value]) -> Vec<(&str, usize)> {
+pub(crate) fn item_keys(list: &[Value]) -> Vec<(&str, usize)> {
     let key = |at: usize| {
         let name = &list[at]["name"];
         let earlier = list[..at].iter().filter(|item| item["name"] == *name).count();
@@ -129,7 +129,7 @@ fn item_keys(list: &[Value]) -> Vec<(&str, usize)> {
     (0..list.len()).map(key).collect()
 }
 
-fn all_have_names(list: &[Value]) -> bool {
+pub(crate) fn all_have_names(list: &[Value]) -> bool {
     list.iter().all(|item| item["name"].is_string())
 }
 

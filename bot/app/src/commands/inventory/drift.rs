@@ -1,5 +1,5 @@
-//! The command `drift` lists objects that differ from their last approved version. People can
-//! accept the difference or restore the approved version.
+//! The command `drift` lists objects that differ from their approved configuration. People can
+//! accept the difference or restore that configuration.
 
 use super::versions::{may_read, shown_diff};
 use crate::App;
@@ -88,7 +88,7 @@ fn table(found: &[Drift]) -> Card {
     Card {
         table: Table::new(&header, found.iter().take(MAX_ROWS).map(row), []),
         buttons: found.iter().take(BUTTONS).enumerate().map(show).collect(),
-        footer: Some("`drift KIND/NAME` shows what changed, with buttons to accept the change or restore the approved version.".into()),
+        footer: Some("`drift KIND/NAME` shows what changed, with buttons to accept the change or restore the approved values.".into()),
         guard: Guard::all(found.iter().map(|drift| Guard::configuration(&drift.target()))),
         ..Card::titled(Tone::Waiting, format!("{} {differ} from what people approved", found.len()))
     }
@@ -96,7 +96,7 @@ fn table(found: &[Drift]) -> Card {
 
 async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
     let (target, newest) = (drift.target(), &drift.newest);
-    let approved = app.ledger.inventory().configuration(&target, drift.approved).await?.unwrap_or_default();
+    let approved = drift.approved_configuration.clone();
     let now = app.ledger.inventory().configuration(&target, newest.number).await?.unwrap_or_default();
     Ok(Card {
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
@@ -111,7 +111,7 @@ async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
         guard: Guard::configuration(&target),
         ..Card::titled(
             Tone::Waiting,
-            format!("{} {} differs from version {}", target.kind, target.name, drift.approved),
+            format!("{} {} differs from what people approved", target.kind, target.name),
         )
     })
 }
@@ -136,10 +136,9 @@ fn difference_digest(drift: &Drift) -> Digest {
 fn restore(drift: &Drift) -> String {
     let newest = &drift.newest;
     format!(
-        "restore {}/{} {} -n {} -c {} --why \"{WHY}\"",
+        "restore {}/{} -n {} -c {} --why \"{WHY}\"",
         newest.kind.to_lowercase(),
         newest.name,
-        drift.approved,
         newest.namespace,
         newest.cluster
     )
@@ -287,6 +286,7 @@ mod tests {
                 changes: Vec::new(),
             },
             approved: 1,
+            approved_configuration: json!({}),
         };
         let card = table(&["a", "b", "c", "d", "e", "f"].map(drift));
         let queries: Vec<&str> = card.guard.needs.iter().map(|access| access.query.as_str()).collect();
