@@ -177,10 +177,11 @@ async fn a_request_does_not_approve_an_earlier_change_by_hand() {
     let newest = VersionFilter::of(&Target { uid: None, ..examples::target("checkout") }, 1);
     let run = async |line: &str| {
         let card = env.ask(line).await;
-        env.approve(&card).await;
+        assert_eq!(env.click("bob", "approve", &card).await, None);
         testing::eventually("the version of the request", async || {
             let versions = env.app.ledger.inventory().versions(&newest).await.unwrap();
-            versions[0].request.map(|id| id.to_string()) == card.subject.map(|id| id.to_string())
+            let id = versions[0].request.filter(|id| Some(id.0) == card.subject.map(|id| id.0))?;
+            env.app.ledger.requests().view(id).await.unwrap().filter(|view| view.request.has_succeeded)
         })
         .await;
     };

@@ -4,6 +4,7 @@
 //! Only the written fields count. Others may change all other fields, and an autoscaler may move
 //! the replicas. Values can be secrets, so a footprint keeps only their signatures.
 
+mod applied;
 mod authors;
 mod layered;
 mod manifest;
@@ -13,6 +14,7 @@ mod setting;
 #[cfg(test)]
 mod tests;
 
+pub use applied::AppliedFields;
 pub use authors::{Author, authors};
 pub use layered::{DueValues, add_layers, due_without, lasting, lasting_without, named_by};
 pub use manifest::ObjectManifests;
@@ -47,6 +49,9 @@ pub struct Footprint {
     /// True if Petrel has missed the answer to a write, and so its side effects, such as defaults.
     #[serde(default, skip_serializing_if = "Not::not")]
     has_gaps: bool,
+    /// The written fields that `apply` owned before.
+    #[serde(default, skip_serializing_if = "AppliedFields::is_empty")]
+    pub applied: AppliedFields,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,7 +105,13 @@ enum FieldState {
 impl Footprint {
     /// Returns the footprint of a request that has written nothing yet.
     pub fn new(request: impl ToString) -> Footprint {
-        Footprint { request: request.to_string(), uid: None, fields: Vec::new(), has_gaps: false }
+        Footprint {
+            request: request.to_string(),
+            uid: None,
+            fields: Vec::new(),
+            has_gaps: false,
+            applied: AppliedFields::default(),
+        }
     }
 
     /// Adds a write that has turned `before` into `stored`. `before` is `None` for a creation.
@@ -165,6 +176,8 @@ impl Footprint {
         is_predicted: bool,
     ) -> Footprint {
         let paths = path::at_most(MAX_FIELDS, paths);
+        let first_written: Vec<FieldPath> = paths.iter().filter(|path| !self.has(path)).cloned().collect();
+        self.applied.add(before, &first_written);
         let states: Vec<FieldState> = self.states(keys, before).map(|(_, state)| state).collect();
         let sign = |path: &FieldPath, object: &Value| keys.sign(VALUE, &signed(&self.request, path, object));
         for (field, state) in self.fields.iter_mut().zip(states) {

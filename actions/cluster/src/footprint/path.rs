@@ -95,11 +95,15 @@ impl FieldPath {
 
     /// Like [`FieldPath::value_in`], but equal values have one notation.
     pub(super) fn comparable_in(&self, object: &Value) -> Option<Value> {
-        let names = self.0.iter().filter_map(|segment| match segment {
+        Some(comparable(object, &Vec::from_iter(self.names()), self.value_in(object)?))
+    }
+
+    /// Returns the names on the path, without its list items.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter_map(|segment| match segment {
             Segment::Name(name) => Some(name.as_str()),
             _ => None,
-        });
-        Some(comparable(object, &Vec::from_iter(names), self.value_in(object)?))
+        })
     }
 
     pub(super) fn child(&self, segment: Segment) -> FieldPath {

@@ -6,6 +6,7 @@ use crate::client::kinds::kind::KindLocation;
 use crate::client::kinds::{kind, path};
 use crate::client::registry::Cluster;
 use crate::client::transport::call::ApiCall;
+use crate::footprint::AppliedFields;
 use http::Method;
 use model::{ObjectRef, PatchKind};
 use serde_json::{Value, json};
@@ -32,6 +33,8 @@ pub struct KnownObject {
     pub seen: Option<Value>,
     /// True if the last write has stored the pod template as sent, so that no webhook changes it.
     pub keeps_template: bool,
+    /// The fields that `apply` owned before the run.
+    pub applied: AppliedFields,
 }
 
 /// All that the API server says if a JSON patch fails a `test`, or names a missing field.
@@ -191,7 +194,7 @@ impl Cluster {
         seen: &Value,
         known: &KnownObject,
     ) -> Result<()> {
-        let Some(managers) = managers(seen, created) else { return Ok(()) };
+        let Some(managers) = known.applied.managers_after_run(seen, created) else { return Ok(()) };
         let version = &seen["metadata"]["resourceVersion"];
         let body = json!({"metadata": {"resourceVersion": version, "managedFields": managers}});
         // A webhook can change the pod template at every write, for example with a timestamp.
@@ -397,20 +400,6 @@ impl Cluster {
     }
 }
 
-/// Returns the `managedFields` that [`Cluster::disown`] writes, or `None` if there is nothing to
-/// write. Never returns an empty list, which would reset the ownership of all fields.
-fn managers(seen: &Value, created: bool) -> Option<Vec<Value>> {
-    let all = seen["metadata"]["managedFields"].as_array()?;
-    let is_ours = |entry: &Value| entry["manager"] == FIELD_MANAGER && entry["operation"] != "Apply";
-    let mut new = all.clone();
-    if created {
-        new.iter_mut().filter(|entry| is_ours(entry)).for_each(|entry| entry["operation"] = "Apply".into());
-    } else {
-        new.retain(|entry| !is_ours(entry));
-    }
-    (!new.is_empty() && new != *all).then_some(new)
-}
-
 fn write_query(mode: WriteMode) -> String {
     let mut pairs = vec![("fieldManager", FIELD_MANAGER.to_string()), ("fieldValidation", "Strict".into())];
     if mode == WriteMode::DryRun {
@@ -423,18 +412,5 @@ pub(in crate::client) fn what(object: &ObjectRef) -> String {
     match &object.namespace {
         Some(namespace) => format!("{} {namespace}/{}", object.kind, object.name),
         None => format!("{} {}", object.kind, object.name),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn petrel_never_writes_an_empty_list_of_field_managers() {
-        let ours = json!({"manager": FIELD_MANAGER, "operation": "Update"});
-        let helm = json!({"manager": "helm", "operation": "Apply"});
-        assert_eq!(managers(&json!({"metadata": {"managedFields": [ours]}}), false), None);
-        assert_eq!(managers(&json!({"metadata": {"managedFields": [ours, helm]}}), false), Some(vec![helm]));
     }
 }

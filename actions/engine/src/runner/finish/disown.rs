@@ -5,6 +5,7 @@ use crate::runner::access::client::ClusterAccess;
 use crate::runner::access::retry::{Retry, Setback};
 use crate::runner::lease::Result;
 use crate::runner::permit::permits::{Permit, cleanup_permit};
+use crate::runner::records::footprints::applied_before;
 use crate::runner::records::history::History;
 use actions::watcher;
 use cluster::{Cluster, ClusterError, KnownObject};
@@ -37,12 +38,13 @@ async fn disown(access: &ClusterAccess<'_>, history: History<'_>, ended: &Outcom
     }
     let give_up = access.lease.instant() + WITHIN;
     let changed = changed(history.plan);
-    let disown = |(object, created, hub)| disown_one(access, object, created, hub, give_up);
+    let disown = |(object, created, hub)| disown_one(access, history, object, created, hub, give_up);
     stream::iter(changed).map(Ok).try_for_each_concurrent(AT_ONCE, disown).await
 }
 
 async fn disown_one(
     access: &ClusterAccess<'_>,
+    history: History<'_>,
     object: &ObjectRef,
     created: bool,
     hub: Option<&str>,
@@ -52,6 +54,7 @@ async fn disown_one(
     let mut retry = Retry::until(access, give_up);
     let mut known =
         if hub.is_none() { access.with_known(object, std::mem::take) } else { KnownObject::default() };
+    known.applied = applied_before(history, object);
     loop {
         match send(&cleanup_permit(access.lease)?, &cluster, object, created, &known).await {
             Ok(()) | Err(ClusterError::NotFound { .. }) => return Ok(()),

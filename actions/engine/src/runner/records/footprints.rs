@@ -4,7 +4,7 @@
 use super::effect::{self, Intent, StepOutcome};
 use super::failure::Failure;
 use super::history::History;
-use cluster::footprint::{Comparison, FieldPath, Footprint, Foreign, writes_template};
+use cluster::footprint::{AppliedFields, Comparison, FieldPath, Footprint, Foreign, writes_template};
 use cluster::objects::{RESTARTED_AT, RolloutControls, WORKLOADS};
 use cluster::{gitops, readiness};
 use model::{Keys, ObjectRef, RequestId, Step, StepRecord, StepState};
@@ -17,6 +17,12 @@ pub(crate) struct Footprints<'a> {
     pub keys: &'a Keys,
     pub request: RequestId,
     pub is_undoing: bool,
+}
+
+/// Returns the written fields of an object that `apply` owned before the run.
+pub(crate) fn applied_before(history: History<'_>, object: &ObjectRef) -> AppliedFields {
+    let intended = |record: &StepRecord| Intent::deserialize(&record.intent).ok()?.footprint;
+    history.changes_of(object).find_map(intended).map(|footprint| footprint.applied).unwrap_or_default()
 }
 
 impl Footprints<'_> {
