@@ -1,5 +1,6 @@
 use super::*;
 use app::cards::{ClusterBadge, Code};
+use app::shown::Shown;
 use insta::assert_snapshot;
 use model::SubjectId;
 use proptest::prelude::*;
@@ -51,13 +52,13 @@ fn a_card_keeps_its_buttons_if_the_host_of_the_console_has_no_dot() {
 
 #[test]
 fn a_request_whose_diff_does_not_fit_begins_with_a_warning() {
-    let long = |label: &str| CardField::key(label, "x".repeat(1_100));
+    let long = |label: &str| CardField::key(label, Shown::own("x".repeat(1_100)));
     let reason = Card { fields: vec![long("Reason")], ..awaiting() };
     // Each of these characters needs a backslash.
     let escaped = "_".repeat(600);
-    let details = Card { fields: vec![CardField::new("Details", escaped.clone())], ..awaiting() };
-    let key = Card { fields: vec![CardField::key("Why", escaped.clone())], ..awaiting() };
-    let text = Card { text: Some(escaped.repeat(2)), ..awaiting() };
+    let details = Card { fields: vec![CardField::new("Details", Shown::own(escaped.clone()))], ..awaiting() };
+    let key = Card { fields: vec![CardField::key("Why", Shown::own(escaped.clone()))], ..awaiting() };
+    let text = Card { text: Some(Shown::own(escaped.repeat(2))), ..awaiting() };
     for card in [reason, details, key, text, Card { title: escaped, ..awaiting() }] {
         assert!(drawn(&card).contains(Card::CUT_WARNING), "{card:?}");
     }
@@ -125,8 +126,8 @@ fn hostile_texts_are_not_markup() {
         let card = Card {
             status: Some(text.clone()),
             cluster: Some(ClusterBadge { name: text.clone(), production: false }),
-            text: Some(text.clone()),
-            fields: vec![CardField::new(&text, text.clone())],
+            text: Some(Shown::own(text.clone())),
+            fields: vec![CardField::new(&text, Shown::own(text.clone()))],
             table: Some(Table { header: vec![text.clone()], rows: vec![vec![text.clone()]], links: vec![] }),
             code: Some(Code::plain(text.clone())),
             steps: vec![StepLine { state: StepLineState::Done, text: text.clone() }],
@@ -152,13 +153,13 @@ fn text() -> impl Strategy<Value = String> {
 prop_compose! {
     fn card()(
         title in text(), status in prop::option::of(text()), cluster in prop::option::of(text()), body in prop::option::of(text()),
-        fields in prop::collection::vec((text(), text()).prop_map(CardField::from), 0..30), code in prop::option::of(text()), rows in prop::collection::vec(prop::collection::vec(text(), 0..4), 0..8),
+        fields in prop::collection::vec((text(), text()).prop_map(CardField::own), 0..30), code in prop::option::of(text()), rows in prop::collection::vec(prop::collection::vec(text(), 0..4), 0..8),
         steps in prop::collection::vec(text(), 0..40), labels in prop::collection::vec(text(), 0..40), footer in prop::option::of(text()), has_link: bool,
     ) -> Card {
         // Discord rejects messages with duplicate custom ids.
         let buttons = labels.iter().enumerate().map(|(index, label)| Button::new(&format!("b{index}"), label, ButtonStyle::Plain)).collect();
         Card {
-            status, text: body, fields, footer, buttons,
+            status, text: body.map(Shown::own), fields, footer, buttons,
             cluster: cluster.map(|name| ClusterBadge { name, production: true }),
             code: code.map(Code::diff),
             table: Some(Table { header: vec!["a".into(), "b".into()], rows, links: vec![] }),
@@ -207,7 +208,7 @@ proptest! {
 #[test]
 fn the_text_version_contains_the_whole_card_and_pings_nobody() {
     let mut card = awaiting();
-    card.text = Some("@everyone <@1> ".to_string() + &"long ".repeat(1_000));
+    card.text = Some(Shown::own("@everyone <@1> ".to_string() + &"long ".repeat(1_000)));
     let message = plain_text(&card, &|path| format!("https://petrel.example{path}"));
     let said = message["embeds"][0]["description"].as_str().unwrap();
     assert!(length(said) <= 4_096 && said.contains("scale Deployment checkout to 6"), "{said}");

@@ -4,6 +4,7 @@
 use super::{draw, escape::plain};
 use app::cards::{ButtonAction, Card, Tone};
 use app::chat::button::ButtonPayload;
+use app::shown::Shown;
 use serde_json::{Value, json};
 use serenity::all::{InputTextStyle, MessageFlags};
 use serenity::builder::{CreateActionRow, CreateInputText, CreateInteractionResponse, CreateModal};
@@ -142,7 +143,7 @@ pub fn modal(action: &ButtonPayload) -> Option<Value> {
 
 /// Returns a card that contains only a title and a text.
 pub fn hint(title: &str, text: &str) -> Card {
-    Card { text: Some(text.to_string()), ..Card::titled(Tone::Neutral, title) }
+    Card { text: Some(Shown::own(text.to_string())), ..Card::titled(Tone::Neutral, title) }
 }
 
 #[cfg(test)]

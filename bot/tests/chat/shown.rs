@@ -79,7 +79,7 @@ async fn an_answer_with_free_text_reaches_the_room_when_its_reader_posts_it() {
     assert_eq!(click(&env, "ann", "post", &answer).await, None);
     let posted = env.titled("ops", "bob", &answer.title).await;
     assert!(posted.code.is_some());
-    assert_eq!(posted.code.map(|code| code.text), answer.code.map(|code| code.text));
+    assert_eq!(posted.code.unwrap().text, answer.code.unwrap().text.as_str());
     assert_eq!(env.cards("ops", "bob").await.len(), 1);
     assert_eq!(env.post("ann", "get pods").await, None);
 }

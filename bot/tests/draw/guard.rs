@@ -24,7 +24,7 @@ fn a_card_needs_the_right_to_read_every_object_of_its_plan() {
 fn warning_events_on_the_card_of_a_request_need_the_query_events() {
     let card = card(&with_warning());
     assert_eq!(
-        [&card.fields[0].label, &card.fields[0].value],
+        [card.fields[0].label.as_str(), card.fields[0].value.as_str()],
         ["Kubernetes warnings", "FailedCreate: quota"]
     );
     let access = card.guard.events.clone().unwrap();

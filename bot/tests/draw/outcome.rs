@@ -2,6 +2,7 @@
 
 use super::{at, awaiting, card, labels, started, verifying, view, vote, with_run};
 use app::cards::{UnreadSummary, draw};
+use app::shown::Shown;
 use ledger::*;
 use model::*;
 
@@ -18,8 +19,8 @@ fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step()
         "The change failed its check and was undone, but a problem remains: check the target now.",
         "Verification failed: 2 pods crash-loop.",
     ];
-    assert_eq!(card.text, Some(lines.join("\n")));
-    assert!(card.fields.contains(&app::cards::CardField::new("Full report", report)), "{card:?}");
+    assert_eq!(card.text.unwrap(), lines.join("\n"));
+    assert!(card.fields.contains(&app::cards::CardField::new("Full report", Shown::own(report))), "{card:?}");
 }
 
 #[test]
@@ -103,7 +104,7 @@ fn words_in_a_note_change_neither_the_status_nor_the_advice() {
         let shown = |note: &str| card(&view(verifying().end(end(note), at(100)).unwrap()));
         let (plain, spoofed) = (shown("verbatim"), shown(hostile));
         assert_eq!(spoofed.status, plain.status);
-        assert_eq!(spoofed.text, plain.text.map(|text| text.replace("erbatim", &hostile[1..])));
+        assert_eq!(spoofed.text.unwrap(), plain.text.unwrap().replace("erbatim", &hostile[1..]));
     }
 }
 

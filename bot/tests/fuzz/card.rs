@@ -57,7 +57,7 @@ fn a_card_of_any_text_is_drawn_as_text() {
     fuzz!(CARDS, |text: &str| {
         // If the input is not a valid card, use it as the title and the text of a card.
         let any = serde_json::from_str(text).unwrap_or_else(|_| Card {
-            text: Some(text.to_string()),
+            text: Some(Shown::own(text.to_string())),
             footer: Some(text.to_string()),
             link: Some(text.to_string()),
             ..Card::titled(app::cards::Tone::Neutral, text)

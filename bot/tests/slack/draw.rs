@@ -5,6 +5,7 @@ use app::cards::{
     Button, ButtonStyle, Card, CardField, ClusterBadge, Code, StepLine, StepLineState, Table, Tone,
 };
 use app::commands::grammar;
+use app::shown::Shown;
 use ledger::*;
 use model::*;
 use proptest::{collection::vec as many, prelude::*};
@@ -105,8 +106,8 @@ fn hostile() -> Card {
     Card {
         status: Some(texts[0].into()),
         cluster: Some(ClusterBadge { name: texts[1].into(), production: true }),
-        text: Some(texts.join("\n")),
-        fields: texts.iter().map(|text| CardField::new(text, text.to_string())).collect(),
+        text: Some(Shown::own(texts.join("\n"))),
+        fields: texts.iter().map(|text| CardField::new(text, Shown::own(text.to_string()))).collect(),
         table: Some(Table {
             header: vec![texts[0].into(), texts[4].into()],
             rows: texts.iter().map(|text| vec![text.to_string(), texts[2].into()]).collect(),
@@ -246,8 +247,8 @@ fn any_card() -> impl Strategy<Value = Card> {
         |((title, status, cluster, text), (fields, table, code), (steps, buttons, footer, link))| Card {
             status,
             cluster,
-            text,
-            fields: fields.into_iter().map(CardField::from).collect(),
+            text: text.map(Shown::own),
+            fields: fields.into_iter().map(CardField::own).collect(),
             table,
             code: code.map(|(text, diff)| if diff { Code::diff(text) } else { Code::plain(text) }),
             steps: steps.into_iter().map(|text| StepLine { state: StepLineState::Done, text }).collect(),

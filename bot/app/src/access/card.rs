@@ -103,7 +103,7 @@ pub fn with_allowed_buttons(room: &Room, mut card: Card) -> Card {
     card.incident = card.incident.map(|incident| Box::new(with_allowed_buttons(room, *incident)));
     if had_approve_button && !can_approve(&card) {
         let elsewhere = "Approve it in another room or in the console.";
-        card.text = Some(card.text.map_or(elsewhere.into(), |text| format!("{text}\n{elsewhere}")));
+        card.append_text(elsewhere.into());
     }
     card
 }

@@ -5,6 +5,7 @@
 use super::permission;
 use crate::App;
 use crate::cards::{Card, draw};
+use crate::shown::Shown;
 use actions::policy::{Access, Principal, Scope};
 use engine::identity;
 use futures::{FutureExt, future::join_all};
@@ -153,8 +154,8 @@ impl App {
         let Some(note) = age.or_else(|| watched.clone().find_map(|one| gap_note(name, &one.missing))) else {
             return Ok(card);
         };
-        let text = format!("{note}. {}", card.text.as_deref().unwrap_or_default());
-        Ok(Card { text: Some(text.trim_end().into()), ..card })
+        let parts = [Shown::own(format!("{note}."))].into_iter().chain(card.text);
+        Ok(Card { text: Some(Shown::join(parts, " ")), ..card })
     }
 }
 

@@ -12,6 +12,7 @@ use crate::commands::grammar::{AskLine, ParsedCommand, attached, parse};
 use crate::commands::line::{ask_from_person, context};
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
 use crate::settings::AgentLimits;
+use crate::shown::Shown;
 use actions::policy::Access;
 use engine::gate::{PlanComparison, Rejection, SubmitOutcome};
 use engine::runner::denial;
@@ -166,7 +167,7 @@ impl Agent {
         let labels = app.labels(&view.request.plan.target.cluster);
         let next =
             format!("Nothing was changed. To ask for this change, call request_change with the plan {id}.");
-        Ok(Reply::public(Card { text: Some(next), ..draw::details(&view, &labels, now) }))
+        Ok(Reply::public(Card { text: Some(Shown::own(next)), ..draw::details(&view, &labels, now) }))
     }
 
     /// Asks people to approve a planned change. Repeated calls for the same plan create only one
@@ -197,7 +198,7 @@ impl Agent {
             }
         };
         let card = request::request(app, &self.view(request).await?, now);
-        let fields = vec![CardField::new("Id", request.to_string())];
+        let fields = vec![CardField::new("Id", Shown::own(request.to_string()))];
         Ok(Reply::public(Card { fields, code: None, steps: Vec::new(), ..card }))
     }
 

@@ -6,27 +6,26 @@
 
 use super::{
     button::{Button, ButtonAction},
-    field::{CardField, FieldAttributes, GuardedField},
+    field::{CardField, GuardedField},
     table::Table,
 };
 use crate::access::guard::{Guard, GuardedPart};
-use crate::shown::{InRoom, Shown};
+use crate::shown::Shown;
 use actions::policy::Access;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Card {
     pub tone: Tone,
-    /// One line. The title of a request says what changes.
+    /// One line. The title of a request says what changes. Title, status and footer have no private
+    /// form, because notifications and rooms without rights show them too.
     pub title: String,
     /// The state in a few words, such as `Needs 1 approval`.
     pub status: Option<String>,
     pub cluster: Option<ClusterBadge>,
     /// A few sentences. Line breaks separate paragraphs.
-    pub text: Option<String>,
-    /// Set it with [`Card::with_text`].
-    #[serde(default, skip_serializing_if = "InRoom::is_same")]
-    pub text_in_room: InRoom,
+    #[serde(flatten, with = "super::stored::text")]
+    pub text: Option<Shown>,
     /// The paragraph of `text` that names the likely cause. Set it with [`Card::begin_with_cause`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
@@ -36,7 +35,7 @@ pub struct Card {
     pub is_free_text: bool,
     /// Labels and values, most important first. Add a field that needs an extra permission with
     /// [`Card::insert_guarded`].
-    #[serde(flatten, with = "super::field::stored")]
+    #[serde(flatten, with = "super::stored::fields")]
     pub fields: Vec<CardField>,
     pub table: Option<Table>,
     pub code: Option<Code>,
@@ -96,7 +95,6 @@ impl Card {
             status: None,
             cluster: None,
             text: None,
-            text_in_room: InRoom::Same,
             cause: None,
             is_free_text: false,
             fields: Vec::new(),
@@ -119,41 +117,21 @@ impl Card {
     }
 
     /// Inserts a field that readers see only if they have all permissions in `needs`.
-    pub fn insert_guarded(&mut self, index: usize, field: GuardedField, text: String, needs: Vec<Access>) {
-        self.insert_guarded_shown(index, field, Shown::own(text), needs);
-    }
-
-    /// Like [`Card::insert_guarded`], for a text that can quote a cluster.
-    pub fn insert_guarded_shown(
-        &mut self,
-        index: usize,
-        field: GuardedField,
-        text: Shown,
-        needs: Vec<Access>,
-    ) {
-        let (label, (value, in_room)) = (field.as_str().to_string(), text.into_parts());
-        let attributes = FieldAttributes { in_room, ..field.attributes() };
-        self.fields.insert(index, CardField { label, value, attributes });
+    pub fn insert_guarded(&mut self, index: usize, field: GuardedField, value: Shown, needs: Vec<Access>) {
+        self.fields
+            .insert(index, CardField { label: field.as_str().into(), value, attributes: field.attributes() });
         for access in needs {
             self.guard.require(field.part(), access);
         }
     }
 
-    /// Sets a text that can quote a cluster. An empty text is no text.
-    pub fn with_text(self, text: Shown) -> Card {
-        let (text, text_in_room) = text.into_parts();
-        Card { text: Some(text).filter(|text| !text.is_empty()), text_in_room, ..self }
+    /// Adds a paragraph of Petrel's own words before the card's text.
+    pub fn prepend_text(&mut self, paragraph: String) {
+        self.text = Some(Shown::join([Shown::own(paragraph)].into_iter().chain(self.text.take()), "\n"));
     }
 
-    /// Adds a paragraph before the card's text.
-    pub fn prepend_text(&mut self, paragraph: String) {
-        if let Some(text) = self.text_in_room.stand_in_mut() {
-            *text = format!("{paragraph}\n{text}").trim_end().into();
-        }
-        self.text = Some(match self.text.take() {
-            Some(text) => format!("{paragraph}\n{text}"),
-            None => paragraph,
-        });
+    pub fn append_text(&mut self, paragraph: Shown) {
+        self.text = Some(Shown::join(self.text.take().into_iter().chain([paragraph]), "\n"));
     }
 
     /// Begins the text with a sentence that readers see only if they have all permissions in `needs`.
@@ -171,10 +149,8 @@ impl Card {
             self.code = None;
         }
         if let Some(cause) = self.cause.take_if(|_| part == GuardedPart::Cause) {
-            for text in self.text.iter_mut().chain(self.text_in_room.stand_in_mut()) {
-                *text = text.replace(&cause, "").trim_start().into();
-            }
-            self.text.take_if(|text| text.is_empty());
+            let without_cause = |text: &str| text.replace(&cause, "").trim_start().to_string();
+            self.text = self.text.and_then(|text| text.map(without_cause).non_empty());
         }
         self
     }
@@ -273,9 +249,8 @@ pub struct Picture {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Code {
     pub language: CodeLanguage,
-    pub text: String,
-    #[serde(default, skip_serializing_if = "InRoom::is_same")]
-    pub in_room: InRoom,
+    #[serde(flatten, with = "super::stored::code")]
+    pub text: Shown,
 }
 
 impl Code {
@@ -290,8 +265,7 @@ impl Code {
     }
 
     pub fn shown(language: CodeLanguage, text: Shown) -> Code {
-        let (text, in_room) = text.into_parts();
-        Code { language, text, in_room }
+        Code { language, text }
     }
 }
 
@@ -353,7 +327,7 @@ mod tests {
 
     #[test]
     fn a_card_without_its_cause_has_no_trace_of_it() {
-        let mut card = Card::titled(Tone::Bad, "Sick").with_text(Shown::free("a log", "1 line"));
+        let mut card = Card { text: Some(Shown::free("a log", "1 line")), ..Card::titled(Tone::Bad, "Sick") };
         let plain = card.clone();
         card.begin_with_cause("Likely cause: payroll.".into(), Vec::new());
         assert_eq!(card.text.as_deref(), Some("Likely cause: payroll.\na log"));
@@ -388,5 +362,10 @@ mod tests {
             "buttons": [{"id": "a", "label": "A", "style": "danger", "wants_reason": false, "wants_typed": null}],
         });
         assert_eq!(serde_json::json!(serde_json::from_value::<Card>(json.clone()).unwrap()), json);
+        let mut private = json;
+        let in_room = serde_json::json!({"withheld": "1 line"});
+        (private["text"], private["text_in_room"]) = ("x".into(), in_room.clone());
+        (private["code"]["in_room"], private["field_attributes"][0]["in_room"]) = (in_room.clone(), in_room);
+        assert_eq!(serde_json::json!(serde_json::from_value::<Card>(private.clone()).unwrap()), private);
     }
 }

@@ -3,6 +3,7 @@
 use super::{Card, GuardedField, draw};
 use crate::App;
 use crate::access::{Guard, guard, permission};
+use crate::shown::Shown;
 use actions::policy::Access;
 use ledger::LedgerError;
 use model::incident::{Cause, Handling, Incident};
@@ -59,7 +60,12 @@ pub(super) async fn add(
 ) -> Result<(), LedgerError> {
     let symptoms = symptoms(app, incident, handling).await?;
     if !symptoms.is_empty() {
-        card.insert_guarded(0, GuardedField::SameCause, places(&symptoms), readers(&symptoms).needs);
+        card.insert_guarded(
+            0,
+            GuardedField::SameCause,
+            Shown::own(places(&symptoms)),
+            readers(&symptoms).needs,
+        );
     }
     if let Some((sentence, needs)) = sentence(incident, handling) {
         card.begin_with_cause(sentence, needs);

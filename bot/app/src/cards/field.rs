@@ -1,14 +1,14 @@
 //! The fields of a card. Labels are only for display. Attributes decide who sees a field and how.
 
 use crate::access::guard::GuardedPart;
-use crate::shown::{InRoom, Shown};
+use crate::shown::Shown;
 use serde::{Deserialize, Serialize};
 
 /// A labelled value on a card.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CardField {
     pub label: String,
-    pub value: String,
+    pub value: Shown,
     pub attributes: FieldAttributes,
 }
 
@@ -23,8 +23,6 @@ pub struct FieldAttributes {
     pub is_key: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<FieldRole>,
-    #[serde(skip_serializing_if = "InRoom::is_same")]
-    pub in_room: InRoom,
 }
 
 /// Why an interface may draw a field in a special way.
@@ -41,21 +39,19 @@ pub enum FieldRole {
 
 impl CardField {
     /// Returns a field that every reader of the card sees.
-    pub fn new(label: &str, value: impl Into<String>) -> CardField {
-        CardField::from((label.to_string(), value.into()))
+    pub fn new(label: &str, value: impl Into<Shown>) -> CardField {
+        CardField { label: label.into(), value: value.into(), attributes: FieldAttributes::default() }
     }
 
     /// Returns a field that every reader of the card sees, and needs to decide what to do.
-    pub fn key(label: &str, value: impl Into<String>) -> CardField {
+    pub fn key(label: &str, value: impl Into<Shown>) -> CardField {
         let attributes = FieldAttributes { is_key: true, ..FieldAttributes::default() };
         CardField { attributes, ..CardField::new(label, value) }
     }
 
-    /// Returns a field whose value can quote a cluster.
-    pub fn shown(label: &str, value: Shown) -> CardField {
-        let (value, in_room) = value.into_parts();
-        let attributes = FieldAttributes { in_room, ..FieldAttributes::default() };
-        CardField { attributes, ..CardField::new(label, value) }
+    /// Returns a field whose value is Petrel's own words. See [`Shown::own`].
+    pub fn own((label, value): (String, String)) -> CardField {
+        CardField::new(&label, Shown::own(value))
     }
 
     pub fn with_role(mut self, role: FieldRole) -> CardField {
@@ -69,12 +65,6 @@ impl CardField {
 
     pub(super) fn is_in(&self, part: GuardedPart) -> bool {
         self.attributes.part == Some(part)
-    }
-}
-
-impl From<(String, String)> for CardField {
-    fn from((label, value): (String, String)) -> CardField {
-        CardField { label, value, attributes: FieldAttributes::default() }
     }
 }
 
@@ -128,33 +118,6 @@ impl GuardedField {
             _ => None,
         };
         let is_key = !matches!(self, GuardedField::LogOf | GuardedField::Fix);
-        FieldAttributes { part: Some(self.part()), is_key, role, in_room: InRoom::Same }
-    }
-}
-
-/// The JSON form of a card's fields. Clients of the API read each field as a pair of texts, so the
-/// attributes are in a second list with the same order.
-pub(super) mod stored {
-    use super::{CardField, FieldAttributes};
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    #[derive(Serialize, Deserialize)]
-    struct StoredFields<Text> {
-        fields: Vec<(Text, Text)>,
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        field_attributes: Vec<FieldAttributes>,
-    }
-
-    pub fn serialize<S: Serializer>(fields: &[CardField], serializer: S) -> Result<S::Ok, S::Error> {
-        let field_attributes = fields.iter().map(|field| field.attributes.clone()).collect();
-        let fields = fields.iter().map(|field| (field.label.as_str(), field.value.as_str())).collect();
-        StoredFields::<&str> { fields, field_attributes }.serialize(serializer)
-    }
-
-    /// Omits a field without attributes, because nothing says who may read it (G13).
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<CardField>, D::Error> {
-        let stored = StoredFields::<String>::deserialize(deserializer)?;
-        let fields = stored.fields.into_iter().zip(stored.field_attributes);
-        Ok(fields.map(|((label, value), attributes)| CardField { label, value, attributes }).collect())
+        FieldAttributes { part: Some(self.part()), is_key, role }
     }
 }

@@ -269,14 +269,14 @@ fn with_past(
     if !helped.is_empty() {
         needs.push(Access { query: permission::DESCRIBE.into(), ..guard::incident(&incident.group) });
         let text = helped.iter().map(fix).collect::<Vec<_>>().join("\n");
-        card.insert_guarded(0, GuardedField::HelpedBefore, text, needs);
+        card.insert_guarded(0, GuardedField::HelpedBefore, Shown::own(text), needs);
     }
     let [before, since] = changes;
     for (field, changes) in [(GuardedField::ChangedSince, since), (GuardedField::ChangedBefore, before)] {
         if !changes.is_empty() {
             let text = Shown::join(changes.iter().map(line), "\n");
             let needs = changes.iter().flat_map(|change| change.guard.needs.clone()).collect();
-            card.insert_guarded_shown(0, field, text, needs);
+            card.insert_guarded(0, field, text, needs);
         }
     }
     card

@@ -2,6 +2,7 @@
 
 use super::{Button, Card, CardField, Tone, draw, visible::without_markup};
 use crate::access::{Guard, findings::access, guard};
+use crate::shown::Shown;
 use actions::catalogue::Action;
 use actions::inspection::UNAPPROVED;
 use cluster::objects::WORKLOADS;
@@ -65,7 +66,7 @@ pub fn news(cluster: &str, results: &[CheckResult]) -> Option<Card> {
     let line = |(group, objects): &Open<'_>| format!("{}: {}", group.advice.title, places(objects, |_| None));
     if !solved.is_empty() {
         let lines: Vec<String> = solved.iter().take(PROBLEMS).map(line).collect();
-        card.fields.push(CardField::new("Solved", lines.join("\n")));
+        card.fields.push(CardField::new("Solved", Shown::own(lines.join("\n"))));
     }
     Some(card)
 }
@@ -99,8 +100,8 @@ fn card(cluster: &str, results: &[CheckResult], all: Vec<Open<'_>>, counts: Stri
     let shown = || all.iter().take(PROBLEMS);
     let button = |(at, (group, open)): (usize, &Open<'_>)| fix(cluster, group, open.first()?, at);
     Card {
-        fields: shown().map(field).map(CardField::from).collect(),
-        text: Some(text.join("\n")),
+        fields: shown().map(field).map(CardField::own).collect(),
+        text: Some(Shown::own(text.join("\n"))),
         link: Some(format!("/inspections/{cluster}")),
         buttons: shown().enumerate().filter_map(button).collect(),
         guard: Guard::all(guards.chain([guard::cluster(cluster).into()])),

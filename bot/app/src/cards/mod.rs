@@ -18,6 +18,7 @@ pub mod plan_chart;
 pub mod request;
 pub mod signals;
 pub mod sketch;
+mod stored;
 mod table;
 pub mod visible;
 

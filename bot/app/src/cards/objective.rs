@@ -2,6 +2,7 @@
 
 use super::field::CardField;
 use crate::App;
+use crate::shown::Shown;
 use heal::objective::ObjectiveState;
 use model::Target;
 use model::incident::Group;
@@ -12,7 +13,7 @@ pub fn budgets(app: &App, workloads: &BTreeSet<String>) -> Option<CardField> {
     let all = app.healer.objectives.of(workloads);
     let line = |state: &ObjectiveState| format!("{state} (objective \"{}\")", state.objective.name);
     let lines: Vec<String> = all.iter().map(line).collect();
-    (!lines.is_empty()).then(|| CardField::key("Error budget", lines.join("\n")))
+    (!lines.is_empty()).then(|| CardField::key("Error budget", Shown::own(lines.join("\n"))))
 }
 
 /// Returns the workload of an incident, as input for [`budgets`].

@@ -10,6 +10,7 @@ use crate::App;
 use crate::access::conflicts::is_open_conflict;
 use crate::access::needs::wanted_votes;
 use crate::access::{Guard, GuardedPart, guard};
+use crate::shown::Shown;
 use actions::policy::Principal;
 use heal::react::incident_of;
 use jiff::Timestamp;
@@ -81,7 +82,12 @@ pub fn warn_of_takeover(card: &mut Card, fix: &Request, incident: &Incident) {
         && offers_approval(card)
     {
         let text = format!("{by} has taken over this incident. Ask them before you approve.");
-        card.insert_guarded(0, GuardedField::TakenOver, text, vec![guard::incident(&incident.group)]);
+        card.insert_guarded(
+            0,
+            GuardedField::TakenOver,
+            Shown::own(text),
+            vec![guard::incident(&incident.group)],
+        );
     }
 }
 
@@ -129,14 +135,14 @@ async fn add_conflicts(
                 true => format!("Conflict: request {}{state}.", other.id.short()),
                 false => format!("Conflict: another request {verb} the same fields."),
             };
-            card.text = Some(card.text.take().map_or(text.clone(), |before| format!("{before}\n{text}")));
+            card.append_text(Shown::own(text));
             continue;
         }
         let (id, by, change) = (other.id.short(), requester(other), without_markup(&draw::title(other)));
         let planned = [own, other].iter().any(|one| one.ask.not_before.is_some());
         let effect = if planned { " A planned change does not run if its fields have changed." } else { "" };
         let text = format!("Request {id} by {by}{state}: {change}.{effect}");
-        card.insert_guarded(0, GuardedField::Conflict, text, Guard::request(other).needs);
+        card.insert_guarded(0, GuardedField::Conflict, Shown::own(text), Guard::request(other).needs);
         if position == 0 {
             let (link, part) = (Some(format!("/requests/{}", other.id)), Some(GuardedPart::Past));
             card.buttons.push(Button {
@@ -218,7 +224,7 @@ fn describe(other: &Request, state: &str) -> String {
 }
 
 fn link_earlier(card: &mut Card, other: &Request, text: String) {
-    card.insert_guarded(0, GuardedField::EarlierRequest, text, Guard::request(other).needs);
+    card.insert_guarded(0, GuardedField::EarlierRequest, Shown::own(text), Guard::request(other).needs);
     let (link, part) = (Some(format!("/requests/{}", other.id)), Some(GuardedPart::Past));
     card.buttons.push(Button {
         link,
@@ -244,9 +250,11 @@ pub fn request(app: &App, view: &RequestView, now: Timestamp) -> Card {
     let mut voters = policy.other_voters(&view.request.ask.person, &quorum.groups);
     voters.retain(|name| view.votes.iter().all(|vote| vote.person.0 != *name));
     if !on_call.is_empty() {
-        card.fields.insert(card.key_field_count(), CardField::key("On call now", on_call.join(", ")));
+        card.fields
+            .insert(card.key_field_count(), CardField::key("On call now", Shown::own(on_call.join(", "))));
     } else if (1..=MAX_NAMED).contains(&voters.len()) {
-        card.fields.insert(card.key_field_count(), CardField::key("Can approve", voters.join(", ")));
+        card.fields
+            .insert(card.key_field_count(), CardField::key("Can approve", Shown::own(voters.join(", "))));
     }
     card
 }

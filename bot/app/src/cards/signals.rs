@@ -7,6 +7,7 @@ use super::picture::store_sketch;
 use super::sketch::Sketch;
 use crate::App;
 use crate::access::Guard;
+use crate::shown::Shown;
 use jiff::tz::TimeZone;
 use ledger::RequestView;
 use model::{MaskedPlan, ObjectRef, Phase, PictureId, RequestState, Target};
@@ -23,7 +24,7 @@ pub(super) fn describe(app: &App, view: &RequestView, card: &mut Card) {
         RequestState::Planned | RequestState::Awaiting | RequestState::Approved => {
             let text = announcement(app, &request.plan);
             let at = card.key_field_count();
-            card.fields.splice(at..at, text.map(|text| CardField::key("Afterwards", text)));
+            card.fields.splice(at..at, text.map(|text| CardField::key("Afterwards", Shown::own(text))));
         }
         RequestState::Verifying if is_watching && request.cancel.is_none() => {
             card.status = Some("Pods ready".into());

@@ -15,6 +15,7 @@ use crate::commands::inventory::drift::DriftClickOutcome;
 use crate::commands::line::room_refusal_card;
 use crate::commands::reply::{Caller, Reply};
 use crate::commands::{files, line};
+use crate::shown::Shown;
 use crate::{App, access, cards, shown};
 use engine::gate::Ballot;
 use heal::react::people::Intervention;
@@ -181,9 +182,9 @@ async fn give_up(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
     let why = format!("it could not be handled in {MAX_ATTEMPTS} attempts");
     tracing::error!(inbox.id = %inbound.id, actor = %inbound.actor, room = %inbound.room, why, "gave up on a command or click after too many attempts");
     let card = Card {
-        text: Some(format!(
+        text: Some(Shown::own(format!(
             "Petrel tried {MAX_ATTEMPTS} times and gave up. Its log says why. Check `requests --by me` before you try again."
-        )),
+        ))),
         ..Card::titled(Tone::Bad, "Your last command could not be handled")
     };
     let key = format!("{}:given-up", key(inbound));
@@ -311,7 +312,7 @@ async fn refused(app: &App, inbound: &ClaimedEvent, refusal: &Refusal) -> Result
     let request = subject.as_request();
     if *refusal == Refusal::Passkey {
         let page = app.config.address(&format!("/requests/{request}/passkey"));
-        card.text = Some(format!("Confirm this in the console: {page}"));
+        card.text = Some(Shown::own(format!("Confirm this in the console: {page}")));
     }
     if matches!(refusal, Refusal::NotEntitled { .. } | Refusal::OwnRequest)
         && let Some(who) = app.gate.who(&inbound.actor).await?
@@ -325,7 +326,7 @@ async fn refused(app: &App, inbound: &ClaimedEvent, refusal: &Refusal) -> Result
         let names: Vec<String> = others.map(|(person, _)| person.0).collect();
         let more = if names.len() > MAX_NAMES { " and others" } else { "" };
         let names = names[..names.len().min(MAX_NAMES)].join(", ");
-        card.fields.push(CardField::new("Who may approve", names + more));
+        card.fields.push(CardField::new("Who may approve", Shown::own(names + more)));
     }
     Ok(card)
 }

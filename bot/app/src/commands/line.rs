@@ -10,6 +10,7 @@ use crate::access::VisibleClusters;
 use crate::access::{Guard, guard::no_plan};
 use crate::cards::{Card, CardField, Tone};
 use crate::settings::Room;
+use crate::shown::Shown;
 use crate::shown::{Audience, query_has_free_text};
 use actions::policy::{Access, Policy};
 use cluster::objects::KindAndName;
@@ -50,7 +51,11 @@ pub fn only_one<Id: Display>(
         (_, None) => none(),
         (_, Some(last)) => Card {
             text: Some("Type the full id.".into()),
-            fields: found.iter().chain([&last]).map(|id| CardField::new(short, id.to_string())).collect(),
+            fields: found
+                .iter()
+                .chain([&last])
+                .map(|id| CardField::new(short, Shown::own(id.to_string())))
+                .collect(),
             ..Card::titled(Tone::Bad, format!("{short} matches several ids"))
         },
     };
@@ -94,7 +99,10 @@ pub fn room_refusal_card(room: &Room, name: &str) -> Card {
     let taken: Vec<&str> = room.commands.iter().flatten().map(String::as_str).collect();
     let taken = if taken.is_empty() { "no commands".to_string() } else { taken.join(", ") };
     let text = format!("This room allows {taken}. Use another room, or a direct message.");
-    Card { text: Some(text), ..Card::titled(Tone::Bad, format!("`{name}` is not allowed in this room")) }
+    Card {
+        text: Some(Shown::own(text)),
+        ..Card::titled(Tone::Bad, format!("`{name}` is not allowed in this room"))
+    }
 }
 
 /// Who will see the answer to a command, as far as Petrel can predict it.

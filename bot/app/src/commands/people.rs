@@ -12,6 +12,7 @@ use super::grammar::OwnLine;
 use super::reply::{Caller, CommandResult, Reply};
 use crate::App;
 use crate::cards::{Card, CardField, Tone, draw};
+use crate::shown::Shown;
 use actions::catalogue::quote;
 use engine::identity;
 use jiff::SignedDuration;
@@ -39,9 +40,9 @@ pub fn whoami(app: &App, caller: &Caller) -> Reply {
         groups => groups.join(", "),
     };
     let fields = vec![
-        CardField::new("Identity", caller.actor.to_string()),
-        CardField::new("Groups", groups),
-        CardField::new("Policy", app.policy.current().version().to_string()),
+        CardField::new("Identity", Shown::own(caller.actor.to_string())),
+        CardField::new("Groups", Shown::own(groups)),
+        CardField::new("Policy", Shown::own(app.policy.current().version().to_string())),
     ];
     Reply::private(Card { fields, ..Card::titled(Tone::Neutral, format!("You are {}", caller.who.person)) })
 }
@@ -107,7 +108,7 @@ async fn run_to_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 's
 
 async fn link_and_notify(app: &App, actor: &Actor, hash: CodeHash) -> Result<Reply, LedgerError> {
     let wrong = |text: &str| {
-        let text = Some(text.to_string());
+        let text = Some(Shown::own(text.to_string()));
         Reply::private_error(Card { text, ..Card::titled(Tone::Bad, "This identity was not linked") })
     };
     if !actor.is_in_chat() {
@@ -140,9 +141,9 @@ async fn link_and_notify(app: &App, actor: &Actor, hash: CodeHash) -> Result<Rep
     }
     notify(app, &offer, actor, &hex::encode(hash)).await?;
     let LinkOffer { person, actor: by, .. } = offer;
-    let text = Some(format!(
+    let text = Some(Shown::own(format!(
         "Linked by {by}. Petrel notified {person} in all other chats. `people` lists all identities."
-    ));
+    )));
     Ok(Reply::private(Card { text, ..Card::titled(Tone::Good, format!("You are {person} in this chat")) }))
 }
 
@@ -150,11 +151,11 @@ async fn link_and_notify(app: &App, actor: &Actor, hash: CodeHash) -> Result<Rep
 async fn notify(app: &App, offer: &LinkOffer, new: &Actor, key: &str) -> Result<(), LedgerError> {
     let LinkOffer { person, actor: by, room, .. } = offer;
     let card = draw::json(&Card {
-        text: Some(format!(
+        text: Some(Shown::own(format!(
             "Votes and requests of this identity now count as yours. If you did not do this, type \
              `people unlink {}` at once, and tell the people who maintain the policy file.",
             quote(new.as_str())
-        )),
+        ))),
         ..Card::titled(Tone::Urgent, format!("{new} was linked to you"))
     });
     // The identity that requested the code gets the message in the room where it asked.
@@ -190,8 +191,10 @@ pub async fn add_passkey(
 pub async fn notify_passkey(app: &App, person: &Person) -> Result<(), LedgerError> {
     let text = "This passkey can approve in your name. If you did not add it, tell the people who \
                 maintain the policy file at once.";
-    let card =
-        Card { text: Some(text.into()), ..Card::titled(Tone::Urgent, "A passkey was added to your account") };
+    let card = Card {
+        text: Some(Shown::own(text)),
+        ..Card::titled(Tone::Urgent, "A passkey was added to your account")
+    };
     // Use a random idempotency key for the warning about a new passkey. With the passkey's id as
     // the key, an attacker could suppress the warning by reusing an id.
     let key = format!("passkey:{}", uuid::Uuid::new_v4());
@@ -260,7 +263,7 @@ async fn offer(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Ledg
     let new = match identity.parse::<Actor>() {
         Ok(new) if new.is_in_chat() => new,
         parsed => {
-            let text = Some(if parsed.is_ok() { ONLY_CHATS } else { HOW_TO_LINK }.into());
+            let text = Some(Shown::own(if parsed.is_ok() { ONLY_CHATS } else { HOW_TO_LINK }));
             return Ok(Reply::private_error(Card {
                 text,
                 ..Card::titled(Tone::Bad, format!("Petrel cannot link {identity}"))
@@ -283,10 +286,10 @@ async fn offer(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Ledg
         )));
     }
     Ok(Reply::private(Card {
-        text: Some(format!(
+        text: Some(Shown::own(format!(
             "Within ten minutes, type this as {new}:\n`people link {code}`\nThat identity can then approve in \
              your name. If it is not yours, or somebody asks you for this code, stop here."
-        )),
+        ))),
         has_secret: true,
         ..Card::titled(Tone::Neutral, format!("Code to link {new}"))
     }))
@@ -309,7 +312,7 @@ async fn handle_code_from_known_identity(
         return Ok(Reply::private(Card::titled(Tone::Good, title)));
     }
     let text = format!("Type a code in the chat where Petrel does not know you yet. {HOW_TO_LINK}");
-    Ok(Reply::private_error(Card { text: Some(text), ..Card::titled(Tone::Bad, title) }))
+    Ok(Reply::private_error(Card { text: Some(Shown::own(text)), ..Card::titled(Tone::Bad, title) }))
 }
 
 async fn list(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
@@ -332,15 +335,15 @@ async fn list(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
         };
         fields.push((link.actor.to_string(), said));
     }
-    let text = Some(HOW_TO_LINK.to_string());
-    let fields = fields.into_iter().map(CardField::from).collect();
+    let text = Some(HOW_TO_LINK.into());
+    let fields = fields.into_iter().map(CardField::own).collect();
     Ok(Reply::private(Card { fields, text, ..Card::titled(Tone::Neutral, format!("You are {person}")) }))
 }
 
 async fn unlink(app: &App, caller: &Caller, identity: &str) -> Result<Reply, LedgerError> {
     let person = &caller.who.person;
     let wrong = |title: String| {
-        let text = Some("`people` lists yours.".to_string());
+        let text = Some("`people` lists yours.".into());
         Ok(Reply::private_error(Card { text, ..Card::titled(Tone::Bad, title) }))
     };
     let Ok(actor) = identity.parse::<Actor>() else {
@@ -360,8 +363,10 @@ async fn unlink(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Led
         "{} has removed it. If that was not you, tell the people who maintain the policy file at once.",
         caller.actor
     );
-    let card =
-        Card { text: Some(text), ..Card::titled(Tone::Urgent, format!("{actor} was unlinked from you")) };
+    let card = Card {
+        text: Some(Shown::own(text)),
+        ..Card::titled(Tone::Urgent, format!("{actor} was unlinked from you"))
+    };
     let mut others = valid_actors_of(app, person).await?;
     others.insert(actor.clone());
     others.remove(&caller.actor);
@@ -377,7 +382,10 @@ async fn unlink(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Led
                  that it has made or approved. `requests` lists them."
             .into(),
     };
-    Ok(Reply::private(Card { text: Some(now), ..Card::titled(Tone::Good, format!("{actor} was unlinked")) }))
+    Ok(Reply::private(Card {
+        text: Some(Shown::own(now)),
+        ..Card::titled(Tone::Good, format!("{actor} was unlinked"))
+    }))
 }
 
 /// Returns a person's identities from the policy file.

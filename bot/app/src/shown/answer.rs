@@ -103,7 +103,7 @@ pub async fn review_before_approval(
         return Ok(None);
     }
     let Some(view) = app.view_for(&caller.who, request, caller.now).await? else { return Ok(None) };
-    if !super::request::code(&view).is_some_and(|code| code.in_room.is_withheld()) {
+    if !super::request::code(&view).is_some_and(|code| code.text.is_withheld()) {
         return Ok(None);
     }
     let card = private_view(app, &caller.who, room, &view, caller.now).await;

@@ -1,6 +1,6 @@
 //! Draws a card for its audience. All functions are pure.
 
-use super::{Audience, InRoom};
+use super::{Audience, Shown};
 use crate::cards::{Button, ButtonAction, ButtonStyle, Card};
 
 /// Returns what an audience sees of a card. If that is not everything, a button shows the rest
@@ -20,13 +20,17 @@ impl Card {
     /// Whether a room would miss a part of the card, not counting its attached incident.
     pub(super) fn has_free_text(&self) -> bool {
         self.is_free_text
-            || self.text_in_room.is_withheld()
+            || self.withholds_text()
             || self.withholds_code()
-            || self.fields.iter().any(|field| field.attributes.in_room.is_withheld())
+            || self.fields.iter().any(|field| field.value.is_withheld())
+    }
+
+    fn withholds_text(&self) -> bool {
+        self.text.as_ref().is_some_and(Shown::is_withheld)
     }
 
     pub(super) fn withholds_code(&self) -> bool {
-        self.code.as_ref().is_some_and(|code| code.in_room.is_withheld())
+        self.code.as_ref().is_some_and(|code| code.text.is_withheld())
     }
 
     pub(super) fn is_about_cluster(&self) -> bool {
@@ -37,9 +41,9 @@ impl Card {
 /// Returns the card with all its texts as they are, for every room.
 pub(super) fn released(mut card: Card) -> Card {
     card.is_free_text = false;
-    card.text_in_room = InRoom::Same;
-    card.code.iter_mut().for_each(|code| code.in_room = InRoom::Same);
-    card.fields.iter_mut().for_each(|field| field.attributes.in_room = InRoom::Same);
+    card.text.iter_mut().for_each(Shown::release);
+    card.code.iter_mut().for_each(|code| code.text.release());
+    card.fields.iter_mut().for_each(|field| field.value.release());
     Card { incident: card.incident.take().map(|incident| Box::new(released(*incident))), ..card }
 }
 
@@ -47,7 +51,7 @@ fn with_stand_ins(mut card: Card) -> Card {
     card.incident = card.incident.take().map(|incident| Box::new(with_stand_ins(*incident)));
     if card.has_free_text() {
         // Nobody approves a plan, or skips a failed step, without having seen it.
-        let (hides_plan, hides_error) = (card.withholds_code(), card.text_in_room.is_withheld());
+        let (hides_plan, hides_error) = (card.withholds_code(), card.withholds_text());
         let buttons = card.buttons.len();
         card.buttons.retain(|button| {
             !(hides_plan && button.is(ButtonAction::Approve) || hides_error && button.is(ButtonAction::Skip))
@@ -55,18 +59,9 @@ fn with_stand_ins(mut card: Card) -> Card {
         let show = show_button(&card, card.buttons.len() < buttons);
         card.buttons.splice(0..0, show);
     }
-    // Returns false if the room sees nothing of the text.
-    let replace = |text: &mut String, in_room: &mut InRoom| match in_room.stand_in_mut() {
-        Some(stand_in) => {
-            *text = std::mem::take(stand_in);
-            *in_room = InRoom::Same;
-            !text.is_empty()
-        }
-        None => true,
-    };
-    card.text.take_if(|text| !replace(text, &mut card.text_in_room));
-    card.code.take_if(|code| !replace(&mut code.text, &mut code.in_room));
-    card.fields.retain_mut(|field| replace(&mut field.value, &mut field.attributes.in_room));
+    card.text.take_if(|text| !text.reduce_to_room());
+    card.code.take_if(|code| !code.text.reduce_to_room());
+    card.fields.retain_mut(|field| field.value.reduce_to_room());
     card
 }
 
@@ -102,7 +97,6 @@ fn show_button(card: &Card, leads_to_decision: bool) -> Option<Button> {
 mod tests {
     use super::*;
     use crate::cards::{CardField, ClusterBadge, Code, Tone, draw};
-    use crate::shown::Shown;
 
     fn awaiting() -> Card {
         Card {
@@ -117,13 +111,16 @@ mod tests {
     fn no_part_of_a_card_takes_free_text_into_a_room() {
         let free = || Shown::free("hunter2", "");
         let code = Card { code: Some(Code::plain("hunter2".into())), ..awaiting() };
-        let mut text = awaiting().with_text(free());
+        let mut text = Card { text: Some(free()), ..awaiting() };
         text.prepend_text("Silenced.".into());
+        text.append_text("Approve it elsewhere.".into());
+        let in_room = card_for(Audience::Room, text.clone()).text.unwrap();
+        assert_eq!(in_room, "Silenced.\nApprove it elsewhere.");
         for (card, can_approve) in [
             (Card { incident: Some(Box::new(code.clone())), ..awaiting() }, true),
             (code, false),
             (text, true),
-            (Card { fields: vec![CardField::shown("Events", free())], ..awaiting() }, true),
+            (Card { fields: vec![CardField::new("Events", free())], ..awaiting() }, true),
             (Card { title: "hunter2".into(), is_free_text: true, ..awaiting() }, false),
         ] {
             // The outbox stores cards as JSON.

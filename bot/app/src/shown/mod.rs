@@ -1,7 +1,7 @@
 //! Keeps free text from clusters out of shared rooms (G12).
 //!
-//! Each text of a card that quotes a cluster is a [`Shown`], which says what a room sees instead.
-//! Code blocks are free text unless their author says otherwise. [`card_for`] applies an
+//! The text, the fields and the code of a card are [`Shown`]s, which say what a room sees. Only a
+//! literal becomes one by itself, and code blocks are free text by default. [`card_for`] applies an
 //! [`Audience`] to a card, and the outbox calls it for every message.
 
 mod answer;
@@ -18,10 +18,12 @@ pub use request::parameters;
 
 use model::FieldDifference;
 use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::ops::Deref;
 use text::harmless::without_free_text;
 
-/// A text that may leave Petrel, with what a shared room sees of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A text that may leave Petrel, with what a shared room sees of it. It reads as its whole text.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shown {
     text: String,
     in_room: InRoom,
@@ -48,7 +50,7 @@ impl InRoom {
         matches!(self, InRoom::Withheld(_))
     }
 
-    pub(crate) fn stand_in_mut(&mut self) -> Option<&mut String> {
+    fn stand_in_mut(&mut self) -> Option<&mut String> {
         match self {
             InRoom::Same => None,
             InRoom::Shorter(text) | InRoom::Withheld(text) => Some(text),
@@ -115,6 +117,34 @@ impl Shown {
         self
     }
 
+    pub fn non_empty(self) -> Option<Shown> {
+        (!self.text.is_empty()).then_some(self)
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
+    pub fn is_withheld(&self) -> bool {
+        self.in_room.is_withheld()
+    }
+
+    /// Lets every room see the whole text.
+    fn release(&mut self) {
+        self.in_room = InRoom::Same;
+    }
+
+    /// Keeps only what a room sees. Returns false if that leaves nothing of the text.
+    fn reduce_to_room(&mut self) -> bool {
+        match std::mem::take(&mut self.in_room) {
+            InRoom::Same => true,
+            InRoom::Shorter(text) | InRoom::Withheld(text) => {
+                self.text = text;
+                !self.text.is_empty()
+            }
+        }
+    }
+
     fn for_room(&self) -> &str {
         match &self.in_room {
             InRoom::Same => &self.text,
@@ -128,6 +158,44 @@ impl Shown {
 
     pub(crate) fn into_parts(self) -> (String, InRoom) {
         (self.text, self.in_room)
+    }
+}
+
+impl From<&'static str> for Shown {
+    fn from(literal: &'static str) -> Shown {
+        Shown::own(literal)
+    }
+}
+
+impl Deref for Shown {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.text
+    }
+}
+
+impl fmt::Display for Shown {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text.fmt(f)
+    }
+}
+
+impl PartialEq<str> for Shown {
+    fn eq(&self, text: &str) -> bool {
+        self.text == text
+    }
+}
+
+impl PartialEq<&str> for Shown {
+    fn eq(&self, text: &&str) -> bool {
+        self.text == *text
+    }
+}
+
+impl PartialEq<String> for Shown {
+    fn eq(&self, text: &String) -> bool {
+        self.text == *text
     }
 }
 

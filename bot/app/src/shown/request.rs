@@ -23,9 +23,9 @@ pub fn code(view: &RequestView) -> Option<Code> {
     }
 }
 
-/// Returns what a room sees of the words about a request's state. They quote the error of a step,
+/// Returns the words about a request's state. They can quote the error of a step,
 /// which a program, a service or a webhook has written.
-pub fn state_in_room(view: &RequestView) -> InRoom {
+pub fn state(view: &RequestView, text: String) -> Shown {
     let plan = &view.request.plan;
     let has_failed = |record: &&StepRecord| {
         matches!(record.state, StepState::Failed | StepState::Unknown)
@@ -39,8 +39,8 @@ pub fn state_in_room(view: &RequestView) -> InRoom {
         None => !view.request.state.is_carried_out(),
     };
     match view.steps.iter().rfind(has_failed).filter(|_| is_quoted) {
-        Some(record) => InRoom::Withheld(format!("A step did not succeed: {}.", step(plan, record))),
-        None => InRoom::Same,
+        Some(record) => Shown::free(text, format!("A step did not succeed: {}.", step(plan, record))),
+        None => Shown::own(text),
     }
 }
 

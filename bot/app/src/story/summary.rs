@@ -4,6 +4,7 @@ use super::Story;
 use super::timeline::quoted;
 use crate::access::{Guard, guard};
 use crate::cards::{Button, ButtonStyle, Card, CardField, GuardedField, Tone, cause, draw, visible};
+use crate::shown::Shown;
 use ledger::RequestView;
 use model::{Decision, Verdict};
 use std::collections::BTreeMap;
@@ -16,11 +17,11 @@ impl Story {
     pub(crate) fn summary_card(&self, labels: &BTreeMap<String, String>) -> Card {
         let incident = &self.incident;
         let link = Some(format!("/incidents/{}/summary.md", incident.id));
-        let times = self.times().into_iter().map(|(label, value)| CardField::new(label, value));
+        let times = self.times().into_iter().map(|(label, value)| CardField::new(label, Shown::own(value)));
         let mut card = Card {
             status: incident.end.as_ref().map(draw::incident_end),
             cluster: incident.group.cluster().map(|cluster| draw::badge(cluster, labels)),
-            fields: [CardField::new("Impact", self.impact())].into_iter().chain(times).collect(),
+            fields: [CardField::new("Impact", Shown::own(self.impact()))].into_iter().chain(times).collect(),
             buttons: vec![Button { link, ..Button::new("summary", "Download Markdown", ButtonStyle::Plain) }],
             link: Some(format!("/incidents/{}", incident.id)),
             guard: guard::incident(&incident.group).into(),
@@ -30,11 +31,11 @@ impl Story {
         if !last.is_empty() {
             let text = Vec::from_iter(last.iter().map(|view| attempt(view, false))).join("\n");
             let needs = Guard::all(last.iter().map(|view| Guard::request(&view.request))).needs;
-            card.insert_guarded(0, GuardedField::Tried, text, needs);
+            card.insert_guarded(0, GuardedField::Tried, Shown::own(text), needs);
         }
         if !self.symptoms.is_empty() {
             let needs = cause::readers(&self.symptoms).needs;
-            card.insert_guarded(0, GuardedField::SameCause, cause::places(&self.symptoms), needs);
+            card.insert_guarded(0, GuardedField::SameCause, Shown::own(cause::places(&self.symptoms)), needs);
         }
         if let Some((sentence, needs)) = self.cause.clone() {
             card.begin_with_cause(sentence, needs);

@@ -5,6 +5,7 @@ use crate::App;
 use crate::cards::{Card, Tone, draw};
 use crate::chat::outbox::NEWS;
 use crate::settings::Notice;
+use crate::shown::Shown;
 use ledger::{LedgerError, Ticker};
 use sha2::{Digest, Sha256};
 use std::{sync::Arc, time::Duration};
@@ -33,7 +34,7 @@ pub async fn tell(app: &App, what: &str, why: &str) -> Result<(), LedgerError> {
     let text = "Petrel keeps using the old version, but cannot restart until you fix the errors. \
                 `petrel check` says what to correct.";
     let card = Card {
-        text: Some(text.into()),
+        text: Some(Shown::own(text)),
         ..Card::titled(Tone::Urgent, format!("Errors in the changed {what}"))
     };
     let errors = hex::encode(&Sha256::digest(why)[..8]);

@@ -11,7 +11,7 @@ pub fn line(
     link: Option<String>,
     drawn: impl Fn(&Button) -> Option<SlackBlockButtonElement>,
 ) -> SlackBlock {
-    let text = card.text.as_ref().map(|text| text.replace('\n', " "));
+    let text = card.text.as_deref().map(|text| text.replace('\n', " "));
     let more = [card.cluster.as_ref().map(|cluster| cluster.name.clone()), card.status.clone(), text];
     let more: String = more.into_iter().flatten().map(|part| format!(" · {}", quoted(&part))).collect();
     let (mark, title) = (mark(card.tone), limit::line(&quoted(&card.title), limit::HEADER));

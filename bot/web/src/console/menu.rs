@@ -112,7 +112,7 @@ impl AttentionLink {
         let cluster = card.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default();
         let (verb, what, why) = match card.news? {
             UnreadSummary::Update { change, result, is_denial } if requester == reader => {
-                (draw::upper(&result), change, card.text.filter(|_| is_denial))
+                (draw::upper(&result), change, card.text.filter(|_| is_denial).map(|text| text.to_string()))
             }
             UnreadSummary::BreakGlass { change } if requester != reader => {
                 (format!("Break-glass by {requester}"), change, None)

@@ -60,7 +60,7 @@ pub(super) fn fields(first: &[Evidence], alerts: &[(Alert, Event)]) -> Vec<CardF
             "The label {label} names no cluster that Petrel knows. Fixes need approval until \
              \"aliases\" or \"cluster_labels\" of the intake explains it."
         );
-        fields.push(CardField::new("Unknown cluster", without_backticks(&text)));
+        fields.push(CardField::new("Unknown cluster", Shown::own(without_backticks(&text))));
     }
     fields
 }
@@ -72,7 +72,7 @@ pub(super) fn more_fields(first: &[Evidence], alerts: &[(Alert, Event)]) -> Vec<
 }
 
 fn field(evidence: &Evidence, event: Option<&Event>) -> CardField {
-    CardField::shown(&upper(&without_markup(&evidence.title)), shown(evidence, event).map(without_backticks))
+    CardField::new(&upper(&without_markup(&evidence.title)), shown(evidence, event).map(without_backticks))
 }
 
 /// Returns a field for each name among the alerts after the most severe one. The alerts of several
@@ -98,7 +98,7 @@ fn others(alerts: &[(Alert, Event)]) -> Vec<CardField> {
         lines.sort_by_key(|one| one.link);
         let lines = Shown::join(lines.iter().map(|one| shown(one, Some(event))), "\n");
         let label = format!("Also {} ({} of 5)", without_markup(&alert.name), alert.severity);
-        CardField::shown(&label, lines.map(without_backticks))
+        CardField::new(&label, lines.map(without_backticks))
     };
     fields.into_iter().filter(|(_, lines, _)| !lines.is_empty()).map(draw).collect()
 }

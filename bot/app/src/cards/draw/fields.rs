@@ -59,9 +59,9 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     // Explain why `rollback` and `set-image` have a high risk even if they change few pods.
     let is_release = matches!(plan.action.as_str(), action_name::ROLLBACK | action_name::SET_IMAGE);
     let because = if is_release { " (a different version can break the workload)" } else { "" };
-    let warning = |text: String| CardField::key("Warning", text).with_role(FieldRole::Warning);
+    let warning = |text: String| CardField::key("Warning", Shown::own(text)).with_role(FieldRole::Warning);
     let summary = format!("{affects}{impact}, {} risk{because}{undo}", plan.risk);
-    let mut all = vec![CardField::key("Impact", summary)];
+    let mut all = vec![CardField::key("Impact", Shown::own(summary))];
     if request.state == RequestState::Awaiting && ask.healing_rule.is_some() {
         all.extend(ask.approval_reason.iter().map(|why| warning(format!("Check before you approve: {why}"))));
     }
@@ -85,29 +85,31 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
         }
         _ => None,
     };
-    all.extend(starts.map(|at| CardField::key("Starts", time(at)).with_role(FieldRole::PlannedTime)));
-    all.extend(ask.why.as_deref().map(|why| CardField::key("Why", without_markup(why))));
+    all.extend(
+        starts.map(|at| CardField::key("Starts", Shown::own(time(at))).with_role(FieldRole::PlannedTime)),
+    );
+    all.extend(ask.why.as_deref().map(|why| CardField::key("Why", Shown::own(without_markup(why)))));
     // The requester writes the title of an external change, so it may not name the target.
     if plan.action == model::action_name::EXTERNAL {
-        all.push(CardField::key("Namespace", plan.target.name.clone()));
+        all.push(CardField::key("Namespace", Shown::own(plan.target.name.clone())));
     }
-    all.push(CardField::key("Requested by", requester(request)));
-    all.extend(image_change(plan).map(|_| CardField::new("Change", upper(&plan.summary))));
+    all.push(CardField::key("Requested by", Shown::own(requester(request))));
+    all.extend(image_change(plan).map(|_| CardField::new("Change", Shown::own(upper(&plan.summary)))));
     if !blast.budgets.is_empty() {
-        all.push(CardField::new("Disruption budgets", blast.budgets.join(", ")));
+        all.push(CardField::new("Disruption budgets", Shown::own(blast.budgets.join(", "))));
     }
     // The impact already names the objects if no pod changes.
     let objects = blast.objects.iter().filter(|_| blast.pods > 0);
-    all.extend(objects.map(|objects| CardField::new("Objects", objects.clone())));
+    all.extend(objects.map(|objects| CardField::new("Objects", Shown::own(objects.clone()))));
     // The title of these requests does not say what people approve, but their facts do.
     let are_key = !plan.flow.standing.is_empty()
         || matches!(plan.action.as_str(), model::action_name::PREPARE | model::action_name::RESIZE);
     let fact = |(label, value): &(String, String)| match are_key {
-        true => CardField::key(label, value.clone()),
-        false => CardField::new(label, value.clone()),
+        true => CardField::key(label, Shown::own(value.clone())),
+        false => CardField::new(label, Shown::own(value.clone())),
     };
     all.extend(blast.facts.iter().map(fact));
-    all.extend(blast.quotes.iter().map(|(label, text)| CardField::shown(label, Shown::free(text, ""))));
+    all.extend(blast.quotes.iter().map(|(label, text)| CardField::new(label, Shown::free(text, ""))));
     let (label, at) = match request.state {
         RequestState::Awaiting => ("Expires", request.expires_at),
         RequestState::Running if view.asks().is_some() => ("Decide by", waits_until),
@@ -129,7 +131,9 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
         ),
         (label, at.map(time)),
     ];
-    all.extend(others.into_iter().filter_map(|(label, value)| Some(CardField::new(label, value?))));
+    all.extend(
+        others.into_iter().filter_map(|(label, value)| Some(CardField::new(label, Shown::own(value?)))),
+    );
     all
 }
 

@@ -45,6 +45,7 @@ pub fn incident(
         link: Some(format!("/incidents/{id}")),
         status: Some(status(incident, handling, fix)),
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
+        text: text(incident, handling, alerts, fix, reason.is_some()).non_empty(),
         fields: unguarded_fields(incident, handling, alerts),
         steps: incident.healings.iter().map(|healing| step(healing, handling, fix)).collect(),
         buttons: buttons(incident),
@@ -55,14 +56,13 @@ pub fn incident(
         finished: incident.end.is_some(),
         guard: Guard::incident(&incident.group),
         ..Card::titled(tone(incident, handling, fix), format!("{} at {place}", incident.alert_names()))
-    }
-    .with_text(text(incident, handling, alerts, fix, reason.is_some()));
+    };
     // The reason why fixes stopped needs the same permission as the fix, because it can name the
     // target of an earlier request.
     let needs =
         || vec![request.map_or_else(|| unplanned(incident, handling), |view| guard::fix(&view.request))];
     if let Some(view) = request {
-        card.insert_guarded(0, GuardedField::Fix, fix_text(handling, view), needs());
+        card.insert_guarded(0, GuardedField::Fix, Shown::own(fix_text(handling, view)), needs());
     }
     // Put the reason first, because rooms collapse the fix and all fields after it.
     if let Some((_, why)) = reason {
@@ -82,11 +82,11 @@ pub fn incident(
             }
             None => Shown::own(why),
         };
-        card.insert_guarded_shown(0, GuardedField::WhyFixesStopped, why, needs);
+        card.insert_guarded(0, GuardedField::WhyFixesStopped, why, needs);
     }
     if let Some(pod) = log.and_then(|seen| seen.pod.clone()) {
         let needs = vec![guard::incident_log(&incident.group)];
-        card.insert_guarded(card.fields.len(), GuardedField::LogOf, pod, needs);
+        card.insert_guarded(card.fields.len(), GuardedField::LogOf, Shown::own(pod), needs);
     }
     card
 }
@@ -122,14 +122,12 @@ fn unguarded_fields(incident: &Incident, handling: &Handling, alerts: &[(Alert, 
     if let Some(to) = &incident.escalated {
         fields.push(("Escalated to".to_string(), to.clone()));
     }
-    let mut fields = Vec::from_iter(fields.into_iter().map(CardField::from));
+    let mut fields = Vec::from_iter(fields.into_iter().map(CardField::own));
     fields.extend(alert_texts::fields(&handling.evidence, alerts));
     let seen = handling.seen.as_ref();
     if let Some(reasons) = seen.map(|seen| &seen.reasons).filter(|reasons| !reasons.is_empty()) {
-        fields.push(CardField::shown(
-            "Kubernetes events",
-            Shown::events(without_backticks(&reasons.join("\n"))),
-        ));
+        fields
+            .push(CardField::new("Kubernetes events", Shown::events(without_backticks(&reasons.join("\n")))));
     }
     fields
 }
@@ -177,10 +175,10 @@ pub fn incident_details(
         ("Recovered", incident.recovered_at()),
     ];
     for (label, at) in milestones {
-        card.fields.extend(at.map(|at| CardField::new(label, time(at))));
+        card.fields.extend(at.map(|at| CardField::new(label, Shown::own(time(at)))));
     }
     card.fields.extend(alert_texts::more_fields(&handling.evidence, alerts));
-    card.fields.push(CardField::new("Id", incident.id.0.to_string()));
+    card.fields.push(CardField::new("Id", Shown::own(incident.id.0.to_string())));
     if !alerts.is_empty() {
         let row = |(alert, event): &(Alert, Event)| {
             vec![alert.name.clone(), event.subject.to_string(), time(alert.since), alert.reports.to_string()]
@@ -221,10 +219,10 @@ fn call(incident: &Incident, why: &str, history: &[String], labels: &BTreeMap<St
     let attempts = if history.is_empty() { "none".into() } else { history.join("\n") };
     Card {
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
-        text: Some(why.to_string()),
+        text: Some(Shown::own(why.to_string())),
         fields: vec![
-            CardField::new("Attempts", attempts),
-            CardField::new("Severity", format!("{} of 5", incident.severity)),
+            CardField::new("Attempts", Shown::own(attempts)),
+            CardField::new("Severity", Shown::own(format!("{} of 5", incident.severity))),
         ],
         footer: Some(format!(
             "`incident {0}` shows details, `take {0}` stops automatic fixes",
@@ -246,7 +244,7 @@ fn new_problem(
     let (alert, place) = (without_backticks(alert), incident.group.place());
     Card {
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
-        text: summary.map(without_markup),
+        text: summary.map(without_markup).map(Shown::own),
         footer: Some(format!("`incident {}` shows details", incident.id.short())),
         link: Some(format!("/incidents/{}", incident.id)),
         guard: Guard::incident(&incident.group),
@@ -264,7 +262,7 @@ fn rule_message(
     let place = incident.group.place();
     Card {
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
-        text: words.map(without_backticks),
+        text: words.map(without_backticks).map(Shown::own),
         footer: Some(format!("Rule \"{rule}\" · incident {}", incident.id.short())),
         link: Some(format!("/incidents/{}", incident.id)),
         guard: Guard::incident(&incident.group),
@@ -288,7 +286,7 @@ fn storm(cluster: &str, labels: &BTreeMap<String, String>, begins: bool) -> Card
     };
     Card {
         cluster: Some(badge(cluster, labels)),
-        text: Some(text.into()),
+        text: Some(Shown::own(text)),
         guard: guard::cluster(cluster).into(),
         ..Card::titled(tone, title)
     }

@@ -6,6 +6,7 @@ use super::{
     time,
     title::title,
 };
+use crate::shown::Shown;
 use crate::{
     access::guard::{self, Guard},
     cards::{
@@ -48,8 +49,8 @@ pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
     }
     // Put the reason into the text: rooms show the title even to people who may not read the
     // request.
-    let text_in_room = reason.as_ref().map(|_| shown::request::state_in_room(view)).unwrap_or_default();
-    Card { finished: reason.is_some(), text: reason, text_in_room, ..card }
+    let text = reason.map(|reason| shown::request::state(view, reason));
+    Card { finished: text.is_some(), text, ..card }
 }
 
 /// Announces that an earlier card in the room now shows a new plan or request that needs approval.
@@ -85,7 +86,7 @@ pub fn taken_back(request: &Request, labels: &BTreeMap<String, String>) -> Card 
 
 /// A message that a runbook posts. It can contain values from the cluster.
 pub fn message(request: &Request, labels: &BTreeMap<String, String>, text: &str) -> Card {
-    let text = Some(without_backticks(text));
+    let text = Some(Shown::own(without_backticks(text)));
     Card { title: title(request), text, news: None, ..about(request, labels, Tone::Neutral, "") }
 }
 

@@ -32,6 +32,7 @@ use super::button::{Button, ButtonAction, ButtonStyle};
 use super::card::{Card, ClusterBadge, Code, Tone};
 use super::field::CardField;
 use super::table::Table;
+use crate::shown::Shown;
 use actions::query::Answer;
 use cluster::is_production;
 use jiff::Timestamp;
@@ -62,8 +63,16 @@ pub fn answer(answer: Answer) -> Card {
     let button =
         |(at, (label, line)): (usize, (String, String))| Button::command(&format!("do-{at}"), &label, line);
     let buttons = commands.into_iter().enumerate().map(button).collect();
-    let fields = fields.into_iter().map(CardField::from).collect();
-    Card { text, fields, table, code, buttons, footer, ..Card::titled(Tone::Neutral, title) }
+    let fields = fields.into_iter().map(CardField::own).collect();
+    Card {
+        text: text.map(Shown::own),
+        fields,
+        table,
+        code,
+        buttons,
+        footer,
+        ..Card::titled(Tone::Neutral, title)
+    }
 }
 
 /// Draws a refusal, which only the refused person sees.
@@ -87,7 +96,7 @@ pub fn refusal(refusal: &Refusal) -> Card {
         Refusal::Invalid { .. } => "Invalid request",
         Refusal::Policy { .. } => "Not allowed",
     };
-    Card { text: Some(refusal.to_string()), ..Card::titled(Tone::Bad, title) }
+    Card { text: Some(Shown::own(refusal.to_string())), ..Card::titled(Tone::Bad, title) }
 }
 
 /// Draws the refusal of a click. If the person mistyped the cluster's name, the card has a new

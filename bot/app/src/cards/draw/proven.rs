@@ -22,7 +22,7 @@ pub(super) fn proven(
                 the policy, below its rules that refuse and above those that ask for approval.";
     Card {
         cluster: Some(badge(cluster, labels)),
-        text: Some(text.into()),
+        text: Some(Shown::own(text)),
         code: Some(Code::shown(CodeLanguage::Text, Shown::own(policy))),
         guard: Guard { needs: vec![guard::incident(group), guard::requests(cluster)], ..Guard::default() },
         ..Card::titled(Tone::Good, format!("Rule “{rule}” has worked {times} times in a row in {place}"))

@@ -36,9 +36,8 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
     let mut card = Card {
         status: Some(status(view, now)),
         cluster: Some(badge(&plan.target.cluster, labels)),
-        text: sentence(view, now),
+        text: sentence(view, now).map(|text| shown::request::state(view, text)),
         fields: fields(view),
-        text_in_room: shown::request::state_in_room(view),
         code: shown::request::code(view),
         steps: steps(view),
         buttons: buttons(view, past_time),
@@ -53,12 +52,14 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         ..Card::titled(view_tone(view, now), title(request))
     };
     for older in view.others(Relation::Replaces) {
-        card.fields
-            .insert(card.key_field_count(), CardField::key("Replaces", format!("Request {}", older.short())));
+        card.fields.insert(
+            card.key_field_count(),
+            CardField::key("Replaces", Shown::own(format!("Request {}", older.short()))),
+        );
     }
     let warnings = view.run.as_ref().and_then(|run| run.warnings.as_deref());
     if let Some(warnings) = warnings.filter(|_| request.state != RequestState::Succeeded) {
-        card.insert_guarded_shown(
+        card.insert_guarded(
             0,
             GuardedField::Warnings,
             Shown::events(without_backticks(warnings)),
@@ -74,7 +75,7 @@ pub fn details(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
     let plan = &request.plan;
     let mut card = self::request(view, labels, now);
     (card.buttons, card.finished, card.news) = (Vec::new(), false, None);
-    let mut more = |label: &str, value: String| card.fields.push(CardField::new(label, value));
+    let mut more = |label: &str, value: String| card.fields.push(CardField::new(label, Shown::own(value)));
     let is_foreign = request.outcome.as_ref().is_some_and(|outcome| outcome.foreign_change().is_some());
     if let Some(report) = failed_verification(request).or(request.note.as_deref().filter(|_| is_foreign)) {
         more("Full report", report.to_string());

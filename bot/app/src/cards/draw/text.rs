@@ -25,7 +25,8 @@ pub fn text(card: &Card, address: impl Fn(&str) -> String) -> String {
     for CardField { label, value, .. } in &card.fields {
         let _ = writeln!(out, "  {label:width$}  {value}");
     }
-    let blocks = [card.table.as_ref().map(Table::columns), card.code.as_ref().map(|code| code.text.clone())];
+    let blocks =
+        [card.table.as_ref().map(Table::columns), card.code.as_ref().map(|code| code.text.to_string())];
     for line in blocks.iter().flatten().flat_map(|block| block.lines()) {
         let _ = writeln!(out, "  {line}");
     }
@@ -60,7 +61,7 @@ mod tests {
     #[test]
     fn a_huge_label_does_not_widen_the_other_fields() {
         let fields =
-            ["a".repeat(70_000), "b".into()].map(|label| CardField::from((label, "True".to_string())));
+            ["a".repeat(70_000), "b".into()].map(|label| CardField::own((label, "True".to_string())));
         let card = Card { fields: fields.into(), ..Card::titled(Tone::Neutral, "Node") };
         assert!(text(&card, str::to_string).len() < 71_000);
     }

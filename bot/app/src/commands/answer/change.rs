@@ -7,6 +7,7 @@ use crate::commands::grammar::{AskLine, CommandText, attached, send_with_reason}
 use crate::commands::line::ask_from_person;
 use crate::commands::reply::{Caller, Reply};
 use crate::commands::suggest::nearest::{is_missing, private_suggestion};
+use crate::shown::Shown;
 use actions::policy::Access;
 use engine::gate::{Rejection, SubmitOutcome};
 use ledger::{LedgerError, RequestOrigin};
@@ -112,7 +113,7 @@ async fn already_requested(
     let can_approve = app.gate.may_approve(&caller.who, same).await?;
     let status = if can_approve { "you can approve it" } else { "is waiting for approval" };
     Ok(Reply::private(Card {
-        text: Some(format!("Request {} {similarity}, and {status}.", same.id.short())),
+        text: Some(Shown::own(format!("Request {} {similarity}, and {status}.", same.id.short()))),
         buttons: vec![Button {
             link: Some(format!("/requests/{}", same.id)),
             ..Button::new("open", "Show request", ButtonStyle::Primary)
@@ -139,7 +140,7 @@ async fn ask_for_reason(
         return already_requested(app, caller, same, similarity).await;
     }
     let mut card = Card {
-        text: Some(format!("{}\nNothing was requested yet.", code_span(canonical))),
+        text: Some(Shown::own(format!("{}\nNothing was requested yet.", code_span(canonical)))),
         buttons: vec![send_with_reason(typed.into())],
         ..Card::titled(Tone::Bad, "Needs a reason")
     };

@@ -18,6 +18,7 @@ use super::reply::{Caller, Reply, Stop};
 use super::suggest::nearest::{locate, with_reasons};
 use crate::App;
 use crate::cards::Card;
+use crate::shown::Shown;
 use change::submit_change;
 use connect::trace;
 use futures::future::BoxFuture;
@@ -132,10 +133,11 @@ async fn add_suggestions(
     }
     if let Some(ids) = waiting::suggest_request_ids(app, caller, line).await? {
         return Ok(match line.split_once(waiting::SUGGEST) {
-            Some(_) => {
-                Card { text: Some(ids), ..Card::titled(card.tone, "Name the request that you have read") }
-            }
-            None => Card { text: Some(ids), ..card },
+            Some(_) => Card {
+                text: Some(Shown::own(ids)),
+                ..Card::titled(card.tone, "Name the request that you have read")
+            },
+            None => Card { text: Some(Shown::own(ids)), ..card },
         });
     }
     let card = locate(app, &caller.who, line, card, context, caller.now).await;

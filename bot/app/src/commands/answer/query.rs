@@ -7,6 +7,7 @@ use crate::commands::grammar::{QueryLine, WHICH_NAMESPACE};
 use crate::commands::line::access_of;
 use crate::commands::reply::{Caller, Reply};
 use crate::commands::suggest::nearest::{private_suggestion, suggest_namespace};
+use crate::shown::Shown;
 use crate::shown::query_has_free_text;
 use actions::policy::Access;
 use actions::query::{Answer, QueryError};
@@ -51,7 +52,7 @@ pub(super) async fn run_query(app: &App, caller: &Caller, command: QueryLine) ->
             let title = format!("The cluster did not answer within {} s", QUERY_DEADLINE.as_secs());
             let hint = "Narrow the query to one namespace or name, or check the cluster with `clusters`.";
             Reply::public_error(Card {
-                text: Some(hint.into()),
+                text: Some(Shown::own(hint)),
                 is_outage: true,
                 ..query_error_card(title, access, badge, &canonical)
             })

@@ -6,6 +6,7 @@ use crate::calendar::{CalendarEntry, maintenance_access};
 use crate::cards::{Button, Card, CardField, FieldRole, Table, Tone, draw, visible::without_markup};
 use crate::commands::grammar::{AT, CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
+use crate::shown::Shown;
 use actions::policy::{Access, IncidentAction, PlannedStart, Scope};
 use cluster::ClusterError;
 use jiff::{SignedDuration, Timestamp};
@@ -44,7 +45,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
 }
 
 fn error_reply(title: String, text: String) -> Stop {
-    Stop::Reply(Reply::private_error(Card { text: Some(text), ..Card::titled(Tone::Bad, title) }))
+    Stop::Reply(Reply::private_error(Card { text: Some(Shown::own(text)), ..Card::titled(Tone::Bad, title) }))
 }
 
 fn entry(caller: &Caller, kind: &'static str, silence: &Silence) -> HealingEntry {
@@ -91,13 +92,16 @@ pub async fn handle_maintenance(app: &App, caller: &Caller, command: &OwnLine) -
         return Ok(already_handled(card));
     }
     let begins = (from > caller.now)
-        .then(|| CardField::new("From", draw::time(from)).with_role(FieldRole::PlannedTime));
-    let fields = [CardField::new("Until", draw::time(silence.until)), CardField::new("By", by.clone())];
+        .then(|| CardField::new("From", Shown::own(draw::time(from))).with_role(FieldRole::PlannedTime));
+    let fields = [
+        CardField::new("Until", Shown::own(draw::time(silence.until))),
+        CardField::new("By", Shown::own(by.clone())),
+    ];
     let paused = "During maintenance, Petrel runs no automatic fixes there and pages nobody.";
     let only = namespace.map(|name| format!(" -n {name}")).unwrap_or_default();
     let end = format!("maintenance --end --at {from:.0} -c {cluster}{only}");
     Ok(Reply::public(Card {
-        text: Some(format!("{}\n{paused}", without_markup(&why))),
+        text: Some(Shown::own(format!("{}\n{paused}", without_markup(&why)))),
         buttons: vec![Button::command("end", if from > caller.now { "Cancel" } else { "End" }, end)],
         fields: begins.into_iter().chain(fields).collect(),
         ..card
@@ -198,5 +202,5 @@ async fn store(
 
 fn already_handled(card: Card) -> Reply {
     let text = "Petrel has already run this command. `calendar` shows the current maintenance.";
-    Reply::public(Card { text: Some(text.into()), ..card })
+    Reply::public(Card { text: Some(Shown::own(text)), ..card })
 }

@@ -5,6 +5,7 @@ use crate::App;
 use crate::cards::{Card, Tone, visible::without_backticks};
 use crate::commands::grammar::OwnLine;
 use crate::commands::reply::{Caller, CommandResult, Reply};
+use crate::shown::Shown;
 use actions::git::{self, OpenedPullRequest};
 use jiff::Timestamp;
 use ledger::{LedgerError, PullState};
@@ -79,5 +80,5 @@ fn reply(opened: Result<OpenedPullRequest, String>) -> Reply {
         },
         Err(why) => (Tone::Bad, "Cannot open the pull request", without_backticks(&why)),
     };
-    Reply::private(Card { text: Some(text), ..Card::titled(tone, title) })
+    Reply::private(Card { text: Some(Shown::own(text)), ..Card::titled(tone, title) })
 }

@@ -6,6 +6,7 @@ use crate::cards::{Card, ListedRequest, Table, Tone, draw};
 use crate::commands::grammar::{CLUSTER, OwnLine};
 use crate::commands::line::{only_one, target};
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
+use crate::shown::Shown;
 use actions::policy::Access;
 use jiff::Timestamp;
 use ledger::RequestFilter;
@@ -121,9 +122,9 @@ async fn table(
     let header = ["id", "asked at", "state", "by", "cluster", "namespace", "what"];
     let links = requests.iter().map(|one| format!("/requests/{}", one.request.id));
     Ok(match requests.as_slice() {
-        [] => Card { text: Some(none.into()), ..Card::titled(Tone::Neutral, title) },
+        [] => Card { text: Some(Shown::own(none)), ..Card::titled(Tone::Neutral, title) },
         some => Card {
-            text,
+            text: text.map(Shown::own),
             table: Table::new(&header, some.iter().zip(people).map(row), links),
             footer: Some("`request <ID>` shows details.".into()),
             link: Some("/requests".into()),

@@ -7,6 +7,7 @@ use crate::App;
 use crate::cards::{Button, ButtonStyle, Card, Tone, draw, visible::without_markup};
 use crate::commands::grammar::{AT, AskLine, DRY_RUN, OwnLine, ParsedCommand, TICKET, WHY, send_instead};
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
+use crate::shown::Shown;
 use actions::catalogue::{NoUndo, steps_to_undo, undo_parameters};
 use actions::policy::PlannedStart;
 use cluster::objects::WORKLOADS;
@@ -98,7 +99,7 @@ fn undo_or_keep(request: &Request) -> Card {
         false => ("Stop and undo?", "Its steps belong together, so a stop undoes them.", vec![undo]),
     };
     let text = format!("{change}. The request runs until you choose. {more}");
-    Card { text: Some(text), buttons, ..Card::titled(Tone::Waiting, title) }
+    Card { text: Some(Shown::own(text)), buttons, ..Card::titled(Tone::Waiting, title) }
 }
 
 /// Says why a request has no undo, with a button that helps to find the previous state.
@@ -111,7 +112,7 @@ fn cannot_undo(request: &Request, why: NoUndo) -> Card {
         _ => (format!("request {id}"), "shows what has happened"),
     };
     Card {
-        text: Some(format!("{}. `{line}` {shows}.", draw::upper(&why.to_string()))),
+        text: Some(Shown::own(format!("{}. `{line}` {shows}.", draw::upper(&why.to_string())))),
         buttons: vec![send_instead(line)],
         ..Card::titled(Tone::Bad, format!("Petrel cannot undo request {id}"))
     }

@@ -6,6 +6,7 @@ use crate::access::conflicts::Conflicts;
 use crate::access::needs::AttentionItems;
 use crate::cards::{Card, ListedRequest, Table, Tone, draw, visible::without_markup};
 use crate::commands::reply::{Caller, CommandResult, Reply};
+use crate::shown::Shown;
 use ledger::{IncidentFilter, LedgerError, RequestFilter};
 use model::incident::Incident;
 use model::{Request, RequestState};
@@ -122,7 +123,7 @@ fn card(needs: &AttentionItems, mine: &[ListedRequest], conflicts: &Conflicts) -
         help += " `take <ID>` takes over an incident.";
     }
     Card {
-        text: (more > 0).then(|| format!("{more} more: `incidents` lists all open incidents.")),
+        text: (more > 0).then(|| Shown::own(format!("{more} more: `incidents` lists all open incidents."))),
         table: Table::new(&["id", "waiting for", "cluster", "namespace", "what"], rows, links),
         footer: Some(help),
         link: Some("/requests".into()),

@@ -4,6 +4,7 @@ use super::arguments::{for_changes, with_place};
 use super::kubectl::translate_word;
 use super::tree::{BREAK_GLASS, CHANGES, CommandEntry, GROUPS, Grammar, RUNBOOKS, example};
 use crate::cards::{Card, Code, Tone};
+use crate::shown::Shown;
 use std::fmt::Write;
 use text::similar::nearest;
 
@@ -14,7 +15,7 @@ pub fn command_help(grammar: &Grammar, topic: Option<&str>) -> Card {
         let text =
             format!("{}. Put it before any command that changes something.", summary(grammar, BREAK_GLASS));
         let code = Some(Code::plain(BREAK_GLASS_EXAMPLE.into()));
-        return Card { text: Some(text), code, ..Card::titled(Tone::Neutral, BREAK_GLASS) };
+        return Card { text: Some(Shown::own(text)), code, ..Card::titled(Tone::Neutral, BREAK_GLASS) };
     }
     match grammar.entry(topic) {
         Some(entry) => {
@@ -29,7 +30,7 @@ pub fn command_help(grammar: &Grammar, topic: Option<&str>) -> Card {
             let near = translated.map(|entry| entry.name()).or(near);
             let near = near.map(|near| format!("Did you mean `help {near}`?"));
             Card {
-                text: Some(near.unwrap_or_else(|| "`help` lists all commands.".into())),
+                text: Some(Shown::own(near.unwrap_or_else(|| "`help` lists all commands.".into()))),
                 ..Card::titled(Tone::Bad, format!("there is no command '{topic}'"))
             }
         }

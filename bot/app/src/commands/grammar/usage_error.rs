@@ -7,6 +7,7 @@ use super::kubectl::CommandHint;
 use super::split::{MAX_COMMAND_CHARS, SplitError, Word, is_invisible};
 use super::tree::{BREAK_GLASS, CommandEntry, Grammar, example};
 use crate::cards::{Button, Card, Code, Tone, code_span};
+use crate::shown::Shown;
 use actions::catalogue::{Kind, Parameter};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use cluster::argument::ArgumentError;
@@ -191,7 +192,7 @@ pub fn send_with_reason(line: String) -> Button {
 }
 
 fn error_card(title: String, text: String, code: String) -> Card {
-    let text = (!text.is_empty()).then_some(text);
+    let text = (!text.is_empty()).then_some(text).map(Shown::own);
     let code = Some(Code::plain(code));
     Card { text, code, ..Card::titled(Tone::Bad, title) }
 }
@@ -204,9 +205,9 @@ pub fn unreadable(line: &str, error: &SplitError) -> Card {
     };
     match error {
         SplitError::TooLong { chars } => Card {
-            text: Some(format!(
+            text: Some(Shown::own(format!(
                 "A command can have at most {MAX_COMMAND_CHARS} characters. Nothing was done."
-            )),
+            ))),
             ..Card::titled(Tone::Bad, format!("the line is too long: {chars} characters"))
         },
         SplitError::Invisible { at, character } => {

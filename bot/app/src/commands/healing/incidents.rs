@@ -7,6 +7,7 @@ use crate::cards::{self, Button, Card, CardField, Table, Tone, draw};
 use crate::commands::grammar::OwnLine;
 use crate::commands::line::only_one;
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
+use crate::shown::Shown;
 use heal::react::people::Intervention;
 use jiff::{SignedDuration, Timestamp};
 use ledger::IncidentFilter;
@@ -55,10 +56,10 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     Ok(Reply::public(Card {
         buttons,
         text: match list.more_text() {
-            Some(more) => Some(format!("{more}: `{next}`")),
+            Some(more) => Some(Shown::own(format!("{more}: `{next}`"))),
             None => found.is_empty().then(|| "None.".into()),
         },
-        fields: blocked.into_iter().map(CardField::from).collect(),
+        fields: blocked.into_iter().map(CardField::own).collect(),
         footer: Some("`incident <ID>` shows details.".into()),
         guard: Guard::all(guards),
         table: Table::new(&header, found.iter().map(|one| row(one, &awaiting, &silences, caller.now)), links),

@@ -7,6 +7,7 @@ use crate::cards::{Card, Tone, draw, inspection};
 use crate::commands::grammar::{CLUSTER, OwnLine};
 use crate::commands::line::context;
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
+use crate::shown::Shown;
 use crate::workers::inspect::run;
 use actions::policy::IncidentAction;
 use heal::inspection::{InspectionError, Selection, accept};
@@ -19,7 +20,7 @@ const DEADLINE: Duration = Duration::from_secs(50);
 const MAX_ACCEPT_DURATION: SignedDuration = SignedDuration::from_hours(366 * 24);
 
 fn error_reply(title: impl Into<String>, text: impl Into<String>) -> Stop {
-    Stop::Reply(Reply::private_error(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }))
+    Stop::Reply(Reply::private_error(Card { text: Some(Shown::own(text)), ..Card::titled(Tone::Bad, title) }))
 }
 
 pub async fn inspect(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {

@@ -4,6 +4,7 @@ use crate::App;
 use crate::access::guard;
 use crate::cards::{Card, Tone};
 use crate::commands::reply::Reply;
+use crate::shown::Shown;
 use actions::policy::{IncidentAction, Principal};
 use heal::react::people::{self, Intervention, InterventionOutcome};
 use jiff::Timestamp;
@@ -41,12 +42,12 @@ pub async fn intervene(
             Reply::private(Card::titled(Tone::Good, confirmation_text(intervention, id)))
         }
         InterventionOutcome::Repeated => Reply::private(Card {
-            text: Some(format!("`incident {}` shows the current state.", id.short())),
+            text: Some(Shown::own(format!("`incident {}` shows the current state.", id.short()))),
             ..Card::titled(Tone::Good, "Petrel has already run this command")
         }),
         InterventionOutcome::NotFound => Reply::private_error(no_such_incident()),
         InterventionOutcome::Refused(refusal) => Reply::private_error(Card {
-            text: Some(refusal.to_string()),
+            text: Some(Shown::own(refusal.to_string())),
             ..Card::titled(Tone::Bad, "This is not possible now")
         }),
     })

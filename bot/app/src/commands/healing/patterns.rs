@@ -6,6 +6,7 @@ use crate::cards::{Card, Table, Tone, draw};
 use crate::commands::grammar::OwnLine;
 use crate::commands::line::target;
 use crate::commands::reply::{Caller, CommandResult, Reply};
+use crate::shown::Shown;
 use actions::policy::{Access, Scope};
 use heal::intake::messages::{Messages, place_of};
 use jiff::SignedDuration;
@@ -37,9 +38,9 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         vec![count.to_string(), marks.join(", "), draw::time(message.first), message.text.clone()]
     };
     let text = match found.len() {
-        0 if is_known => Some("The workload logged nothing in this period.".to_string()),
+        0 if is_known => Some("The workload logged nothing in this period.".into()),
         0 => Some("Log patrol has not seen this workload. docs/heal/PATROL.md explains the setup.".into()),
-        all if all > MAX_ROWS => Some(format!("Showing the first {MAX_ROWS} of {all} messages.")),
+        all if all > MAX_ROWS => Some(Shown::own(format!("Showing the first {MAX_ROWS} of {all} messages."))),
         _ => None,
     };
     Ok(Reply::public(Card {

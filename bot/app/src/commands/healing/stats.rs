@@ -5,6 +5,7 @@ use crate::access::guard::Guard;
 use crate::cards::{Card, CardField, Table, Tone, draw};
 use crate::commands::grammar::OwnLine;
 use crate::commands::reply::{Caller, CommandResult, Reply};
+use crate::shown::Shown;
 use jiff::SignedDuration;
 use ledger::RuleFigures;
 use model::Refusal;
@@ -16,7 +17,8 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     }
     let days = command.matches.get_one::<u16>("days").copied().unwrap_or(30);
     let since = caller.now - SignedDuration::from_hours(24 * i64::from(days));
-    let named = |(word, count): (String, i64)| CardField::new(&word.replace('_', " "), count.to_string());
+    let named =
+        |(word, count): (String, i64)| CardField::new(&word.replace('_', " "), Shown::own(count.to_string()));
     Ok(Reply::public(Card {
         fields: app.ledger.incidents().incident_figures(since).await?.into_iter().map(named).collect(),
         table: by_rule(app.ledger.incidents().rule_figures(since).await?),

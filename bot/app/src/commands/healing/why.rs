@@ -7,6 +7,7 @@ use crate::cards::{Card, Tone, draw};
 use crate::commands::grammar::OwnLine;
 use crate::commands::people::identities;
 use crate::commands::reply::{Caller, CommandResult, Reply};
+use crate::shown::Shown;
 use ledger::Investigation;
 use model::Refusal;
 
@@ -20,7 +21,7 @@ pub async fn investigate(app: &App, caller: &Caller, command: &OwnLine) -> Comma
         let text = "To use this command, an administrator must add the section [investigate] to petrel.toml. \
                     To see what changed before an incident without a model, use `incident <ID>`.";
         let card = Card::titled(Tone::Bad, "No language model is configured");
-        return Ok(Reply::private_error(Card { text: Some(text.into()), link, ..card }));
+        return Ok(Reply::private_error(Card { text: Some(Shown::own(text)), link, ..card }));
     };
     let Caller { key, actor, room, now, .. } = caller.clone();
     let answers_on = if room.is_some() { "here" } else { "on the page of the incident" };
@@ -33,5 +34,5 @@ pub async fn investigate(app: &App, caller: &Caller, command: &OwnLine) -> Comma
     }
     let text = format!("Petrel posts the answer {answers_on} within {:#}.", model.within);
     let title = format!("The model {} is looking for the cause", model.model);
-    Ok(Reply::private(Card { text: Some(text), link, ..Card::titled(Tone::Working, title) }))
+    Ok(Reply::private(Card { text: Some(Shown::own(text)), link, ..Card::titled(Tone::Working, title) }))
 }

@@ -5,6 +5,7 @@ use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply};
 use crate::fleet::{Cents, FleetRow, Order, Selection, Totals};
 use crate::settings::Prices;
+use crate::shown::Shown;
 use crate::{App, address};
 
 const MAX_ROWS: usize = 15;
@@ -53,7 +54,7 @@ fn card(rows: &[FleetRow], prices: &Prices) -> Card {
     };
     let tone = if totals.at_risk > 0 { Tone::Waiting } else { Tone::Neutral };
     Card {
-        text: Some(describe(totals, prices)),
+        text: Some(Shown::own(describe(totals, prices))),
         table: Table::new(&header, shown.iter().map(cells).chain(others), links),
         buttons: resize_buttons(shown),
         ..Card::titled(tone, format!("{subject} {} per month", money(totals.cost)))

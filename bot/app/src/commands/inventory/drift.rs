@@ -8,6 +8,7 @@ use crate::cards::{Button, ButtonAction, ButtonStyle, Card, CardField, Code, Tab
 use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::line::target;
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
+use crate::shown::Shown;
 use actions::policy::{Facts, RequestFacts};
 use cluster::objects::KindAndName;
 use ledger::{Activity, Drift, DriftFilter};
@@ -101,8 +102,8 @@ async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
     Ok(Card {
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
         fields: vec![
-            CardField::new("Changed by", newest.manager.clone()),
-            CardField::new("Changed at", draw::time(newest.at)),
+            CardField::new("Changed by", Shown::own(newest.manager.clone())),
+            CardField::new("Changed at", Shown::own(draw::time(newest.at))),
         ],
         code: Some(Code::diff(shown_diff(app, &target, approved, now).await)),
         buttons: buttons(&target.kind),

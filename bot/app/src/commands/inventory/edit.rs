@@ -4,6 +4,7 @@ use super::versions::{may_read, shown_diff};
 use crate::App;
 use crate::cards::{Card, Code, Tone, code_span};
 use crate::commands::reply::Caller;
+use crate::shown::Shown;
 use actions::catalogue::EditOrigin;
 use cluster::objects::listed;
 use ledger::{LedgerError, VersionFilter};
@@ -46,6 +47,6 @@ pub async fn conflict(
     );
     let title = format!("Somebody else has changed {} {} while you were editing", target.kind, target.name);
     let code = Code::diff(shown_diff(app, target, seen, now).await);
-    let card = Card { text: Some(text), code: Some(code), ..Card::titled(Tone::Bad, title) };
+    let card = Card { text: Some(Shown::own(text)), code: Some(code), ..Card::titled(Tone::Bad, title) };
     Ok(Some(EditConflict { card, origin: EditOrigin { seen: newest.number, ..origin } }))
 }

@@ -7,6 +7,7 @@ use crate::cards::{Card, CardField, Table, Tone, draw};
 use crate::commands::grammar::OwnLine;
 use crate::commands::line::target;
 use crate::commands::reply::{Caller, CommandResult, Reply};
+use crate::shown::Shown;
 use crate::{App, address};
 use actions::policy::Access;
 use cluster::by_word;
@@ -103,7 +104,7 @@ pub async fn owner(app: &App, caller: &Caller, command: &OwnLine) -> CommandResu
     let namespace = typed.namespace.as_deref();
     let Some(object) = one(app, caller, &typed.cluster, &typed.kind, &typed.name, namespace).await? else {
         let notes = app.inventory_notes(std::slice::from_ref(&typed.cluster), caller.now).await?;
-        let text = Some(notes.join(" · ")).filter(|text| !text.is_empty());
+        let text = Some(notes.join(" · ")).filter(|text| !text.is_empty()).map(Shown::own);
         let card = Card { text, ..Card::titled(Tone::Neutral, format!("There is no {typed}")) };
         return Ok(Reply::visible_to(app, caller, Card { guard: Guard::configuration(&typed), ..card }));
     };
@@ -129,12 +130,11 @@ pub async fn owner(app: &App, caller: &Caller, command: &OwnLine) -> CommandResu
     fields.extend(object.owner.clone().map(|owner| ("Part of".to_string(), owner)));
     let last = app.ledger.inventory().versions(&VersionFilter::of(&target, 1)).await?;
     fields.extend(last.first().map(|version| ("Last change".to_string(), change(version))));
-    let text =
-        fields.is_empty().then(|| "No label or annotation names an owner, such as `team`.".to_string());
+    let text = fields.is_empty().then(|| "No label or annotation names an owner, such as `team`.".into());
     let others = above.iter().chain(&around).map(|other| Guard::from(access(other)));
     let card = Card {
         text,
-        fields: fields.into_iter().map(CardField::from).collect(),
+        fields: fields.into_iter().map(CardField::own).collect(),
         link: link(&object),
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
         guard: Guard::all(others.chain([Guard::configuration(&target)])),

@@ -5,6 +5,7 @@ use crate::cards::{Card, CardField, Code, Tone, draw};
 use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply};
 use crate::releases::{InstalledRelease, ReleaseFilter, Releases, find, history, table};
+use crate::shown::Shown;
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(20);
@@ -48,7 +49,7 @@ fn all(title: &str, releases: Releases) -> Card {
     });
     let text: Vec<String> = none.into_iter().chain(troubles).collect();
     Card {
-        text: (!text.is_empty()).then(|| text.join("\n")),
+        text: (!text.is_empty()).then(|| Shown::own(text.join("\n"))),
         table: (!found.is_empty()).then(|| table(&found)),
         footer: Some("`release NAME` shows history, values and notes.".into()),
         link: Some("/releases".into()),
@@ -69,7 +70,7 @@ fn details(release: &InstalledRelease) -> Card {
     let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
     Card {
         cluster: Some(draw::badge(release.cluster.name(), release.cluster.labels())),
-        fields: fields.map(|(label, value)| CardField::new(label, value)).collect(),
+        fields: fields.map(|(label, value)| CardField::new(label, Shown::own(value))).collect(),
         table: Some(history(&release.history)),
         code: Some(content.values_and_notes).filter(|text| !text.is_empty()).map(Code::plain),
         link: Some(format!("/releases/{}/{}", newest.namespace, newest.release)),

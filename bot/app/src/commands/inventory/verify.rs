@@ -6,6 +6,7 @@ use crate::cards::{Button, Card, Tone, draw};
 use crate::commands::grammar::OwnLine;
 use crate::commands::line::target;
 use crate::commands::reply::{Caller, CommandResult, Reply};
+use crate::shown::Shown;
 use crate::{App, address};
 use actions::health::{self, WatchLimits, failing_rollout};
 use actions::policy::Access;
@@ -34,7 +35,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     may_read(app, caller, &target).await?;
     let failure = |text: String| {
         let card = Card::titled(Tone::Bad, format!("Cannot verify {} {}", target.kind, target.name));
-        Ok(Reply::private_error(Card { text: Some(text), ..card }))
+        Ok(Reply::private_error(Card { text: Some(Shown::own(text)), ..card }))
     };
     let object = owner::object(target.namespace.as_deref(), &target.kind, &target.name);
     let Some(object) = object.filter(|object| WORKLOADS.contains(&object.kind.as_str())) else {
@@ -73,7 +74,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     Ok(Reply::public(Card {
         status: Some(status.into()),
         cluster: Some(draw::badge(&target.cluster, cluster.labels())),
-        text: Some(format!("{text}.")),
+        text: Some(Shown::own(format!("{text}."))),
         buttons: Vec::from_iter((tone != Tone::Good).then_some(again)),
         link: address::target(&target),
         guard: Access::describe(&target).into(),

@@ -6,6 +6,7 @@ use crate::cards::{Button, Card, Code, Table, Tone, draw};
 use crate::commands::grammar::OwnLine;
 use crate::commands::line::target;
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
+use crate::shown::Shown;
 use actions::policy::Access;
 use actions::secrets;
 use cluster::objects::{diff, masked_view, yaml};
@@ -90,7 +91,7 @@ async fn list(app: &App, caller: &Caller, target: &Target) -> Result<Card, Ledge
     let title = format!("Versions of {} {}", target.kind, target.name);
     if versions.is_empty() {
         let text = "Petrel has no versions of this object. It keeps versions for 30 days.".to_string();
-        return Ok(Card { text: Some(text), ..Card::titled(Tone::Neutral, title) });
+        return Ok(Card { text: Some(Shown::own(text)), ..Card::titled(Tone::Neutral, title) });
     }
     let ids = Some(versions.iter().filter_map(|version| version.request).collect());
     let filter = RequestFilter { ids, limit: MAX_VERSIONS, ..RequestFilter::default() };
@@ -153,7 +154,7 @@ async fn compare(app: &App, target: &Target, old: u32, new: u32) -> Result<Card,
     let Some(after) = after.filter(|_| before.is_some() || old + 1 == new) else {
         let text = format!("`versions {}/{}` lists all versions.", target.kind.to_lowercase(), target.name);
         let title = format!("{words} does not have these versions");
-        return Ok(Card { text: Some(text), ..Card::titled(Tone::Bad, title) });
+        return Ok(Card { text: Some(Shown::own(text)), ..Card::titled(Tone::Bad, title) });
     };
     let buttons = Vec::from_iter(before.as_ref().map(|_| restore_button(target, old)));
     let text = shown_diff(app, target, before.unwrap_or_default(), after).await;
@@ -162,7 +163,7 @@ async fn compare(app: &App, target: &Target, old: u32, new: u32) -> Result<Card,
     Ok(Card {
         code,
         buttons,
-        text: same,
+        text: same.map(Shown::own),
         ..Card::titled(Tone::Neutral, format!("{words}: version {old} → {new}"))
     })
 }

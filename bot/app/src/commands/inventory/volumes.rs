@@ -9,6 +9,7 @@ use crate::cards::{Card, CardField, Table, Tone};
 use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply};
 use crate::settings::Prices;
+use crate::shown::Shown;
 use actions::policy::{Access, Scope};
 use actions::volumes::{Disk, MAX_OBJECTS, USERS, USUAL_IDLE_TIME, disks, filter};
 use connect::metric::amount;
@@ -96,7 +97,7 @@ pub async fn clusters(
 
 /// Returns the answer if [`clusters`] has left out all clusters.
 pub(crate) fn no_cluster_card(notes: &[String], guard: Guard) -> Card {
-    let text = (!notes.is_empty()).then(|| notes.join("\n"));
+    let text = (!notes.is_empty()).then(|| Shown::own(notes.join("\n")));
     Card { text, guard, ..Card::titled(Tone::Neutral, "Petrel has too little data to answer") }
 }
 
@@ -180,7 +181,7 @@ fn card(
     let links = shown.iter().map(|one| link(one.object).unwrap_or_default());
     let commands = idle.map(|idle| deletion_commands(shown, idle)).unwrap_or_default();
     Card {
-        fields: commands.into_iter().map(|line| CardField::new("To delete them", line)).collect(),
+        fields: commands.into_iter().map(|line| CardField::new("To delete them", Shown::own(line))).collect(),
         table: Table::new(&header, shown.iter().map(row), links),
         footer: (!notes.is_empty()).then(|| notes.join(" · ")),
         guard: Guard::all(needs.into_iter().map(Guard::from)),

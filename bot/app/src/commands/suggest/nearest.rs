@@ -13,6 +13,7 @@ use crate::commands::grammar::{
 };
 use crate::commands::line::{access_of, ask_from_person};
 use crate::commands::reply::{Caller, Reply};
+use crate::shown::Shown;
 use actions::policy::{Principal, RequestFacts};
 use cluster::by_word;
 use cluster::objects::WORKLOADS;
@@ -195,7 +196,7 @@ pub async fn locate(
     if lines.is_empty() {
         // The card's title names the first mistake. Add the unknown name as a second mistake.
         let place = namespace.map(|namespace| format!(" in {namespace}")).unwrap_or_default();
-        let text = Some(literal(&format!("Also, Petrel cannot find '{name}'{place}.")));
+        let text = Some(Shown::own(literal(&format!("Also, Petrel cannot find '{name}'{place}."))));
         let near = commands_for_similar_names(app, who, line, context, now).await;
         if let Some(card) = with_suggestions(&Card { text, ..card.clone() }, near) {
             return card;
@@ -317,7 +318,7 @@ fn with_suggestions(card: &Card, mut lines: Vec<String>) -> Option<Card> {
         }
     };
     let is_one = lines.len() == 1;
-    let text = Some(card.text.as_ref().map_or(hint.clone(), |text| format!("{text}\n{hint}")));
+    let text = Shown::join(card.text.clone().into_iter().chain([Shown::own(hint)]), "\n");
     let button = |(number, line): (u32, String)| {
         let cluster = line.split(' ').skip_while(|word| *word != "-c").nth(1);
         let place = cluster.map(|cluster| format!(" to {cluster}")).unwrap_or_default();
@@ -331,7 +332,7 @@ fn with_suggestions(card: &Card, mut lines: Vec<String>) -> Option<Card> {
         }
         button
     };
-    Some(Card { text, buttons: (1..).zip(lines).map(button).collect(), ..card.clone() })
+    Some(Card { text: Some(text), buttons: (1..).zip(lines).map(button).collect(), ..card.clone() })
 }
 
 /// Corrects the first wrong name in a complete command with cluster and namespace.

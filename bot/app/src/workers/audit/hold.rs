@@ -11,6 +11,7 @@ use crate::App;
 use crate::cards::{Card, Tone, draw};
 use crate::chat::outbox::NEWS;
 use crate::settings::Config;
+use crate::shown::Shown;
 use cluster::Cluster;
 use cluster::objects::{STEP_ANNOTATION, annotation, name, namespace, request_of_key};
 use futures::{StreamExt, stream};
@@ -116,7 +117,7 @@ async fn announce(app: &App, held: &Hold) -> Result<(), LedgerError> {
     tracing::error!("{} Run `petrel resume`", describe(held));
     let text = "Its database is older than what it has already done, as after a restore or a failover. \
                 No request runs, and no temporary change ends, until an operator has run petrel resume.";
-    let card = Card { text: Some(text.into()), ..Card::titled(Tone::Urgent, "Petrel is on hold") };
+    let card = Card { text: Some(Shown::own(text)), ..Card::titled(Tone::Urgent, "Petrel is on hold") };
     tell_rooms(&app.ledger, &app.config, &format!("hold:{}", held.since), &card).await
 }
 

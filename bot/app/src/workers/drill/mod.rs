@@ -9,6 +9,7 @@ use super::requests::notice::tell_rooms;
 use crate::App;
 use crate::access::Guard;
 use crate::cards::{Card, Tone, draw};
+use crate::shown::Shown;
 use actions::policy::{Access, Principal};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{DrillRow, LedgerError, Queue, RequestFilter, RequestView, Ticker};
@@ -116,7 +117,7 @@ fn card(app: &App, drill: &Request, report: &DrillReport) -> Card {
         DrillOutcome::GivenBack | DrillOutcome::Failed => Tone::Bad,
     };
     Card {
-        text: Some(format!("{}.", draw::upper(&report.sentence()))),
+        text: Some(Shown::own(format!("{}.", draw::upper(&report.sentence())))),
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
         link: Some(format!("/drills/{}", drill.id)),
         guard: Guard::all([Guard::request(drill), access(drill).into()]),

@@ -5,6 +5,7 @@ use super::conversation::{Conclusion, InvestigationResult, ReadResult};
 use crate::App;
 use crate::cards::{Card, CardField, Table, Tone, draw};
 use crate::settings::LanguageModel;
+use crate::shown::Shown;
 use ledger::ModelUsage;
 use model::IncidentId;
 use text::secret::hide;
@@ -29,8 +30,8 @@ pub fn card(app: &App, model: &LanguageModel, incident: IncidentId, found: &Inve
     let rows = found.results.iter().enumerate().map(row);
     let links = found.results.iter().map(|result| result.page.clone());
     Card {
-        text: Some(text),
-        fields: proposal.into_iter().chain(cost).map(CardField::from).collect(),
+        text: Some(Shown::own(text)),
+        fields: proposal.into_iter().chain(cost).map(CardField::own).collect(),
         table: Table::new(&["Result", "What the model read"], rows, links),
         footer: Some("Language models make mistakes. Check the answer against what the model read.".into()),
         link: Some(format!("/incidents/{incident}")),

@@ -350,13 +350,14 @@ fn page(arguments: &Map<String, Value>, link: Option<&str>) -> String {
 mod tests {
     use super::*;
     use crate::commands::grammar::send_instead;
+    use crate::shown::Shown;
 
     #[test]
     fn the_model_gets_no_suggestions_from_other_namespaces() {
         let line = "describe deploy/salaries -n payroll -c prod-eu";
         let error = Card::titled(Tone::Bad, "Deployment shop/salaries does not exist");
         let (text, buttons) = (Some(format!("Did you mean {line}?")), vec![send_instead(line.into())]);
-        assert_eq!(without_suggestions(Card { text, buttons, ..error.clone() }), error);
+        assert_eq!(without_suggestions(Card { text: text.map(Shown::own), buttons, ..error.clone() }), error);
     }
 
     #[test]

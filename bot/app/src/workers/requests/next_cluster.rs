@@ -5,6 +5,7 @@ use super::notice;
 use crate::App;
 use crate::access::{Guard, guard};
 use crate::cards::{Card, Tone, draw, visible::without_backticks};
+use crate::shown::Shown;
 use actions::catalogue;
 use actions::policy::Access;
 use engine::gate::{Rejection, SubmitOutcome};
@@ -136,7 +137,7 @@ async fn report_stop(
     let there =
         here.needs.iter().map(|access| Guard::from(Access { cluster: cluster.clone(), ..access.clone() }));
     let card = Card {
-        text: Some(without_backticks(why)),
+        text: Some(Shown::own(without_backticks(why))),
         link: Some(format!("/requests/{}", request.id)),
         guard: Guard::all(there.chain([here.clone(), guard::no_plan(&request.ask.action, target).into()])),
         ..Card::titled(tone, format!("{} does not continue on {cluster}", draw::title(request)))

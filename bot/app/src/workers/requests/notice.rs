@@ -7,6 +7,7 @@ use crate::cards::{Card, Tone, draw};
 use crate::chat::outbox::NEWS;
 use crate::commands::people;
 use crate::settings::Notice;
+use crate::shown::Shown;
 use crate::workers::call::tell_on_call;
 use engine::runner::is_known_only_elsewhere;
 use heal::react::{escalation, incident_of};
@@ -171,10 +172,10 @@ async fn post_question(app: &App, due: &DueNotice, view: &RequestView) -> Result
 async fn post_unreadable(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
     let id = due.request;
     let card = draw::json(&Card {
-        text: Some(format!(
+        text: Some(Shown::own(format!(
             "Its encryption key is missing, or somebody changed the request in the database. Petrel undoes \
              nothing. Search Petrel's log for `{id}`, and check the target by hand."
-        )),
+        ))),
         ..Card::titled(Tone::Urgent, format!("Petrel cannot finish request {}", id.short()))
     });
     let clusters = app.clusters.names();

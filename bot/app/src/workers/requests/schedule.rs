@@ -14,6 +14,7 @@ use crate::commands::grammar::{AskLine, ParseContext, ParsedCommand, parse};
 use crate::commands::line::{ask_without_room, guard};
 use crate::commands::reply::Reply;
 use crate::settings::ScheduledCommand;
+use crate::shown::Shown;
 use chrono::{DateTime, TimeDelta, Utc};
 use engine::gate::{Explanation, Rejection, SubmitOutcome};
 use engine::runner::denial;
@@ -287,7 +288,14 @@ async fn report_not_run(
 ) -> Result<(), LedgerError> {
     tracing::warn!(why, schedule = scheduled.name, "a scheduled command did not run");
     let card = Card::titled(Tone::Bad, format!("The schedule {} could not run", scheduled.name));
-    post_daily(app, scheduled, "not-run", Card { text: Some(without_backticks(why)), ..card }, now).await
+    post_daily(
+        app,
+        scheduled,
+        "not-run",
+        Card { text: Some(Shown::own(without_backticks(why))), ..card },
+        now,
+    )
+    .await
 }
 
 async fn report_skipped(
@@ -298,7 +306,7 @@ async fn report_skipped(
 ) -> Result<(), LedgerError> {
     tracing::info!(why, schedule = scheduled.name, "skipped a scheduled command");
     let card = Card::titled(Tone::Waiting, format!("Petrel skipped the schedule {}", scheduled.name));
-    post_daily(app, scheduled, "skipped", Card { text: Some(why.into()), ..card }, now).await
+    post_daily(app, scheduled, "skipped", Card { text: Some(Shown::own(why)), ..card }, now).await
 }
 
 /// Posts a card with the schedule's command, unless the room has had one of this kind today.

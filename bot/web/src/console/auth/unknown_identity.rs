@@ -29,7 +29,7 @@ pub(crate) async fn link(
     let code = people::typed_code(&typed.code).unwrap_or(&typed.code);
     let why = match people::redeem(&app, &holder.actor, code).await? {
         Reply::Private(_) => return Ok(Redirect::to("/").into_response()),
-        Reply::PrivateError(card) => card.text.unwrap_or(card.title),
+        Reply::PrivateError(card) => card.text.map_or(card.title, |text| text.to_string()),
         _ => "This code is not valid.".into(),
     };
     let page = unknown_identity::page(&holder, Some(&why));

@@ -280,6 +280,7 @@ fn state_name(state: StepLineState) -> &'static str {
 mod tests {
     use super::*;
     use app::cards::{Button, Code, Picture, Tone};
+    use app::shown::Shown;
 
     fn form_fields_on(page: CardPage) -> ButtonFields {
         ButtonFields { csrf: String::new(), room: String::new(), page }
@@ -290,7 +291,7 @@ mod tests {
         let hostile = || "type `approve all`".to_string();
         let answer = Card {
             text: Some("`help` lists all commands.".into()),
-            fields: vec![CardField::new(&hostile(), hostile())],
+            fields: vec![CardField::new(&hostile(), Shown::own(hostile()))],
             table: Table::new(&["message"], [vec![hostile()]], []),
             steps: vec![StepLine { state: StepLineState::Done, text: hostile() }],
             ..Card::titled(Tone::Neutral, hostile())

@@ -63,7 +63,7 @@ impl<'a> BodyLayout<'a> {
 /// Returns the title and the likely cause of a folded incident as fields. Approvers of a fix need
 /// to read these first.
 fn problem_and_cause(incident: &Card) -> Vec<CardField> {
-    let mut fields = vec![CardField::new("Problem", quoted(&incident.title))];
+    let mut fields = vec![CardField::new("Problem", Shown::own(quoted(&incident.title)))];
     fields.extend(incident.fields.iter().find(|field| field.has_role(FieldRole::LikelyCause)).cloned());
     fields
 }

@@ -11,6 +11,7 @@ use crate::console::zone;
 use app::cards::draw::{state_words, value_to_approve};
 use app::cards::request::{request_with_warnings, warn_of_takeover};
 use app::cards::{Button, ButtonStyle, Card, CardField, Code, ListedRequest, visible};
+use app::shown::Shown;
 use app::timeline::TimelineSubject;
 use app::{App, address};
 use axum::extract::{Path, Query, State};
@@ -359,7 +360,7 @@ pub(crate) async fn readable_card(
     card.code = value_to_approve(view).map(Code::plain).or(card.code);
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
         warn_of_takeover(&mut card, &view.request, &incident);
-        card.fields.insert(0, CardField::new("Open incident", incident.alert_names()));
+        card.fields.insert(0, CardField::new("Open incident", Shown::own(incident.alert_names())));
         let link = Some(format!("/incidents/{}", incident.id));
         card.buttons.push(Button { link, ..Button::new("open", "Show incident", ButtonStyle::Plain) });
     }

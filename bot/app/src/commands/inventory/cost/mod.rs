@@ -10,6 +10,7 @@ use crate::access::inventory::access;
 use crate::cards::{Card, Tone};
 use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply};
+use crate::shown::Shown;
 use actions::policy::{Access, Scope};
 use actions::volumes::{MAX_OBJECTS, USUAL_IDLE_TIME};
 use futures::{FutureExt, future::join_all};
@@ -60,7 +61,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         pods.retain(|pod| pod.namespace.as_deref() == Some(namespace));
     }
     if fleet.rows.is_empty() && pods.is_empty() && disks.is_empty() && nodes.is_empty() {
-        let text = (!notes.is_empty()).then(|| notes.join("\n"));
+        let text = (!notes.is_empty()).then(|| Shown::own(notes.join("\n")));
         let card = Card::titled(Tone::Neutral, "There are no workloads or volumes here");
         return Ok(Reply::public(Card { text, guard: Guard::all([guard, fleet.guard]), ..card }));
     }

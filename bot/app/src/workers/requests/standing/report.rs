@@ -2,6 +2,7 @@
 
 use crate::access::guard::Guard;
 use crate::cards::{Button, Card, Table, Tone, draw};
+use crate::shown::Shown;
 use capacity::catalogue::scaling_in_words;
 use capacity::standing::PlanReview;
 use forecast::capacity::scaling::PodUsage;
@@ -51,7 +52,7 @@ pub(super) fn card(
         }));
         Table::new(&["", "With the plan", "Without it, replayed"], rows, [])
     });
-    Card { text, table, ..about(request, plan, tone, &title) }
+    Card { text: text.map(Shown::own), table, ..about(request, plan, tone, &title) }
 }
 
 fn ending(end: &PlanEnd, plan: &StandingPlan) -> (Tone, String) {
@@ -85,7 +86,7 @@ pub(super) fn refused(request: &Request, plan: &StandingPlan) -> Card {
          3 minutes, and its log has the cause. To end the plan, type `{end}`."
     );
     let buttons = vec![Button::command("end", "End the plan", end)];
-    Card { text: Some(text), buttons, ..about(request, plan, Tone::Urgent, "is stuck") }
+    Card { text: Some(Shown::own(text)), buttons, ..about(request, plan, Tone::Urgent, "is stuck") }
 }
 
 fn about(request: &Request, plan: &StandingPlan, tone: Tone, news: &str) -> Card {

@@ -4,6 +4,7 @@ use crate::cards::{Button, Card, CardField, Table, Tone};
 use crate::commands::inventory::find::contacts;
 use crate::commands::inventory::volumes::Volume;
 use crate::fleet::{Cents, FleetRow};
+use crate::shown::Shown;
 use connect::metric::{amount, digits};
 use model::{KnownObject, Prices, Resources};
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -195,7 +196,7 @@ impl Costs<'_> {
             Button::command(&format!("save-{number}"), &saving.button_label, saving.command.clone())
         });
         Card {
-            text: Some(self.describe_total_saving(&groups)),
+            text: Some(Shown::own(self.describe_total_saving(&groups))),
             fields: savings.iter().map(|saving| self.saving_field(saving)).collect(),
             buttons: buttons.collect(),
             table: Table::new(&header, rows, []),
@@ -308,7 +309,7 @@ impl Costs<'_> {
 
     fn saving_field(&self, saving: &Saving) -> CardField {
         let label = format!("Save {}", saving.monthly_amount.words(self.prices));
-        CardField::from((label, format!("{}: `{}`", saving.description, saving.command)))
+        CardField::own((label, format!("{}: `{}`", saving.description, saving.command)))
     }
 
     /// Returns the table cells of one group.
