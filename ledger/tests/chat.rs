@@ -4,7 +4,7 @@ use crate::support::{connect, eventually, fresh, owner, typed};
 use jiff::Timestamp;
 use ledger::private::test_database;
 use ledger::{Arrival, CardSubject, ChatEvent, Delivery, DeliveryLimits, GatewaySession, Ledger, Wake};
-use model::{Actor, RequestId, RoomId, SubjectId};
+use model::{Actor, Platform, RequestId, RoomId, SubjectId};
 use serde_json::json;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ fn line(text: &str) -> ChatEvent {
 }
 
 async fn claim(ledger: &Ledger, worker: &str, lease: Duration) -> Vec<Delivery> {
-    ledger.chat().claim_deliveries("console", worker, lease, &DeliveryLimits::of(10)).await.unwrap()
+    ledger.chat().claim_deliveries(Platform::Console, worker, lease, &DeliveryLimits::of(10)).await.unwrap()
 }
 
 #[tokio::test]
@@ -92,7 +92,8 @@ async fn a_card_is_delivered_to_each_room_by_its_own_platform() {
         );
     }
     let here = claim(&ledger, "w", LONG).await;
-    let there = ledger.chat().claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(10)).await.unwrap();
+    let there =
+        ledger.chat().claim_deliveries(Platform::Slack, "w", LONG, &DeliveryLimits::of(10)).await.unwrap();
     assert_eq!((here.len(), &here[0].room, there.len(), &there[0].room), (1, &ops(), 1, &slack));
 }
 
@@ -102,7 +103,8 @@ async fn deliveries_are_claimed_oldest_first_and_by_one_worker_each() {
     for n in 0..40 {
         ledger.chat().post(&format!("k{n}"), &ops(), None, &json!(n)).await.unwrap();
     }
-    let first = ledger.chat().claim_deliveries("console", "w", LONG, &DeliveryLimits::of(8)).await.unwrap();
+    let first =
+        ledger.chat().claim_deliveries(Platform::Console, "w", LONG, &DeliveryLimits::of(8)).await.unwrap();
     let expected: Vec<CardSubject> = (0..8).map(|n| CardSubject::Fixed(json!(n))).collect();
     assert_eq!(first.iter().map(|delivery| delivery.subject.clone()).collect::<Vec<_>>(), expected);
     let claims = futures::future::join_all((0..8).map(|_| claim(&ledger, "w", LONG))).await;

@@ -17,7 +17,7 @@ fn room_id(name: &str) -> RoomId {
 }
 
 async fn claim(ledger: &Ledger, take: DeliveryLimits) -> Vec<Delivery> {
-    ledger.chat().claim_deliveries("slack", "w", LONG, &take).await.unwrap()
+    ledger.chat().claim_deliveries(Platform::Slack, "w", LONG, &take).await.unwrap()
 }
 
 /// Waits for the minimum time between two edits, then claims deliveries.
@@ -274,7 +274,7 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     ledger.chat().post("stuck", &room_id("A"), None, &json!("not delivered yet")).await.unwrap();
     ledger.chat().store_room_line("line", &console, &actor("ann"), "hello", &json!({}), NOW).await.unwrap();
     for delivery in
-        ledger.chat().claim_deliveries("console", "w", LONG, &DeliveryLimits::of(9)).await.unwrap()
+        ledger.chat().claim_deliveries(Platform::Console, "w", LONG, &DeliveryLimits::of(9)).await.unwrap()
     {
         let message = ledger.chat().store_room_card(&delivery, &json!({}), NOW).await.unwrap();
         ledger.chat().mark_delivered(&delivery, &message.to_string()).await.unwrap();
@@ -340,7 +340,7 @@ async fn a_card_that_moves_to_another_request_stays_in_its_room() {
     let draw = async || {
         let delivery = ledger
             .chat()
-            .claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(1))
+            .claim_deliveries(Platform::Console, "w", LEASE, &DeliveryLimits::of(1))
             .await
             .unwrap()
             .remove(0);

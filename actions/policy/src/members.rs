@@ -109,8 +109,7 @@ fn identity(source: &PolicyText<'_>, text: &Spanned<String>, human: bool) -> Res
         return Err(source.at(text, message));
     }
     let is_alone = matches!(kind, "alert" | "schedule" | "forecast");
-    let is_chat = matches!(kind, "slack" | "discord" | "console" | "oidc" | "email");
-    if (human && is_alone) || (!human && is_chat) {
+    if (human && is_alone) || (!human && identity.is_in_chat()) {
         let (is, table) = if human { ("a machine", "[[machine]]") } else { ("a person", "[[person]]") };
         return Err(source.at(text, format!("{identity} is {is}; write it under {table}")));
     }

@@ -6,6 +6,7 @@ use crate::slash::command;
 use crate::slash::command::RegistrationScope;
 use app::chat::check::CheckLine;
 use app::settings::{Config, DIRECT, DiscordConfig};
+use model::Platform;
 use serde_json::Value;
 use serenity::all::Permissions;
 
@@ -66,7 +67,7 @@ pub async fn check(config: &Config) -> Vec<CheckLine> {
         in_guild(&api, guild, &invite, &mut found).await;
     }
     commands(&api, &discord.guilds, &invite, &mut found).await;
-    for room in config.rooms.iter().filter(|room| room.id.platform() == "discord") {
+    for room in config.rooms.iter().filter(|room| room.id.is_on(Platform::Discord)) {
         if let Some((guild, channel)) = room.id.local_id().split_once(':')
             && guild != DIRECT
         {

@@ -26,7 +26,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{CardSubject, Delivery, LedgerError};
-use model::{RoomId, SubjectId};
+use model::{Platform, RoomId, SubjectId};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
@@ -39,8 +39,8 @@ const RESPONSE_ARRIVES: SignedDuration = SignedDuration::from_secs(5);
 const THREAD_NAME: usize = 100;
 
 impl ChatPlatform for Discord {
-    fn platform(&self) -> &'static str {
-        "discord"
+    fn platform(&self) -> Platform {
+        Platform::Discord
     }
 
     fn deliver<'a>(

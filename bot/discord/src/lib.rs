@@ -29,6 +29,7 @@ use client::Discord;
 pub use incoming::endpoint::router;
 pub use incoming::receive::actor;
 use ledger::supervise;
+use model::Platform;
 use std::sync::Arc;
 use tokio_util::task::TaskTracker;
 
@@ -36,7 +37,7 @@ use tokio_util::task::TaskTracker;
 /// if `[discord]` is not configured.
 pub fn start(app: &App, tasks: &TaskTracker) {
     let Some(config) = &app.config.discord else { return };
-    app.metrics.expect_chat_connection("discord");
+    app.metrics.expect_chat_connection(Platform::Discord);
     let api = match DiscordApi::new(config, &app.config.address("")) {
         Ok(api) => api,
         Err(error) => {

@@ -3,6 +3,7 @@
 
 use app::chat::check::CheckLine;
 use app::settings::{SlackConfig, SlackEvents};
+use model::Platform;
 use reqwest::{Client, Url};
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value;
@@ -50,7 +51,7 @@ pub async fn check(config: &app::settings::Config) -> Vec<CheckLine> {
         SlackEvents::Http(_) => report.push(address(config)),
     }
     if let Some(scopes) = &scopes {
-        for room in config.rooms.iter().filter(|room| room.id.platform() == "slack") {
+        for room in config.rooms.iter().filter(|room| room.id.is_on(Platform::Slack)) {
             let channel = room.id.local_id().split_once(':').map_or("", |(_, channel)| channel);
             report.push(self::channel(&client, slack, &room.id.to_string(), channel, scopes).await);
         }

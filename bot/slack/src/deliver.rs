@@ -14,7 +14,7 @@ use app::cards::Card;
 use app::chat::platform::{ChatPlatform, DeliveryError, LONGEST_PAUSE};
 use futures::future::BoxFuture;
 use ledger::{Delivery, Ledger};
-use model::{Actor, PictureId, RoomId};
+use model::{Actor, PictureId, Platform, RoomId};
 use slack_morphism::SlackFileId;
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -395,8 +395,8 @@ impl Slack {
 }
 
 impl ChatPlatform for Slack {
-    fn platform(&self) -> &'static str {
-        "slack"
+    fn platform(&self) -> Platform {
+        Platform::Slack
     }
 
     fn deliver<'a>(

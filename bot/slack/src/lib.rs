@@ -29,6 +29,7 @@ use app::chat::outbox;
 use app::settings::{SlackConfig, SlackEvents};
 pub use check::check;
 use ledger::supervise;
+use model::Platform;
 use receive::Receiver;
 use std::sync::Arc;
 use tokio_util::task::TaskTracker;
@@ -38,7 +39,7 @@ use tokio_util::task::TaskTracker;
 pub fn start(app: &App, tasks: &TaskTracker) {
     let Some(config) = &app.config.slack else { return };
     if matches!(config.events, SlackEvents::Socket(_)) {
-        app.metrics.expect_chat_connection("slack");
+        app.metrics.expect_chat_connection(Platform::Slack);
     }
     let Some(api) = client(&config.api_url, &config.bot_token) else { return };
     tasks.spawn(test_token(api.clone()));

@@ -11,6 +11,7 @@ use super::failure::SlackFailure;
 use super::receive::{Acknowledgement, Receiver, SlackPayload};
 use connect::outside::is_loopback;
 use futures::{SinkExt, StreamExt};
+use model::Platform;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -173,7 +174,7 @@ async fn read(
     leaving: oneshot::Sender<()>,
     stop: CancellationToken,
 ) {
-    let connection = receiver.app.metrics.count_chat_connection("slack");
+    let connection = receiver.app.metrics.count_chat_connection(Platform::Slack);
     let (mut write, mut read) = socket.split();
     let (done, mut acknowledgements) = mpsc::channel::<Option<String>>(PARALLEL);
     let mut in_progress = 0;

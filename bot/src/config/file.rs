@@ -20,6 +20,7 @@ use app::settings::{
 use cluster::ClusterConfig;
 use connect::endpoint::EndpointConfig;
 use jiff::SignedDuration;
+use model::Platform;
 use secrecy::ExposeSecret;
 use serde::Deserialize;
 use std::{
@@ -460,7 +461,7 @@ fn resolve_rooms(
             return Err(format!("there are two [[room]] with id = \"{}\"; remove one", room.id));
         }
     }
-    if !rooms.iter().any(|room| room.id.platform() == "console") {
+    if !rooms.iter().any(|room| room.id.is_on(Platform::Console)) {
         rooms.insert(0, Room::console("ops"));
     }
     Ok(rooms)

@@ -9,7 +9,7 @@ mod rooms;
 mod routes;
 
 use crate::browser::{Browser, Page};
-use crate::chat::platforms::{Fake, Platform};
+use crate::chat::platforms::{Fake, FakeChat};
 use crate::environment;
 use crate::environment::{Environment, token};
 use app::access::guard::Guard;
@@ -86,7 +86,7 @@ const MARKER: &str = "zanzibar";
 /// A production cluster with a request, a drill, an incident, a picture, and commands with answers.
 struct Production {
     env: Environment,
-    platform: Arc<Platform>,
+    platform: Arc<FakeChat>,
     request: Request,
     drill: RequestId,
     incident: IncidentId,
@@ -95,8 +95,8 @@ struct Production {
 impl Production {
     async fn new(name: &str) -> Production {
         let env = Environment::under(POLICY, name, CONFIG).await;
-        let platform = Arc::<Platform>::default();
-        tokio::spawn(outbox::work(env.app.clone(), Arc::new(Fake("slack", platform.clone()))));
+        let platform = Arc::<FakeChat>::default();
+        tokio::spawn(outbox::work(env.app.clone(), Arc::new(Fake(Platform::Slack, platform.clone()))));
         env.apply(deployment(MARKER, json!([{ "name": "web", "image": "shop/web:1" }])));
         env.apply(helm_release(MARKER));
         env.settled().await;

@@ -15,7 +15,7 @@ use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use ledger::testing::eventually;
 use ledger::{Arrival, ChatEvent, DeliveryLimits, LinkOffer, Passkey, RedeemOutcome, RequestFilter, testing};
-use model::{Actor, Person, RequestId, RequestState, RoomId};
+use model::{Actor, Person, Platform, RequestId, RequestState, RoomId};
 use std::{collections::BTreeSet, time::Duration};
 
 const NEW: &str = "discord:G1:77";
@@ -312,7 +312,7 @@ async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows
     let code = offered.split('`').nth(1).unwrap_or_else(|| panic!("no code in {offered}"));
     assert!(say("discord:100:77", code).await.contains("You are bob in this chat"));
     let mut told = BTreeSet::new();
-    for platform in ["console", "discord", "slack"] {
+    for platform in Platform::ALL {
         let lease = Duration::from_secs(1);
         let due = app
             .ledger

@@ -1,7 +1,7 @@
 //! Tests that rooms in the console and in chat show only what their readers may read (G13).
 
 use super::{MARKER, Production, sign_in};
-use crate::chat::platforms::{Platform, typed};
+use crate::chat::platforms::{FakeChat, typed};
 use app::cards::Card;
 use axum::http::StatusCode;
 use model::{RoomId, RunMessage};
@@ -102,7 +102,7 @@ async fn check_conversation_with_unknown_reader(Production { env, platform, requ
 }
 
 /// Waits until a room has the card with this link.
-async fn card_with_link(platform: &Platform, room: &str, link: &str) -> Card {
+async fn card_with_link(platform: &FakeChat, room: &str, link: &str) -> Card {
     let cards = platform.until(room, link, |cards| find_by_link(cards, link).is_some()).await;
     find_by_link(&cards, link).unwrap().clone()
 }

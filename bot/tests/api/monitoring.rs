@@ -3,7 +3,7 @@
 use app::metrics::{Metrics, WebhookRefusalReason};
 use heal::intake::EventLabels;
 use ledger::Gauges;
-use model::RequestState;
+use model::{Platform, RequestState};
 use std::{collections::BTreeSet, process::Command};
 
 /// Returns all words in a text that start with `petrel_`.
@@ -22,8 +22,8 @@ fn the_dashboard_and_the_alerts_use_metrics_that_exist() {
     metrics.intake.duration.observe(0.1);
     metrics.intake.events.get_or_create(&EventLabels { intake: "prom".into(), outcome: "new" }).inc();
     metrics.count_refused_webhook("prom", WebhookRefusalReason::Proof);
-    metrics.count_delivery_failure("slack");
-    metrics.expect_chat_connection("slack");
+    metrics.count_delivery_failure(Platform::Slack);
+    metrics.expect_chat_connection(Platform::Slack);
     metrics.set_refused_file("policy", true);
     metrics.set_unreadable_schedules(0);
     let gauges = Gauges { open_requests: vec![(RequestState::Awaiting, 1)], ..Gauges::default() };

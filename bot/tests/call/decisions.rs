@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::testing::eventually;
 use ledger::{CardSubject, DeliveryLimits, RequestFilter};
 use model::incident::{Diagnosis, Handling, Incident};
-use model::{Request, RequestId, RequestState};
+use model::{Platform, Request, RequestId, RequestState};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -113,7 +113,7 @@ impl Case {
 
     async fn new_problems(&self) -> usize {
         let (chat, limits) = (self.app.ledger.chat(), DeliveryLimits::of(99));
-        let due = chat.claim_deliveries("console", "w", Duration::ZERO, &limits).await.unwrap();
+        let due = chat.claim_deliveries(Platform::Console, "w", Duration::ZERO, &limits).await.unwrap();
         let is_new = |subject: &CardSubject| matches!(subject, CardSubject::Fixed(card) if card["healing"] == "new_problem");
         due.iter().filter(|delivery| is_new(&delivery.subject)).count()
     }

@@ -11,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::testing::eventually;
 use ledger::{CardSubject, DeliveryLimits};
 use model::incident::{Handling, Incident};
-use model::{Person, RunFailure};
+use model::{Person, Platform, RunFailure};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -88,11 +88,11 @@ impl Case {
     }
 
     /// Returns the rooms and contents of the messages that ask people to act.
-    async fn messages(&self, platform: &str) -> Vec<(String, String)> {
+    async fn messages(&self, platform: Platform) -> Vec<(String, String)> {
         self.messages_with(platform, "Someone needs to look").await
     }
 
-    async fn messages_with(&self, platform: &str, text: &str) -> Vec<(String, String)> {
+    async fn messages_with(&self, platform: Platform, text: &str) -> Vec<(String, String)> {
         let limits = DeliveryLimits::of(99);
         let due =
             self.app.ledger.chat().claim_deliveries(platform, "w", Duration::ZERO, &limits).await.unwrap();
@@ -108,7 +108,7 @@ impl Case {
         tokio::spawn(call::work(self.app.clone()));
         eventually("all calls", async || self.app.ledger.incidents().due_calls().await.unwrap().is_empty())
             .await;
-        for (platform, room) in [("console", "console:alerts"), ("slack", "slack:T1:UBOB")] {
+        for (platform, room) in [(Platform::Console, "console:alerts"), (Platform::Slack, "slack:T1:UBOB")] {
             let messages = self.messages(platform).await;
             assert!(
                 matches!(&messages[..], [(to, card)] if to == room && card.contains(says)),
@@ -187,7 +187,7 @@ async fn a_standing_alert_does_not_keep_the_severity_and_the_stop_of_an_ended_pr
 
     let (incident, _) = case.report("Sick", "critical", "firing").await;
     assert_eq!((incident.severity.number(), incident.healings.len()), (5, 2));
-    assert_eq!(case.messages_with("console", "new_problem").await.len(), 1);
+    assert_eq!(case.messages_with(Platform::Console, "new_problem").await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -201,5 +201,5 @@ async fn a_takeover_attends_to_milder_alerts_but_not_to_a_more_severe_problem() 
     let (incident, handling) = case.report("Down", "critical", "firing").await;
     assert_eq!((incident.attended_by(), incident.taken.is_some()), (None, true));
     assert_eq!(handling.leading_event().unwrap().name, "Down");
-    assert_eq!(case.messages_with("console", "new_problem").await.len(), 1);
+    assert_eq!(case.messages_with(Platform::Console, "new_problem").await.len(), 1);
 }

@@ -18,7 +18,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::testing::eventually;
 use ledger::{CardDestination, CardSubject, Delivery, DeliveryLimits, RequestOrigin};
 use model::examples;
-use model::{Actor, Ask, Decision, Person, Quorum, Request, RequestId, RoomId};
+use model::{Actor, Ask, Decision, Person, Platform, Quorum, Request, RequestId, RoomId};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
@@ -251,7 +251,7 @@ async fn no_recovery_is_reported_if_the_problem_has_returned() {
     let sent = app
         .ledger
         .chat()
-        .claim_deliveries("console", "w", Duration::ZERO, &DeliveryLimits::of(99))
+        .claim_deliveries(Platform::Console, "w", Duration::ZERO, &DeliveryLimits::of(99))
         .await
         .unwrap();
     let said = |delivery: Delivery| match delivery.subject {
@@ -315,7 +315,7 @@ async fn people_read_how_their_request_ended_wherever_they_asked() {
         let sent = app
             .ledger
             .chat()
-            .claim_deliveries("slack", "w", Duration::ZERO, &DeliveryLimits::of(99))
+            .claim_deliveries(Platform::Slack, "w", Duration::ZERO, &DeliveryLimits::of(99))
             .await
             .unwrap();
         let sent: BTreeSet<_> = sent.into_iter().filter_map(said).collect();

@@ -8,8 +8,8 @@ use heal::react::reconciler;
 use jiff::{SignedDuration, Timestamp};
 use ledger::testing::eventually;
 use ledger::{CardSubject, Delivery, DeliveryLimits, StormChange, StormState};
-use model::IncidentId;
 use model::incident::Storm;
+use model::{IncidentId, Platform};
 use serde_json::{Value, json};
 use std::{ops::Range, time::Duration};
 
@@ -119,7 +119,7 @@ async fn a_failed_page_about_an_alert_storm_is_reported_once() {
     let sent = app
         .ledger
         .chat()
-        .claim_deliveries("console", "w", Duration::ZERO, &DeliveryLimits::of(99))
+        .claim_deliveries(Platform::Console, "w", Duration::ZERO, &DeliveryLimits::of(99))
         .await
         .unwrap();
     let says = "Alert storm in dead: paging failed";

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use jiff::Timestamp;
 use ledger::testing::eventually;
 use ledger::{ChatEvent, Delivery};
+use model::Platform;
 use model::RoomId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -47,16 +48,16 @@ pub enum Mood {
 
 /// A simulated chat platform. Stores all versions of each message by room.
 #[derive(Default)]
-pub struct Platform {
+pub struct FakeChat {
     messages: Mutex<BTreeMap<String, Vec<Vec<Card>>>>,
     moods: Mutex<BTreeMap<String, Mood>>,
     tries: Mutex<BTreeMap<String, Vec<Instant>>>,
 }
 
-pub struct Fake(pub &'static str, pub Arc<Platform>);
+pub struct Fake(pub Platform, pub Arc<FakeChat>);
 
 impl ChatPlatform for Fake {
-    fn platform(&self) -> &'static str {
+    fn platform(&self) -> Platform {
         self.0
     }
 
@@ -94,7 +95,7 @@ impl ChatPlatform for Fake {
     }
 }
 
-impl Platform {
+impl FakeChat {
     fn mood(&self, room: &str, mood: Mood) {
         self.moods.lock().unwrap().insert(room.into(), mood);
     }
@@ -123,10 +124,10 @@ impl Platform {
     }
 }
 
-async fn environment(name: &str, more: &str) -> (Environment, Arc<Platform>) {
+async fn environment(name: &str, more: &str) -> (Environment, Arc<FakeChat>) {
     let env = Environment::with(name, &format!("{ROOMS}{more}")).await;
-    let platform = Arc::<Platform>::default();
-    for name in ["slack", "discord"] {
+    let platform = Arc::<FakeChat>::default();
+    for name in [Platform::Slack, Platform::Discord] {
         tokio::spawn(outbox::work(env.app.clone(), Arc::new(Fake(name, platform.clone()))));
     }
     (env, platform)

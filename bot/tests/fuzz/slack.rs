@@ -2,6 +2,7 @@
 
 use crate::mutant::fuzz;
 use ledger::ChatEvent;
+use model::Platform;
 use slack::interaction::interaction;
 use slack::received::{InvalidPayload, ParsedPayload};
 use slack::{http, payload, signature};
@@ -34,7 +35,7 @@ fn assert_valid(received: Result<ParsedPayload, InvalidPayload>) {
     let Ok(ParsedPayload::Event(arrival)) = received else { return };
     let ids = |text: &str| text.split(':').all(|part| !part.is_empty()) && text.split(':').count() == 3;
     assert!(arrival.actor.kind() == "slack" && ids(arrival.actor.as_str()), "{arrival:?}");
-    assert!(arrival.room.platform() == "slack" && ids(&arrival.room.0), "{arrival:?}");
+    assert!(arrival.room.is_on(Platform::Slack) && ids(&arrival.room.0), "{arrival:?}");
     assert!(arrival.key.starts_with("slack:") && arrival.key.len() <= 300);
     if let ChatEvent::Line { text } = &arrival.event {
         assert!(!text.contains('\0'), "Postgres cannot keep {text:?}");

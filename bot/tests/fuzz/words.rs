@@ -33,7 +33,8 @@ fn identifiers_parse_to_what_was_printed() {
             assert_eq!(id.short().len(), 8);
         }
         let room: RoomId = serde_json::from_str(&json).expect("any text is a room");
-        let parts = format!("{}:{}", room.platform(), room.local_id());
-        assert_eq!(parts.strip_suffix(if text.contains(':') { "" } else { ":" }), Some(text));
+        if let Some(platform) = room.platform() {
+            assert_eq!(format!("{platform}:{}", room.local_id()), text);
+        }
     });
 }

@@ -11,6 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use language::ast::Term;
 use language::parse;
 use ledger::{testing::eventually, *};
+use model::Platform;
 use model::event::Event;
 use serde_json::json;
 use simulator::{Executed, Practice, PracticeConfig};
@@ -251,8 +252,11 @@ async fn a_rule_notifies_people_and_waits_before_it_requests_the_action() {
     };
     assert_eq!(reconcile(begin).await, 0, "it waits");
     let take = DeliveryLimits { limit: 10, per_room: 10, except: vec![] };
-    let due =
-        ledger.chat().claim_deliveries("console", "test", Duration::from_secs(60), &take).await.unwrap();
+    let due = ledger
+        .chat()
+        .claim_deliveries(Platform::Console, "test", Duration::from_secs(60), &take)
+        .await
+        .unwrap();
     let notified = due.iter().any(|one| match &one.subject {
         CardSubject::Fixed(card) => card.to_string().contains("wait and see") && one.room.0 == "console:ops",
         _ => false,

@@ -38,7 +38,13 @@ pub async fn escalations(sim: &Simulation) -> usize {
     let room = RoomId("console:alerts".into());
     let limits = DeliveryLimits { limit: 100, per_room: 100, except: vec![] };
     let lease = Duration::from_millis(1);
-    let due = sim.app.ledger.chat().claim_deliveries(room.platform(), "test", lease, &limits).await.unwrap();
+    let due = sim
+        .app
+        .ledger
+        .chat()
+        .claim_deliveries(room.platform().unwrap(), "test", lease, &limits)
+        .await
+        .unwrap();
     let is_escalation = |subject: &CardSubject| match subject {
         CardSubject::Fixed(card) => card["healing"] == "escalation",
         _ => false,

@@ -1,5 +1,6 @@
 //! Identities and people.
 
+use crate::Platform;
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
@@ -30,9 +31,14 @@ impl Actor {
         matches!(self.kind(), "oidc" | "email")
     }
 
+    /// Returns where a person uses this identity, or `None` for a machine's.
+    pub fn platform(&self) -> Option<Platform> {
+        if self.is_from_provider() { Some(Platform::Console) } else { Platform::named(self.kind()) }
+    }
+
     /// Whether this is a person in a chat or the console. Only such identities take part in links.
     pub fn is_in_chat(&self) -> bool {
-        self.is_from_provider() || matches!(self.kind(), "console" | "slack" | "discord")
+        self.platform().is_some()
     }
 
     /// Whether this is an alert, in whose name healing rules make requests.

@@ -1,6 +1,6 @@
 //! Chat rooms that show cards.
 
-use crate::Actor;
+use crate::{Actor, Platform};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -16,8 +16,13 @@ impl RoomId {
         RoomId(actor.to_string())
     }
 
-    pub fn platform(&self) -> &str {
-        self.0.split_once(':').map_or(self.0.as_str(), |(platform, _)| platform)
+    /// Returns `None` for an invalid id.
+    pub fn platform(&self) -> Option<Platform> {
+        Platform::named(self.0.split_once(':')?.0)
+    }
+
+    pub fn is_on(&self, platform: Platform) -> bool {
+        self.platform() == Some(platform)
     }
 
     /// The platform's id of the room.
@@ -27,7 +32,7 @@ impl RoomId {
 
     /// The id of a Slack channel, without its workspace.
     pub fn slack_channel(&self) -> Option<&str> {
-        Some(self.0.strip_prefix("slack:")?.split_once(':')?.1)
+        Some(self.local_id().split_once(':')?.1).filter(|_| self.is_on(Platform::Slack))
     }
 }
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::{DeliveryLimits, RequestOrigin, Wake, testing};
 use model::examples;
 use model::examples::NOW;
-use model::{Ask, Fence, Request};
+use model::{Ask, Fence, Platform, Request};
 
 const LONG: Duration = Duration::from_secs(600);
 
@@ -32,7 +32,11 @@ impl Shown {
     }
 
     async fn claim(&self) -> Vec<Delivery> {
-        self.ledger.chat().claim_deliveries("console", "w", LONG, &DeliveryLimits::of(9)).await.unwrap()
+        self.ledger
+            .chat()
+            .claim_deliveries(Platform::Console, "w", LONG, &DeliveryLimits::of(9))
+            .await
+            .unwrap()
     }
 
     /// Waits for the minimum time between two edits, then claims deliveries.

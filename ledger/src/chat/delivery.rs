@@ -8,7 +8,7 @@ use crate::encrypted::decrypt;
 use crate::{Chat, Result, sql};
 use chrono::{DateTime, Utc};
 use jiff::Timestamp;
-use model::{Actor, CardId, InboxId, IncidentId, Keys, NotAnActor, RequestId, RoomId};
+use model::{Actor, CardId, InboxId, IncidentId, Keys, NotAnActor, Platform, RequestId, RoomId};
 use serde_json::Value;
 use std::time::Duration;
 use uuid::Uuid;
@@ -172,7 +172,7 @@ impl Chat<'_> {
     /// cards that cannot be read, so that they never delay others.
     pub async fn claim_deliveries(
         self,
-        platform: &str,
+        platform: Platform,
         worker: &str,
         lease: Duration,
         take: &DeliveryLimits,
@@ -213,7 +213,7 @@ impl Chat<'_> {
                  case when coalesce(card.key, request.key) ~ '^inbox:[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}'
                  then substring(coalesce(card.key, request.key) from 7 for 36)::uuid end
              order by was_due, card.id"#,
-            platform,
+            platform.as_str(),
             worker,
             lease.as_secs_f64(),
             i64::from(take.limit),

@@ -9,7 +9,7 @@ use crate::requests::limit::lock;
 use crate::signed::{Document, Signed};
 use crate::{Incidents, Result, Wake, sql};
 use jiff::{SignedDuration, Timestamp};
-use model::{Actor, IncidentId, RoomId};
+use model::{Actor, IncidentId, Platform, RoomId};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -206,7 +206,7 @@ impl Incidents<'_> {
             // Slack, that works even where Petrel is not a member. In Discord, the reply could
             // replace the card of the model's request.
             let key = match room.platform() {
-                "slack" => format!("{}:answer", asked.key),
+                Some(Platform::Slack) => format!("{}:answer", asked.key),
                 _ => format!("investigation:{}", asked.key),
             };
             post_card(&mut *tx, &self.keys, FixedCard { key: &key, room, only_for, content: said }).await?;

@@ -110,7 +110,7 @@ async fn forged_cards_and_unreadable_lines_are_not_shown_in_the_console() {
     submitted(&ledger, "web", needs(1)).await;
     let delivery = ledger
         .chat()
-        .claim_deliveries("console", "w", LONG_LEASE, &DeliveryLimits::of(1))
+        .claim_deliveries(Platform::Console, "w", LONG_LEASE, &DeliveryLimits::of(1))
         .await
         .unwrap()
         .remove(0);
@@ -134,5 +134,5 @@ async fn forged_cards_and_unreadable_lines_are_not_shown_in_the_console() {
 }
 
 async fn claim_slack_deliveries(ledger: &Ledger) -> Vec<Delivery> {
-    ledger.chat().claim_deliveries("slack", "w", LONG_LEASE, &DeliveryLimits::of(ALL)).await.unwrap()
+    ledger.chat().claim_deliveries(Platform::Slack, "w", LONG_LEASE, &DeliveryLimits::of(ALL)).await.unwrap()
 }

@@ -12,7 +12,7 @@ use ledger::{
     CountSelection, DeliveryLimits, EntryFilter, Fault, HistoryWindow, InventoryFilter, RedeemOutcome,
     RequestFilter, RequestOrigin, Retention, StoreOutcome, VersionFilter,
 };
-use model::{Phase, Request, RequestId, RequestState, Target};
+use model::{Phase, Platform, Request, RequestId, RequestState, Target};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -172,7 +172,8 @@ async fn no_number_and_no_lease_can_stop_the_workers() {
     let mark_as_shown = "update delivery set wanted = 1000, shown = 1000, message = 'x'";
     write(&sql, &format!("{mark_as_shown} where card <> '{}'", card.0)).await;
     assert_eq!(ledger.runs().claim_runs("w", LEASE, 9, at(1)).await.unwrap().len(), 1);
-    let due = ledger.chat().claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(9)).await.unwrap();
+    let due =
+        ledger.chat().claim_deliveries(Platform::Console, "w", LEASE, &DeliveryLimits::of(9)).await.unwrap();
     assert_eq!(due.len(), 2, "the card of the request is drawn again");
 
     ledger.replicas().take_lease("sealer", "w", LEASE).await.unwrap().unwrap();
@@ -267,7 +268,7 @@ async fn no_number_can_freeze_a_card_or_break_a_counter() {
     submitted(&ledger, "web", needs(1)).await;
     let delivery = ledger
         .chat()
-        .claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(1))
+        .claim_deliveries(Platform::Console, "w", LEASE, &DeliveryLimits::of(1))
         .await
         .unwrap()
         .remove(0);

@@ -46,8 +46,10 @@ async fn another_worker_continues_an_investigation_and_only_one_answers() {
         ledger.incidents().investigation_answers(incident.id).await.unwrap(),
         [json!({ "title": "a" })]
     );
-    let deliveries =
-        ledger.chat().claim_deliveries("console", "w", Duration::from_secs(60), &DeliveryLimits::of(9)).await;
+    let deliveries = ledger
+        .chat()
+        .claim_deliveries(Platform::Console, "w", Duration::from_secs(60), &DeliveryLimits::of(9))
+        .await;
     assert_eq!(deliveries.unwrap().len(), 1);
     assert_eq!(ledger.incidents().investigation_cost(at(-60)).await.unwrap(), 0.5);
     assert_eq!(ledger.incidents().investigation_cost(at(60)).await.unwrap(), 0.0);
@@ -91,7 +93,7 @@ async fn the_answer_is_a_reply_to_the_command_only_in_slack() {
     let (ledger, _) = fresh_with_sql("investigation_reply").await;
     let (incident, _) = opened("web");
     store_batch(&ledger, &[&incident], Vec::new()).await;
-    for (platform, is_reply) in [("slack", true), ("discord", false)] {
+    for (platform, is_reply) in [(Platform::Slack, true), (Platform::Discord, false)] {
         let (key, room) = (format!("{platform}-command"), Some(RoomId(format!("{platform}:1:2"))));
         let asked = Investigation { key, incident: incident.id, actor: actor("ann"), room, asked_at: NOW };
         ledger.incidents().begin_investigation(&asked, &[], 1).await.unwrap();

@@ -23,7 +23,7 @@ use cluster::{Cluster, ClusterHealth};
 use engine::identity;
 use futures::future::join_all;
 use jiff::Timestamp;
-use model::{Refusal, RoomId};
+use model::{Platform, Refusal, RoomId};
 use std::collections::BTreeSet;
 
 /// The names of the clusters that a person may know about.
@@ -84,7 +84,7 @@ impl App {
     /// room's groups, or by default everybody in the policy file. Always true for direct messages
     /// and the console.
     pub fn room_may_read(&self, room: &RoomId, guard: &Guard, now: Timestamp) -> bool {
-        if guard.is_open() || room.platform() == "console" || is_direct_channel(room) {
+        if guard.is_open() || room.is_on(Platform::Console) || is_direct_channel(room) {
             return true;
         }
         self.all_may_read(self.config.room(room).and_then(|settings| settings.groups.as_ref()), guard, now)
@@ -172,8 +172,8 @@ fn is_approver(policy: &Policy, who: &Principal, guard: &Guard) -> bool {
 /// [`RoomId::direct`], because its id names a user and not a channel.
 pub fn is_direct_channel(room: &RoomId) -> bool {
     match (room.platform(), room.local_id().split_once(':')) {
-        ("slack", Some((_, channel))) => channel.starts_with('D'),
-        ("discord", Some((guild, _))) => guild == crate::settings::DIRECT,
+        (Some(Platform::Slack), Some((_, channel))) => channel.starts_with('D'),
+        (Some(Platform::Discord), Some((guild, _))) => guild == crate::settings::DIRECT,
         _ => false,
     }
 }

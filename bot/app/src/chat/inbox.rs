@@ -21,7 +21,7 @@ use engine::gate::Ballot;
 use heal::react::people::Intervention;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Arrival, ChatEvent, ClaimedEvent, KeptAnswer, LedgerError, Queue, Ticker};
-use model::{Actor, Refusal, Request, RequestId, RequestState, RunChoice, SubjectId, Verdict};
+use model::{Actor, Platform, Refusal, Request, RequestId, RequestState, RunChoice, SubjectId, Verdict};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use text::backoff::Backoff;
@@ -162,7 +162,7 @@ async fn rescue(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
     }
     // Show the command in the console room, because the dead process may not have shown it.
     if let ChatEvent::Line { text } = &inbound.event
-        && inbound.room.platform() == "console"
+        && inbound.room.is_on(Platform::Console)
     {
         let guard = json!(line::guard(app, &inbound.room, text));
         let shown = attached(text).line;
@@ -231,7 +231,7 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
     };
     // Remove mistyped and refused commands from the console's room, because only their author needs
     // them.
-    if is_for_author && inbound.room.platform() == "console" {
+    if is_for_author && inbound.room.is_on(Platform::Console) {
         app.ledger.chat().remove_line(&inbound.key, &inbound.room).await?;
     }
     let handled = match reply {

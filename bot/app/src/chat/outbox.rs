@@ -14,7 +14,7 @@ use crate::shown::{Audience, card_for};
 use connect::trace;
 use futures::FutureExt;
 use ledger::{CARD_EDIT_DELAY, CardSubject, Delivery, DeliveryLimits, LedgerError, Queue, Ticker, Wake};
-use model::{Actor, RequestId, RoomId, RunMessage};
+use model::{Actor, Platform, RequestId, RoomId, RunMessage};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
@@ -100,7 +100,7 @@ async fn claim(app: &App, chat: &dyn ChatPlatform, rooms: &BusyRooms, limit: usi
     };
     app.ledger.chat().claim_deliveries(chat.platform(), &app.worker, LEASE, &limits).await.unwrap_or_else(
         |error| {
-            tracing::warn!(%error, platform = chat.platform(), "cannot claim cards to deliver");
+            tracing::warn!(%error, platform = %chat.platform(), "cannot claim cards to deliver");
             Vec::new()
         },
     )
@@ -162,7 +162,7 @@ fn span(delivery: &Delivery) -> Span {
         (_, Some(reply)) => RequestId(reply.event.0),
         _ => return Span::none(),
     };
-    let platform = delivery.room.platform();
+    let platform = delivery.room.platform().map(Platform::as_str);
     let span = debug_span!(
         "send card",
         otel.kind = "producer",
@@ -297,7 +297,9 @@ async fn handle_failure(
             .await
             .map(drop);
     }
-    app.metrics.count_delivery_failure(room.platform());
+    if let Some(platform) = room.platform() {
+        app.metrics.count_delivery_failure(platform);
+    }
     tracing::warn!(card.id = %card, %room, attempts, why, "cannot deliver a card; trying again");
     let given_up = match kind {
         FailureKind::Gone => app.ledger.chat().repost_deleted_card(delivery, &why).await?,

@@ -3,6 +3,7 @@
 use crate::cards::{Card, draw};
 use futures::future::BoxFuture;
 use ledger::{Delivery, Ledger};
+use model::Platform;
 use std::time::Duration;
 
 /// Maximum time that a card or a room waits for a rate limit. If the limit lasts longer, the next
@@ -12,8 +13,7 @@ pub const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// A chat platform that delivers cards. Incoming events do not use this trait: a platform stores
 /// them with `Ledger::receive`, acknowledges them, and passes them to `inbox::handle`.
 pub trait ChatPlatform: Send + Sync {
-    /// Returns the platform's name in places and identities, such as `slack`.
-    fn platform(&self) -> &'static str;
+    fn platform(&self) -> Platform;
 
     /// Returns the maximum number of concurrent deliveries to one room.
     fn at_once(&self) -> u32 {
@@ -104,8 +104,8 @@ impl DeliveryError {
 pub struct ConsoleRooms(pub Ledger);
 
 impl ChatPlatform for ConsoleRooms {
-    fn platform(&self) -> &'static str {
-        "console"
+    fn platform(&self) -> Platform {
+        Platform::Console
     }
 
     fn at_once(&self) -> u32 {

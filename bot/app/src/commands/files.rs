@@ -4,7 +4,7 @@ use super::grammar;
 use crate::settings::Config;
 use connect::outside::{body, client_for, is_loopback};
 use ledger::ChatEvent;
-use model::RoomId;
+use model::{Platform, RoomId};
 use reqwest::Url;
 use secrecy::{ExposeSecret, SecretString};
 use std::time::Duration;
@@ -97,18 +97,18 @@ fn source<'a>(config: &'a Config, room: &RoomId, url: &str) -> Option<FilePlatfo
         let test = is_loopback(base) && Url::parse(base).is_ok_and(|base| base.origin() == url.origin());
         test || url.scheme() == "https" && url.host_str() == Some(host) && url.port().is_none()
     };
-    match room.platform() {
-        "slack" => {
+    match room.platform()? {
+        Platform::Slack => {
             let slack = config.slack.as_ref()?;
             let api = Url::parse(&slack.api_url).ok()?;
             let host = format!("files.{}", api.host_str()?);
             is_at(&slack.api_url, &host).then_some(FilePlatform::Slack(&slack.bot_token))
         }
-        "discord" => {
+        Platform::Discord => {
             let discord = config.discord.as_ref()?;
             is_at(&discord.api_url, "cdn.discordapp.com").then_some(FilePlatform::Discord)
         }
-        _ => None,
+        Platform::Console => None,
     }
 }
 

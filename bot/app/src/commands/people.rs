@@ -17,7 +17,7 @@ use actions::catalogue::quote;
 use engine::identity;
 use jiff::SignedDuration;
 use ledger::{CodeHash, LedgerError, LinkOffer, Passkey, RedeemOutcome};
-use model::{Actor, Person, RoomId};
+use model::{Actor, Person, Platform, RoomId};
 use rand::Rng;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -234,8 +234,8 @@ async fn valid_actors_of(app: &App, person: &Person) -> Result<BTreeSet<Actor>, 
 
 /// Returns the rooms for private messages to an identity: none if its platform is not configured.
 async fn direct_rooms(app: &App, actor: &Actor) -> Result<Vec<RoomId>, LedgerError> {
-    Ok(match actor.kind() {
-        "console" | "oidc" | "email" => {
+    Ok(match actor.platform() {
+        Some(Platform::Console) => {
             let groups = app.gate.who(actor).await?.map(|who| who.groups).unwrap_or_default();
             match app.config.console_rooms().find(|room| room.has(&groups)) {
                 Some(room) => vec![room.id.clone()],
@@ -243,8 +243,7 @@ async fn direct_rooms(app: &App, actor: &Actor) -> Result<Vec<RoomId>, LedgerErr
                 None => app.config.console_rooms().map(|room| room.id.clone()).collect(),
             }
         }
-        "slack" if app.config.slack.is_some() => vec![RoomId::direct(actor)],
-        "discord" if app.config.discord.is_some() => vec![RoomId::direct(actor)],
+        Some(platform) if app.config.has(platform) => vec![RoomId::direct(actor)],
         _ => Vec::new(),
     })
 }

@@ -9,6 +9,7 @@ use database::DatabaseGauges;
 pub use flags::FlagGauge;
 use heal::intake::EventCounter;
 use ledger::Gauges;
+use model::Platform;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -352,18 +353,19 @@ impl Metrics {
     }
 
     /// Counts a failed attempt to deliver a card.
-    pub fn count_delivery_failure(&self, platform: &str) {
-        self.chat.delivery_failures.get_or_create(&PlatformLabels { platform: platform.into() }).inc();
+    pub fn count_delivery_failure(&self, platform: Platform) {
+        self.chat.delivery_failures.get_or_create(&PlatformLabels { platform: platform.to_string() }).inc();
     }
 
     /// Reports 0 connections to a platform, so that the alert also fires if Petrel never connects.
-    pub fn expect_chat_connection(&self, platform: &str) {
-        self.chat.connected.get_or_create(&PlatformLabels { platform: platform.into() }).inc_by(0);
+    pub fn expect_chat_connection(&self, platform: Platform) {
+        self.chat.connected.get_or_create(&PlatformLabels { platform: platform.to_string() }).inc_by(0);
     }
 
     /// Counts a connection over which Petrel receives events from a platform.
-    pub fn count_chat_connection(&self, platform: &str) -> ChatConnection {
-        let gauge = self.chat.connected.get_or_create_owned(&PlatformLabels { platform: platform.into() });
+    pub fn count_chat_connection(&self, platform: Platform) -> ChatConnection {
+        let gauge =
+            self.chat.connected.get_or_create_owned(&PlatformLabels { platform: platform.to_string() });
         gauge.inc();
         ChatConnection(gauge)
     }
@@ -453,10 +455,10 @@ mod tests {
     fn series_have_their_names_units_and_labels() {
         let metrics = Metrics::default();
         metrics.query_duration.observe(0.003);
-        metrics.count_delivery_failure("slack");
-        metrics.expect_chat_connection("discord");
-        let _open = metrics.count_chat_connection("slack");
-        drop(metrics.count_chat_connection("slack"));
+        metrics.count_delivery_failure(Platform::Slack);
+        metrics.expect_chat_connection(Platform::Discord);
+        let _open = metrics.count_chat_connection(Platform::Slack);
+        drop(metrics.count_chat_connection(Platform::Slack));
         let early = metrics.text(&Gauges::default());
         for name in ["\npetrel_unreachable_clusters", "\npetrel_unwatchable_clusters"] {
             assert!(!early.contains(name), "Petrel has not asked the clusters yet:\n{early}");

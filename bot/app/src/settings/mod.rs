@@ -26,7 +26,7 @@ pub use telemetry::*;
 
 use actions::catalogue::Catalogue;
 use cluster::ClusterConfig;
-use model::{Keys, RoomId};
+use model::{Keys, Platform, RoomId};
 use secrecy::SecretString;
 use serde::Deserialize;
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
@@ -213,8 +213,17 @@ impl Config {
         self.rooms.iter().find(|room| room.id == *id).or_else(shared)
     }
 
+    /// Returns true if Petrel is set up for this platform.
+    pub fn has(&self, platform: Platform) -> bool {
+        match platform {
+            Platform::Console => true,
+            Platform::Slack => self.slack.is_some(),
+            Platform::Discord => self.discord.is_some(),
+        }
+    }
+
     pub fn console_rooms(&self) -> impl Iterator<Item = &Room> {
-        self.rooms.iter().filter(|room| room.id.platform() == "console")
+        self.rooms.iter().filter(|room| room.id.is_on(Platform::Console))
     }
 
     /// Returns the rooms that get notices of this kind about a cluster.

@@ -3,7 +3,7 @@
 use super::is_name;
 use crate::commands::grammar;
 pub use ledger::Notice;
-use model::RoomId;
+use model::{Platform, RoomId};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -87,11 +87,11 @@ impl Room {
         let is_id =
             |part: &str| (1..=64).contains(&part.len()) && part.bytes().all(|b| b.is_ascii_alphanumeric());
         let fits = match id.platform() {
-            "console" => is_name(id.local_id()),
-            "slack" | "discord" => {
+            Some(Platform::Console) => is_name(id.local_id()),
+            Some(Platform::Slack | Platform::Discord) => {
                 id.local_id().split_once(':').is_some_and(|(server, room)| is_id(server) && is_id(room))
             }
-            _ => false,
+            None => false,
         };
         if !fits {
             return wrong(

@@ -8,6 +8,7 @@ use super::session::{Disconnect, Reconnect, SessionState};
 use crate::client::Discord;
 use futures::{SinkExt, StreamExt};
 use ledger::Outage;
+use model::Platform;
 use reqwest::Url;
 use secrecy::ExposeSecret;
 use serde::Deserialize;
@@ -247,7 +248,7 @@ async fn run(
     let mut counted = None;
     loop {
         if session.is_ready() && counted.is_none() {
-            counted = Some(discord.app.metrics.count_chat_connection("discord"));
+            counted = Some(discord.app.metrics.count_chat_connection(Platform::Discord));
         }
         tokio::select! {
             () = &mut *stop => return Disconnect::Stopped,

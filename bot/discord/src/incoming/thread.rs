@@ -10,7 +10,7 @@ use app::App;
 use app::cards::Card;
 use app::settings::Room;
 use ledger::LedgerError;
-use model::{IncidentId, RoomId};
+use model::{IncidentId, Platform, RoomId};
 
 /// Returns the room and the incident if the sender writes in the thread of an incident. A thread has
 /// the id of the message at its start.
@@ -36,7 +36,7 @@ fn is_limited(room: &Room) -> bool {
 /// Like [`is_closed`] for a message, which does not name the parent. Asks Discord if necessary.
 pub async fn is_closed_for_message(discord: &Discord, from: &Sender) -> Result<bool, Failed> {
     let config = &discord.app.config;
-    let has_limits = config.rooms.iter().any(|room| room.id.platform() == "discord" && is_limited(room));
+    let has_limits = config.rooms.iter().any(|room| room.id.is_on(Platform::Discord) && is_limited(room));
     if !has_limits || from.guild.is_none() || config.room(&from.room_id()).is_some() {
         return Ok(false);
     }

@@ -131,13 +131,9 @@ fn proxies(config: &Config, report: &CheckReport) {
 /// Checks that the platform of each room is configured, and that some room gets the most important
 /// notices.
 fn rooms(config: &Config, report: &CheckReport) {
-    let is_configured = |platform: &str| match platform {
-        "slack" => config.slack.is_some(),
-        "discord" => config.discord.is_some(),
-        _ => true,
-    };
-    for room in config.rooms.iter().filter(|room| !is_configured(room.id.platform())) {
-        let (what, platform) = (format!("room {}", room.id), room.id.platform());
+    for room in &config.rooms {
+        let Some(platform) = room.id.platform().filter(|platform| !config.has(*platform)) else { continue };
+        let what = format!("room {}", room.id);
         report.warn(
             &what,
             &format!("the config has no [{platform}]"),

@@ -7,7 +7,7 @@ use app::access::guard;
 use app::settings::{CallSettings, Config};
 use app::workers::on_call::shifts;
 use chrono::TimeDelta;
-use model::Actor;
+use model::{Actor, Platform};
 use std::collections::BTreeSet;
 
 pub async fn check(config: &Config, report: &mut CheckReport) {
@@ -121,7 +121,7 @@ fn readers(config: &Config, policy: &Policy, report: &CheckReport) {
             );
         }
         // Skip the console, which checks the permissions of each reader.
-        for cluster in config.clusters.iter().filter(|_| room.id.platform() != "console") {
+        for cluster in config.clusters.iter().filter(|_| !room.id.is_on(Platform::Console)) {
             let access = guard::requests(&cluster.name);
             let may_read =
                 |who| policy.may_query(who, &access, &cluster.labels, ledger::Clock::system().now()).is_ok();

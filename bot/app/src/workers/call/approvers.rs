@@ -7,7 +7,7 @@ use crate::settings::CallSettings;
 use actions::policy::Policy;
 use jiff::Timestamp;
 use ledger::{LedgerError, RequestView};
-use model::{Actor, Person, RequestState, Run};
+use model::{Actor, Person, Platform, RequestState, Run};
 use std::{collections::BTreeSet, time::Duration};
 
 pub async fn call(app: &App, now: Timestamp) -> Result<(), LedgerError> {
@@ -101,10 +101,8 @@ async fn reached_at(
     person: &Person,
     identities: Vec<Actor>,
 ) -> Result<Option<Actor>, LedgerError> {
-    let is_in_chat = |actor: &Actor| match actor.kind() {
-        "slack" => app.config.slack.is_some(),
-        "discord" => app.config.discord.is_some(),
-        _ => false,
+    let is_in_chat = |actor: &Actor| {
+        actor.platform().is_some_and(|platform| platform != Platform::Console && app.config.has(platform))
     };
     let named = identities.into_iter().find(is_in_chat);
     if named.is_some() {

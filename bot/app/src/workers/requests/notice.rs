@@ -14,7 +14,7 @@ use heal::react::{escalation, incident_of};
 use jiff::SignedDuration;
 use ledger::{CardDestination, DueNotice, LedgerError, Queue, RequestView, Ticker, Wake};
 use model::incident::Incident;
-use model::{Actor, Phase, Request, RequestState, RoomId, Run, action_name};
+use model::{Actor, Phase, Platform, Request, RequestState, RoomId, Run, action_name};
 use serde_json::Value;
 use std::{collections::BTreeSet, time::Duration};
 use uuid::Uuid;
@@ -261,16 +261,16 @@ pub(crate) async fn tell_requester(
     key: &str,
     card: Card,
 ) -> Result<(), LedgerError> {
-    if request.ask.room.as_ref().is_some_and(|room| room.platform() != "console") {
+    if request.ask.room.as_ref().is_some_and(|room| !room.is_on(Platform::Console)) {
         return Ok(());
     }
     let Some(who) = app.gate.who(&request.ask.actor).await? else { return Ok(()) };
     let Some(card) = app.card_for_person(&who, card, app.now()) else { return Ok(()) };
     let shown = app.ledger.chat().shown_in(request.id.0).await?;
     let mut rooms = shown.iter().filter_map(|destination| app.config.room(&destination.room));
-    let is_in_console = rooms.any(|room| room.id.platform() == "console" && room.has(&who.groups));
+    let is_in_console = rooms.any(|room| room.id.is_on(Platform::Console) && room.has(&who.groups));
     let is_wanted = |room: &RoomId| match room.platform() {
-        "console" => !is_in_console,
+        Some(Platform::Console) => !is_in_console,
         _ => app.config.call.direct_messages,
     };
     let choose = |_: &Actor, rooms: Vec<RoomId>| rooms.into_iter().filter(is_wanted).collect();
