@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn another_strategy_starts_a_rollout_only_if_the_last_one_is_unfinished() {
         let workload = |most: &str, updated: u32| {
-            json!({"spec": {"strategy": {"rollingUpdate": {"maxUnavailable": most}}},
+            json!({"kind": "Deployment", "spec": {"strategy": {"rollingUpdate": {"maxUnavailable": most}}},
                 "status": {"replicas": 6, "updatedReplicas": updated}})
         };
         assert!(starts_rollout(&workload("0%", 1), &workload("100%", 1)));

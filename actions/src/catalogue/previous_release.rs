@@ -299,10 +299,10 @@ pub async fn current_release(cluster: &Cluster, target: &Target) -> Result<Curre
     };
     let workload = cluster.get_with_template(&reference).await?;
     let Some(view) = Workload::at(&reference, &workload) else { return Ok(CurrentRelease::default()) };
-    let (revisions, status) = (view.revisions(cluster).await?, view.status);
+    let revisions = view.revisions(cluster).await?;
     Ok(CurrentRelease {
         first_run: first_run(&canonical(cluster::objects::template(&workload)), &revisions),
-        is_serving: status.updated >= status.replicas && status.ready > 0,
+        is_serving: view.serves_its_release(),
     })
 }
 

@@ -234,9 +234,8 @@ fn fields(kind: &str, object: &Value, printed: &QueryTable, now: Timestamp) -> V
 fn unfinished_rollout(deployment: &Workload) -> Option<String> {
     let status = &deployment.status;
     let (all, new) = (status.replicas, status.updated);
-    let is_stuck =
-        status.conditions.iter().any(|one| one.reason.as_deref() == Some("ProgressDeadlineExceeded"));
-    if new >= all && !is_stuck {
+    let is_stuck = deployment.exceeded_deadline().is_some();
+    if !deployment.has_old_pods() && !is_stuck {
         return None;
     }
     let state = if deployment.is_paused {

@@ -1,6 +1,7 @@
 //! Compares two states of a workload. Reads JSON, because a runbook can have a formula in any field.
 
 use super::RESTARTED_AT;
+use crate::views::{View, Workload};
 use serde_json::Value;
 use text::json::items;
 
@@ -43,9 +44,7 @@ pub fn with_patched_container_only(workload: &Value, patch: &Value) -> Option<Va
 /// Returns true if a change of a workload can replace pods. Besides a new template, it can release
 /// a rollout that a pause, a partition, `OnDelete` updates or a careful strategy has held back.
 pub fn starts_rollout(before: &Value, after: &Value) -> bool {
-    let status = |field: &str| count_or(&before["status"][field], 0);
-    let is_unfinished = status("updatedReplicas") < status("replicas")
-        || status("updatedNumberScheduled") < status("currentNumberScheduled");
+    let is_unfinished = Workload::read(before).is_ok_and(|workload| workload.has_old_pods());
     let (before, after) = (&before["spec"], &after["spec"]);
     let pace = ["strategy", "updateStrategy", "minReadySeconds"];
     let ends = |is_held: fn(&Value) -> bool| is_held(before) && !is_held(after);

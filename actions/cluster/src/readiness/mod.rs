@@ -18,6 +18,7 @@ mod rollout;
 mod stateful_set;
 mod status;
 mod unready;
+mod workload;
 
 pub use condition::{evaluate, object_of, subject_of};
 pub use containers::{ContainerCheck, Sightings};

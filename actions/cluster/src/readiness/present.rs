@@ -1,7 +1,6 @@
 //! The release that a workload has now, with its pods.
 
 use super::containers::of_newest_revision;
-use super::rollout::by_status;
 use super::{Facts, Readiness, Unready};
 use crate::Cluster;
 use crate::objects::{canonical, revision_number, template};
@@ -32,7 +31,7 @@ impl PresentRelease {
                     number: revision_number(object).filter(|_| workload.is_observed()),
                     images: images.map(redact_image).collect(),
                 },
-                rollout: by_status(workload, None),
+                rollout: workload.readiness(),
                 pods: pods.into_iter().cloned().collect(),
                 workload: workload.clone(),
             }))
@@ -48,14 +47,5 @@ impl PresentRelease {
     /// Returns true if the release has come as far as it can without people, and its pods serve.
     pub fn is_rolled_out(&self) -> bool {
         self.rollout == Readiness::Current || self.workload.is_mostly_ready()
-    }
-}
-
-impl Workload {
-    /// Returns true if all pods have the present template, and are ready. One in ten may be missing,
-    /// because nodes come and go.
-    pub fn is_mostly_ready(&self) -> bool {
-        let (status, wanted) = (&self.status, self.replicas());
-        self.is_observed() && status.updated >= status.replicas && status.ready >= wanted - wanted / 10
     }
 }

@@ -8,7 +8,7 @@ use crate::views::{Pod, View, Workload, WorkloadKind};
 pub(super) fn by_status(workload: &Workload, wanted: u32) -> Readiness {
     let status = &workload.status;
     // A Deployment keeps its surge pods while its rollout is paused or stuck.
-    let has_surge = workload.kind.has_replica_sets() && status.updated < status.replicas && wanted > 0;
+    let has_surge = workload.kind.has_replica_sets() && workload.has_old_pods() && wanted > 0;
     let most = match has_surge {
         // A Rollout can run both revisions in full.
         true if workload.kind == WorkloadKind::Rollout => wanted.saturating_mul(2),

@@ -28,10 +28,8 @@ pub(super) fn by_status(workload: &Workload, written: Option<&LastWrites>) -> Re
         WorkloadKind::DaemonSet => daemon_set::by_status(workload),
         kind => return Unknown(Unready::NoRollout(kind.name().into())),
     };
-    let exceeded = workload.condition("Progressing").filter(|progress| {
-        progress.reason.as_deref() == Some("ProgressDeadlineExceeded")
-            && workload.is_observed()
-            && written.is_none_or(|written| is_caused_by(written, progress, workload))
+    let exceeded = workload.exceeded_deadline().filter(|progress| {
+        workload.is_observed() && written.is_none_or(|written| is_caused_by(written, progress, workload))
     });
     match (waiting, exceeded) {
         (None, _) => Current,

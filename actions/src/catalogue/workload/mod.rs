@@ -226,7 +226,7 @@ impl LiveTarget {
                 self.kind_and_name()
             ));
         }
-        let Workload { kind, strategy, status, argo, .. } = &self.workload;
+        let Workload { kind, strategy, argo, .. } = &self.workload;
         if argo.has_holds && !self.is_paused() {
             blast.notes.push(format!(
                 "{} releases in steps: Petrel verifies it until its first pause or analysis, and Argo Rollouts does the rest",
@@ -240,7 +240,7 @@ impl LiveTarget {
             ));
             blast.pods = blast.pods.saturating_sub(partition);
         }
-        if kind.has_replicas() && blast.total_pods > self.replicas() && status.updated < status.replicas {
+        if kind.has_replicas() && blast.total_pods > self.replicas() && self.workload.has_old_pods() {
             blast.notes.push(format!(
                 "{} has {} pods instead of {}, because its last rollout has not finished",
                 self.kind_and_name(),
@@ -248,7 +248,8 @@ impl LiveTarget {
                 self.replicas()
             ));
         }
-        if *kind == WorkloadKind::StatefulSet && !self.updates_on_delete() && status.ready < self.replicas() {
+        if *kind == WorkloadKind::StatefulSet && !self.updates_on_delete() && self.workload.lacks_ready_pods()
+        {
             blast.notes.push(
                 "Petrel may delete pods that are not ready, because a StatefulSet would wait for them".into(),
             );

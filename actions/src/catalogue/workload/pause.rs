@@ -5,7 +5,7 @@ use crate::catalogue::prelude::*;
 use crate::catalogue::room::quota;
 use cluster::ClusterError;
 use cluster::objects::canonical;
-use cluster::views::Workload;
+use cluster::readiness::Readiness;
 use futures::future::try_join;
 
 pub struct Pause;
@@ -78,7 +78,7 @@ async fn plan_pause(context: PlanContext<'_>) -> Result<Plan> {
     }
     let mut draft = Draft::new(&subject, PatchKind::Merge, paused(true.into())).await?;
     draft.blast.total_pods = subject.workload.status.replicas;
-    if !is_rolled_out(&subject.workload) {
+    if subject.workload.has_old_pods() || subject.workload.readiness() != Readiness::Current {
         draft.blast.notes.push("a rollout is under way: it stops half-way until it is resumed".into());
     }
     draft.summary = format!("pause rollouts of {}", subject.kind_and_name());
@@ -135,10 +135,4 @@ async fn pods_of_other_templates(subject: &LiveTarget) -> Result<u32, ClusterErr
     let revisions = subject.workload.revisions(&subject.cluster).await?;
     let others = revisions.iter().filter(|revision| revision.template != current);
     Ok(others.map(|revision| revision.pods).sum())
-}
-
-/// Returns true if the rollout is complete, by the same rule as `kubectl rollout status`.
-fn is_rolled_out(deployment: &Workload) -> bool {
-    let status = &deployment.status;
-    status.updated >= deployment.replicas().max(status.replicas) && status.available >= status.updated
 }

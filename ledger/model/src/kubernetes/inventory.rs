@@ -131,6 +131,13 @@ pub struct AlikePods {
     pub nodes: Vec<String>,
 }
 
+impl KnownObject {
+    /// Returns false if a workload has fewer ready pods than it should have.
+    pub fn is_ready(&self) -> bool {
+        self.details.ready >= self.details.desired
+    }
+}
+
 impl AlikePods {
     /// Returns the part of the shape that matters to the scheduler.
     pub fn scheduled_shape(&self) -> &str {

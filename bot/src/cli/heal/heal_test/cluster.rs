@@ -4,6 +4,7 @@ use actions::catalogue::Catalogue;
 use actions::runbook::{Runbook, plural};
 use anyhow::{Context, Result, bail};
 use cluster::is_served;
+use cluster::readiness::Readiness;
 use cluster::views::{View, Workload};
 use cluster::{Cluster, WriteMode};
 use model::{ObjectRef, PatchKind};
@@ -90,8 +91,7 @@ pub(super) async fn wait_until_ready(cluster: &Cluster, object: &Value) -> Resul
     let (began, reference) = (Instant::now(), ObjectRef::of(object));
     while began.elapsed() < START_TIMEOUT {
         let workload = Workload::read(&cluster.get(&reference).await?)?;
-        let Workload { status, .. } = &workload;
-        if status.ready == workload.replicas() && status.replicas == status.ready {
+        if workload.readiness() == Readiness::Current {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -11,17 +11,13 @@ pub fn notes(notes: &[String]) -> Html {
     html! { @for note in notes { p.error { (visible::line(note)) } } }
 }
 
-fn is_ready(workload: &KnownObject) -> bool {
-    workload.details.ready >= workload.details.desired
-}
-
 pub fn namespaces(cluster: &str, workloads: &[KnownObject]) -> Html {
     // For each namespace, the number of workloads and of unready workloads.
     let mut counts: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
     for one in workloads {
         let (count, not_ready) = counts.entry(one.namespace.as_deref().unwrap_or_default()).or_default();
         *count += 1;
-        *not_ready += usize::from(!is_ready(one));
+        *not_ready += usize::from(!one.is_ready());
     }
     html! {
         @if counts.is_empty() { p.empty { "No workloads." } }
@@ -40,7 +36,7 @@ pub fn namespaces(cluster: &str, workloads: &[KnownObject]) -> Html {
 /// Lists workloads, starting with those that are not ready.
 pub fn workloads(workloads: &[KnownObject]) -> Html {
     let mut all: Vec<&KnownObject> = workloads.iter().collect();
-    all.sort_by_key(|one| is_ready(one));
+    all.sort_by_key(|one| one.is_ready());
     html! {
         @if all.is_empty() { p.empty { "No workloads." } }
         ul.list {
@@ -49,7 +45,7 @@ pub fn workloads(workloads: &[KnownObject]) -> Html {
                     span {
                         (name(one))
                     }
-                    span class={ "pill tone-" (if is_ready(one) { "good" } else { "bad" }) } {
+                    span class={ "pill tone-" (if one.is_ready() { "good" } else { "bad" }) } {
                         (one.details.ready.unwrap_or(0)) " of " (one.details.desired.unwrap_or(0)) " ready"
                     }
                     @if !one.images.is_empty() { p.small { (visible::line(&one.images.join(", "))) } }

@@ -63,8 +63,7 @@ pub fn list(
 
 fn installed(one: &ReleaseInCluster<'_>) -> Html {
     let chart = one.workloads.iter().find_map(|workload| workload.labels.get("helm.sh/chart"));
-    let is_ready = |one: &&&KnownObject| one.details.ready >= one.details.desired;
-    let (all, ready) = (one.workloads.len(), one.workloads.iter().filter(is_ready).count());
+    let (all, ready) = (one.workloads.len(), one.workloads.iter().filter(|one| one.is_ready()).count());
     html! {
         (cluster_badge(one.cluster.name(), one.cluster.is_production())) " "
         @if let Some(chart) = chart { (visible::line(chart)) " " }
