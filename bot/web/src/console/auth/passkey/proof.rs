@@ -2,6 +2,11 @@
 //! ES256 and RS256, and only passkeys that verify their user with a fingerprint or a PIN.
 //!
 //! Petrel requires no attestation, so it can use the public key that the browser has decoded.
+//!
+//! No library fits. Windows Hello needs RS256, which `passkey-auth` lacks. `webauthn-rs` 0.6,
+//! `webauthn_rp` 0.3 and `structured-webauthn` 0.1 need the crate `rsa`, whose vulnerability
+//! RUSTSEC-2023-0071 has no fix, and `deny.toml` accepts none. `passki` 0.5 needs `rsa`, the banned
+//! `aws-lc-rs`, or `graviola`, which calls itself very new and does not run on every x86-64 or arm64 node.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use ledger::Passkey;
