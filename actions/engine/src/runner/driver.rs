@@ -147,5 +147,5 @@ async fn has_added_pods_during_rollout(cluster: &Cluster, plan: &Plan) -> bool {
     }
     // If somebody else has changed the replicas, the undo reports that and changes nothing.
     let seen = cluster.view::<Workload>(object).await;
-    seen.is_ok_and(|seen| seen.status.updated < seen.status.replicas && seen.replicas() == *count)
+    seen.is_ok_and(|seen| seen.has_old_pods() && seen.replicas() == *count)
 }

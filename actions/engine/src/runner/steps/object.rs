@@ -327,7 +327,9 @@ async fn send_change(
         }
         _ => false,
     };
-    attempt.access.with_known(context.object, |known| *known = KnownObject { keeps_template, ..KnownObject::default() });
+    attempt.access.with_known(context.object, |known| {
+        *known = KnownObject { keeps_template, ..KnownObject::default() }
+    });
     match sent.map_err(|error| error.without_secrets_of(&context.secret_sources)) {
         Ok(Some(stored)) if before.is_some_and(|before| is_overruled(phase, &to_send, before, &stored)) => {
             let result = StepResult::Failed(if phase == Phase::Undo {

@@ -36,8 +36,7 @@ pub(crate) fn halted(
         (left.is_paused, left.updates_on_delete) = (false, false);
     }
     let setting = RolloutControls::of(seen)?.halted_since(left)?;
-    let status = Workload::at(object, seen)?.status;
-    let is_complete = setting != Replicas::POINTER && status.updated > 0 && status.updated >= status.replicas;
+    let is_complete = Workload::at(object, seen)?.has_only_new_pods() && setting != Replicas::POINTER;
     (footprints.checks_for_interference() && !is_complete)
         .then(|| Interference::of(object, &Foreign::at(vec![FieldPath::of(setting)], seen, true)))
 }

@@ -226,8 +226,7 @@ fn is_crashing(pod: &Pod) -> bool {
 /// Returns true if the status of a workload shows that all its pods have the current template. With
 /// a partition, the status of a StatefulSet does not show that reliably.
 fn reports_all_updated(workload: &Value) -> bool {
-    Workload::read(workload)
-        .is_ok_and(|one| one.status.updated >= one.status.replicas && one.strategy.partition() == 0)
+    Workload::read(workload).is_ok_and(|one| !one.has_old_pods() && one.strategy.partition() == 0)
 }
 
 /// Returns the setting that keeps Kubernetes from replacing pods, and what ends the delay.
