@@ -1,12 +1,13 @@
-//! `top` shows the current resource usage of pods and nodes, from the API metrics.k8s.io.
+//! `top` shows the current resource usage of pods, containers and nodes, from the API metrics.k8s.io.
 
-use super::question::{Answer, Query, QueryContext, QueryError, Result, option, place};
+use super::question::{Answer, Query, QueryContext, QueryError, Result, flag, option, place};
 use super::selector;
 use crate::policy::Scope;
-use cluster::views::{Listing, Node, Usage, View};
+use cluster::views::{Bound, Listing, Node, Pod, Usage, View, amount_of, millis};
 use cluster::*;
 use futures::future::BoxFuture;
 use model::Quantity;
+use std::cmp::Reverse;
 
 /// Maximum number of rows in a chat message.
 const ROWS: usize = 50;
@@ -31,6 +32,7 @@ impl Query for Top {
                     .help("pods or nodes"),
             )
             .arg(option("selector", "LABELS", "Only with these labels: app=checkout").short('l'))
+            .arg(flag("containers", "Show each container of the pods, with its limits"))
             .after_help("Example: top pods -n shop -c prod-eu")
     }
 
@@ -39,17 +41,18 @@ impl Query for Top {
     }
 
     fn rights(&self) -> Vec<Right> {
-        may([Verb::List], [POD_METRICS, NODE_METRICS, NODES])
+        may([Verb::List], [POD_METRICS, NODE_METRICS, NODES, PODS])
     }
 
     fn answer<'a>(&self, context: QueryContext<'a>) -> BoxFuture<'a, Result<Answer>> {
         let QueryContext { cluster, namespace, matches, .. } = context;
         Box::pin(async move {
             let labels = selector::given(matches)?;
-            if is_nodes(matches) {
-                nodes(cluster, labels.as_deref()).await
-            } else {
-                pods(cluster, namespace, labels.as_deref()).await
+            match (is_nodes(matches), matches.get_flag("containers")) {
+                (true, true) => Err(QueryError::Invalid("nodes have no containers; use `top pods`".into())),
+                (true, false) => nodes(cluster, labels.as_deref()).await,
+                (false, true) => containers(cluster, namespace, labels.as_deref()).await,
+                (false, false) => pods(cluster, namespace, labels.as_deref()).await,
             }
         })
     }
@@ -97,6 +100,46 @@ async fn pods(cluster: &Cluster, namespace: Option<&str>, labels: Option<&str>) 
         rows.collect(),
         used.len(),
     ))
+}
+
+async fn containers(cluster: &Cluster, namespace: Option<&str>, labels: Option<&str>) -> Result<Answer> {
+    let listing = Listing { labels, ..Listing::of(namespace) }.at_most(MAX_OBJECTS_READ);
+    let usage = measured(cluster, Usage::of_pods(cluster, listing).await)?;
+    let quantity = |amounts, resource| amount_of(amounts, resource)?.0.parse::<Quantity>().ok();
+    let mut used = Vec::new();
+    for pod in &usage {
+        for (name, amounts) in &pod.containers {
+            used.push((
+                ["cpu", "memory"].map(|resource| quantity(amounts, resource).unwrap_or_default()),
+                pod,
+                name,
+            ));
+        }
+    }
+    used.sort_by_key(|&(amounts, pod, name)| (Reverse(amounts), pod.name(), name));
+    let shown = &used[..used.len().min(ROWS)];
+    let is_pod =
+        |usage: &Usage, pod: &Pod| (usage.namespace(), usage.name()) == (pod.namespace(), pod.name());
+    let is_shown = |pod: &Pod| shown.iter().any(|(_, usage, _)| is_pod(usage, pod));
+    let pods = cluster.views_where("v1", "Pod", listing, is_shown).await?.items;
+    let rows = shown.iter().map(|&([cpu, memory], usage, name)| {
+        let specs = pods.iter().filter(|pod| is_pod(usage, pod)).map(|pod| &pod.spec);
+        let mut all = specs.flat_map(|pod| pod.containers.iter().chain(pod.init_containers.iter().flatten()));
+        let container = all.find(|container| container.name == *name);
+        let limit = |used: Quantity, resource: &str| {
+            let Some(container) = container else { return "<unknown>".into() };
+            let limit = Bound::Limit.of(container, resource).filter(|limit| millis(limit) > 0);
+            limit.map_or("none".into(), |limit| {
+                format!("{} ({}%)", limit.0, used.millis() * 100 / millis(limit))
+            })
+        };
+        let place = usage.namespace().filter(|_| namespace.is_none()).map(String::from);
+        let figures = [cpu.cores(), limit(cpu, "cpu"), memory.mebibytes(), limit(memory, "memory")];
+        place.into_iter().chain([usage.name().into(), name.clone()]).chain(figures).collect()
+    });
+    let header = ["NAMESPACE", "POD", "NAME", "CPU(cores)", "CPU LIMIT", "MEMORY(bytes)", "MEMORY LIMIT"];
+    let title = format!("Resource usage of containers in {}", place(cluster, namespace));
+    Ok(table(title, &header[usize::from(namespace.is_some())..], rows.collect(), used.len()))
 }
 
 async fn nodes(cluster: &Cluster, labels: Option<&str>) -> Result<Answer> {

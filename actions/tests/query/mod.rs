@@ -199,6 +199,21 @@ async fn the_logs_of_a_workload_name_the_chosen_pod() {
 }
 
 #[tokio::test]
+async fn the_logs_of_all_pods_have_only_the_lines_that_match() {
+    let environment = Environment::shop().await;
+    let ask = async |options: &str| {
+        environment.ask(&format!("logs deploy/checkout --all-pods {options}"), Some("shop")).await.unwrap()
+    };
+    let log = ask("--grep SERVICE=|nothing --tail 1").await.code.unwrap();
+    assert_eq!(log.lines().count(), 3, "{log}");
+    for pod in environment.pods("checkout").await {
+        assert!(log.lines().any(|line| line.starts_with(&format!("[{pod}] ")) && line.contains("service=")));
+    }
+    let none = ask("--grep nothing").await;
+    assert!(none.code.is_none() && none.text.as_deref().unwrap().contains("no line matches"), "{none:?}");
+}
+
+#[tokio::test]
 async fn a_token_in_a_log_is_hidden() {
     let environment = Environment::shop().await;
     // The practice cluster writes the name of a container into its log.
@@ -210,6 +225,8 @@ async fn a_token_in_a_log_is_hidden() {
     environment.practice.settled().await;
     let log = environment.ask("logs pod/report", Some("shop")).await.unwrap().code.unwrap();
     assert!(log.contains("service=(hidden)") && !log.contains(&token), "{log}");
+    let guess = environment.ask("logs pod/report --grep xoxb-1", Some("shop")).await.unwrap();
+    assert_eq!(guess.code, None);
 }
 
 #[tokio::test]
@@ -296,6 +313,23 @@ async fn top_shows_use_of_pods_and_nodes() {
     assert!(rows(&pods, &["CPU(cores)"]).iter().all(|cpu| cpu.ends_with('m')));
     let nodes = environment.ask("top nodes", None).await.unwrap();
     assert_eq!(rows(&nodes, &["NAME", "MEMORY(%)"]).len(), 3);
+}
+
+#[tokio::test]
+async fn top_shows_each_container_with_its_limits() {
+    let environment = Environment::shop().await;
+    let limited = json!({"name": "app", "image": "report:1", "resources": {"limits": {"memory": "1Gi"}}});
+    environment.practice.apply(json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": "report", "namespace": "shop", "labels": {"app": "report"}},
+        "spec": {"containers": [limited, {"name": "proxy", "image": "proxy:1"}]},
+    }));
+    environment.practice.settled().await;
+    let answer = environment.ask("top pods -l app=report --containers", Some("shop")).await.unwrap();
+    let mut found = rows(&answer, &["POD", "NAME", "CPU LIMIT", "MEMORY LIMIT"]);
+    found.sort();
+    assert!(found[0].starts_with("report app none 1Gi (") && found[0].ends_with("%)"), "{found:?}");
+    assert_eq!(found[1..], ["report proxy none none"]);
 }
 
 #[tokio::test]
