@@ -8,6 +8,7 @@
 //! | [`objective`] | measures error budgets of services |
 //! | [`verdict`] | judges each release, whoever has made it |
 //! | [`language`], [`rules`] | read `.heal` files, and find the rules for an event |
+//! | [`why`] | gathers the snapshot for a diagnosis, also on a laptop |
 //! | `cause` | finds the likely cause of an incident |
 //! | [`incident`] | pure functions that decide how to react to an incident |
 //! | [`react`] | workers that update incidents, detect alert storms and apply rules |
@@ -27,8 +28,9 @@ pub mod react;
 pub mod rules;
 mod turns;
 pub mod verdict;
+pub mod why;
 
-pub use cause::cause_last_seen;
+pub use cause::{alert_about, cause_last_seen, subject_of};
 pub use healer::{Healer, Rooms};
 pub use turns::{Turns, Work};
 

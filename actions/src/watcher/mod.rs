@@ -30,7 +30,7 @@ pub use problem::{ObjectProblem, ProblemKey, ProblemKind};
 pub use tracker::ProblemChange;
 
 use backoff::with_backoff;
-use cluster::objects::configuration;
+use cluster::objects::{WORKLOADS, configuration};
 use cluster::views::{Pod, View, Workload};
 use cluster::{owner, *};
 use futures::stream::BoxStream;
@@ -48,7 +48,7 @@ use problem::{ObjectKey, ObjectKind};
 use releases::Releases;
 pub(crate) use releases::release_digest;
 use serde_json::{Value, json};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 use tracker::Tracker;
 
@@ -134,6 +134,8 @@ pub struct WatchUpdate {
     pub crashing: Vec<Target>,
     /// For [`ledger::Inventory::watch_readers`].
     pub changed_maps: Vec<(String, String)>,
+    /// The namespaces in which workloads were deleted.
+    pub vacated: BTreeSet<String>,
     /// New events, for [`ledger::Inventory::store_cluster_events`].
     pub events: Vec<ClusterEvent>,
 }
@@ -154,6 +156,7 @@ pub struct Watcher {
     releases: Releases,
     /// By [`Target::key`].
     crashing: HashMap<String, Target>,
+    vacated: BTreeSet<String>,
     feed: Feed,
     health: WatchHealth,
 }
@@ -212,6 +215,7 @@ impl Watcher {
             crashing: HashMap::new(),
             releases: Releases::new(keys.clone()),
             inventory: Inventory::resume(cluster.name(), keys, digests),
+            vacated: BTreeSet::new(),
             feed: Feed::default(),
             health: WatchHealth::default(),
         })
@@ -250,6 +254,7 @@ impl Watcher {
                         Vec::new()
                     },
                     changed_maps: self.releases.take_maps(),
+                    vacated: std::mem::take(&mut self.vacated),
                     events,
                 };
             }
@@ -335,6 +340,8 @@ impl Watcher {
                 sick.map(|sick| self.tracker.end_list(sick)).unwrap_or_default()
             }
             watcher::Event::Delete(object) => {
+                self.vacated
+                    .extend(object.metadata.namespace.clone().filter(|_| WORKLOADS.contains(&kind.kind)));
                 self.releases.delete(object.metadata.uid.as_deref());
                 self.inventory.delete(kind.kind, object.metadata.uid.as_deref());
                 sick.map(|sick| self.tracker.delete_object(&object_key(sick, &object))).unwrap_or_default()

@@ -11,6 +11,7 @@ mod heal;
 mod import;
 mod init;
 mod keys;
+mod laptop;
 mod migrate;
 mod operations;
 mod output;
@@ -19,6 +20,7 @@ mod rbac;
 mod remote;
 mod replay;
 mod resume;
+mod why;
 
 use crate::serve;
 use crate::telemetry::Traces;
@@ -42,6 +44,8 @@ struct PetrelArgs {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Name what is wrong with a workload or a namespace; needs only your kubeconfig, and only reads
+    Why(why::WhyArgs),
     /// Write a folder from which Petrel runs for the cluster of your kubeconfig
     Init(init::InitArgs),
     /// Start Petrel: chats, web console, API, healing and approved requests
@@ -195,6 +199,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         start_logging("error,kube_client=off", None);
     }
     match command {
+        Command::Why(why) => Box::pin(why.run()).await.map(|()| ExitCode::SUCCESS),
         Command::Init(init) => init.run().await.map(|()| ExitCode::SUCCESS),
         Command::Serve(args) => serve(args.load()?).await,
         Command::Check(args) => check::check(&args.config).await,

@@ -123,7 +123,7 @@ fn habits_from_other_tools_get_advice() {
         ("undo", "To take back a release, use `rollback`."),
         ("undo", "`requests --all` lists"),
         ("silence payments 1h", "`incidents` lists the open incidents"),
-        ("why payments", "`incidents` lists the open incidents"),
+        ("why payments", "needs its kind: deploy/payments"),
         ("logs -l app=payments", "`get pods -l LABELS`"),
         ("get pods --field-selector status.phase=Failed", "`-l` selects objects by their labels"),
     ] {

@@ -57,7 +57,7 @@ async fn a_dead_node_is_one_card_that_lists_its_workloads() {
     let cards = env.cards("ops", "ann").await;
     let [card] = &cards[..] else { panic!("{cards:#?}") };
     assert!(
-        card.text.as_deref().unwrap().starts_with("Likely cause: node node-1 is not ready."),
+        card.text.as_deref().unwrap().starts_with("Likely cause: The kubelet of node node-1 "),
         "{card:#?}"
     );
     let text = draw::text(card, str::to_string);
@@ -99,7 +99,7 @@ async fn reconciled(env: &Environment, now: Timestamp) -> (Handling, Vec<Request
 async fn a_release_gets_no_blame_while_petrel_cannot_read_a_callee() {
     let env = after_release("healing_unread_callee").await;
     let (faults, now) = (env.shop.practice.faults(), Timestamp::now());
-    faults.fail_only("/services/ledger");
+    faults.fail_only("/services");
     faults.fail_share(1.0, 500);
     report_at(&env, "Errors", "firing", now, now).await;
     let (handling, requests) = reconciled(&env, now).await;

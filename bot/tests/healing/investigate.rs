@@ -179,7 +179,7 @@ impl Case {
 
     /// Types the command `why`, and waits for an answer whose title contains `title`.
     async fn why(&self, person: &str, title: &str) -> Card {
-        let said = self.env.post(person, &format!("why {}", self.incident)).await.unwrap();
+        let said = self.env.said(person, &format!("why {}", self.incident)).await;
         assert!(said.contains("Petrel posts the answer here within 5m"), "{said}");
         self.env.titled("ops", person, title).await
     }
@@ -392,7 +392,7 @@ async fn an_investigation_says_why_there_is_no_answer() {
         ledger.incidents().begin_investigation(&asked, &[], 1).await.unwrap();
         ledger.incidents().end_investigation(&asked, &nothing, &nothing, None, &nothing, now).await.unwrap();
     }
-    let said = case.env.post("ann", &format!("why {}", case.incident)).await.unwrap();
+    let said = case.env.said("ann", &format!("why {}", case.incident)).await;
     assert!(said.contains("10 times in an hour. Ask again after 2"), "{said}");
 }
 

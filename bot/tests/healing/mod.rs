@@ -18,6 +18,7 @@ mod rules;
 pub mod script;
 mod verify;
 mod watchers;
+mod why;
 
 use crate::environment::{self, actor};
 use app::App;

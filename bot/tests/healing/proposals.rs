@@ -191,7 +191,7 @@ async fn a_new_outage_waits_neither_for_a_verification_nor_for_an_approval() {
         scene.report(("KubePodCrashLooping", severity), "frontend", "firing", scene.advance(1)).await;
         scene.proposal("frontend", "rollback").await;
         let (card, text) = scene.card("frontend").await;
-        assert!(card.cause.is_some_and(|cause| cause.contains("the release of revision")), "{text}");
+        assert!(card.cause.is_some_and(|cause| cause.contains("Release 2 with the image")), "{text}");
         assert_eq!(
             scene.requests().await.iter().filter(|one| one.state == RequestState::Awaiting).count(),
             1

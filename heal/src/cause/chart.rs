@@ -1,10 +1,10 @@
 //! Reads the last hour of the signal that is wrong, for the chart of an incident.
 
-use super::calls::Signal;
-use super::own::load;
 use crate::rules::CLAIM;
+use crate::why::signals::of_traffic;
 use cluster::owner;
 use connect::metric::{MetricScope, Prometheus, Range, Traffic};
+use diagnosis::Measure;
 use forecast::verdict::Step;
 use jiff::Timestamp;
 use model::event::Event;
@@ -37,17 +37,17 @@ enum Plotted {
 fn choose(alert: &str, steps: &[Step], lacks_pods: bool) -> Plotted {
     let (normal, problem) = steps.split_at(steps.len().saturating_sub(PROBLEM_STEPS));
     let recent = problem[problem.len().saturating_sub(RECENT_STEPS)..].to_vec();
-    let traffic = Traffic { normal: normal.to_vec(), recent, ..Traffic::default() };
-    match (alert, Signal::risen(&traffic)) {
+    let signals = of_traffic(&Traffic { normal: normal.to_vec(), recent, ..Traffic::default() });
+    match (alert, signals.risen()) {
         ("CPUThrottlingHigh" | crate::checks::CPU_AT_LIMIT, _) => Plotted::Throttling,
         ("KubeHpaMaxedOut", _) => Plotted::Replicas,
         _ if alert == "OOMKilled" || problem.iter().any(|step| step.oom_kills > 0.0) => Plotted::Memory,
         ("CrashLoopBackOff" | "KubePodCrashLooping", _) => Plotted::Restarts,
         _ if problem.iter().any(|step| step.restarts > 0.0) => Plotted::Restarts,
-        (_, Some(Signal::Errors)) => Plotted::Errors,
-        (_, Some(Signal::Latency)) => Plotted::Latency,
+        (_, Some(Measure::Errors)) => Plotted::Errors,
+        (_, Some(Measure::Latency)) => Plotted::Latency,
         _ if lacks_pods => Plotted::ReadyPods,
-        _ if load(&traffic, None).is_some() => Plotted::Requests,
+        _ if signals.load().is_some() => Plotted::Requests,
         _ => Plotted::Cpu,
     }
 }

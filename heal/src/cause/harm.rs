@@ -1,17 +1,20 @@
 //! Decides which alerts a change can explain. Teams release several times a day, so most alerts
 //! begin shortly after some change.
 
-use super::own::CLOCK_SKEW;
 use crate::rules::Symptom;
+use jiff::SignedDuration;
 use model::event::{Event, Origin, Severity};
 use model::incident::{Cause, Handling};
 use regex::Regex;
 use std::sync::LazyLock;
 
+/// The clocks of Prometheus and of the API server can differ by this much.
+const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(10);
+
 /// Parts of the names of alerts about errors, latency, objectives, and pods that do not run.
 static HARM: LazyLock<Regex> = LazyLock::new(|| {
     let requests = "error|5xx|exception|failure|failing|latency|slow|timeout|burn";
-    let pods = "crash|panic|podnotready|containerwaiting|(deployment|set)replicasmismatch|stuck|notrolledout";
+    let pods = "crash|panic|noendpoints|podnotready|containerwaiting|(deployment|set)replicasmismatch|stuck|notrolledout";
     Regex::new(&format!("SLO|(?i-u:{requests}|{pods})")).expect("a constant")
 });
 
@@ -33,9 +36,9 @@ pub fn names_harm(alert: &str) -> bool {
 /// explains only later alerts: the one whose cause Petrel has looked for, and those that report harm.
 pub fn symptom<'a>(event: &'a Event, handling: &'a Handling) -> Symptom<'a> {
     let is_diagnosed = handling.diagnosis.as_ref().is_some_and(|one| one.alert == Some(event.fingerprint));
-    let explains = |cause: &&Cause| match cause {
-        Cause::Release { at, .. } | Cause::Configuration { at, .. } => {
-            event.started.duration_since(*at) >= -CLOCK_SKEW && (is_diagnosed || reports_harm(event))
+    let explains = |cause: &&Cause| match &cause.finding.change {
+        Some(change) if cause.own_change().is_some() || cause.restorable().is_some() => {
+            event.started.duration_since(change.at) >= -CLOCK_SKEW && (is_diagnosed || reports_harm(event))
         }
         _ => true,
     };

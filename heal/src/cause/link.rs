@@ -21,7 +21,8 @@ pub(super) fn conclude(
     let is_recent = last_seen.is_some_and(|at| now.duration_since(at) < AFTERMATH);
     let is_aftermath = is_recent && handling.is_symptom(&own.group);
     // An earlier change does not become the cause only because the alerts outlast the real one.
-    let is_earlier_change = |cause: &Cause| matches!(cause, Cause::Release { at, .. } | Cause::Configuration { at, .. } if Some(*at) <= last_seen);
+    let is_earlier_change =
+        |cause: &Cause| cause.own_change().is_some_and(|change| Some(change.at) <= last_seen);
     let Some(cause) = found.filter(|cause| !(is_aftermath && is_earlier_change(cause))) else {
         return if is_aftermath { last } else { Diagnosis { cause: None, parent: None, ..last } };
     };
@@ -47,8 +48,8 @@ fn parent(own: &Incident, cause: &Cause, related: &[(Incident, Handling)]) -> Op
 #[cfg(test)]
 mod tests {
     use super::*;
+    use diagnosis::{Fault, NodeTrouble, ObjectRef};
     use model::examples::{NOW, at};
-    use model::incident::NodeTrouble;
     use serde_json::{Value, json};
 
     fn open(group: Value) -> (Incident, Handling) {
@@ -82,7 +83,11 @@ mod tests {
 
     #[test]
     fn incidents_with_one_cause_have_one_parent_until_the_cause_is_long_gone() {
-        let cause = Cause::Node { node: "n1".into(), trouble: NodeTrouble::Drained };
+        let cause = model::examples::cause(
+            ObjectRef::node("n1"),
+            Fault::Node { trouble: NodeTrouble::Drained },
+            None,
+        );
         let mut all = vec![workload("a"), workload("b"), workload("c")];
         for second in [0, 60] {
             assert_eq!(parents(&mut all, Some(&cause), at(second)), [None, Some(0), Some(0)]);

@@ -2,21 +2,17 @@
 //!
 //! | module | |
 //! |---|---|
-//! | `read` | reads facts from the cluster, the inventory and Prometheus |
-//! | `own` | finds a cause in the workload itself, or in its nodes |
-//! | `hosts`, `calls` | find the services that it calls, and the one to blame |
+//! | `find` | asks [`crate::why`] about the workload or the node of an incident |
 //! | `harm` | decides which alerts a change can explain |
 //! | `link` | joins the incidents that have one cause |
 //! | `chart` | finds the signal that is wrong, for the incident's card |
 
-mod calls;
 pub mod chart;
+mod find;
 mod harm;
-mod hosts;
 mod link;
-mod own;
-mod read;
 
+pub use find::{alert_about, subject_of};
 pub use harm::{names_harm, reports_harm, symptom};
 
 use crate::Healer;
@@ -40,11 +36,11 @@ pub async fn diagnose(
     }
     let event = handling.leading_event();
     let found = match event {
-        Some(event) => Box::pin(read::find_cause(healer, &incident.group, event, now)).await,
+        Some(event) => Box::pin(find::find_cause(healer, &incident.group, event, now)).await,
         None => Ok(None),
     };
     // The last cause of this alert still holds. `link` decides how long a symptom stays one.
-    let found = found.unwrap_or_else(|read::Unreadable| {
+    let found = found.unwrap_or_else(|find::Unreadable| {
         let last =
             handling.diagnosis.as_ref().filter(|last| last.alert == event.map(|one| one.fingerprint))?;
         last.cause.clone().filter(|_| !handling.is_symptom(&incident.group))

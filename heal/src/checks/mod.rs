@@ -1,8 +1,9 @@
 //! Problems that no alert reports and no object shows, so that Petrel looks for them regularly.
 //!
-//! Each replica runs the checks. Two reports of one problem have the same fingerprint.
+//! Each replica runs the checks, and the watcher of a cluster runs `endpoints`. Two reports of one problem have the same fingerprint.
 
 mod agents;
+pub(crate) mod endpoints;
 mod throttling;
 
 pub use agents::{AGENT_STOPPED, record_heartbeat};
@@ -18,6 +19,7 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_mins(2);
 /// The source of the events about throttling is this prefix and the name of the cluster.
 pub(crate) const THROTTLING_SOURCE: &str = "throttling/";
+pub(crate) const ENDPOINTS_SOURCE: &str = "endpoints/";
 const AGENTS_SOURCE: &str = "log-agents/";
 
 /// Runs the checks until the process stops.
@@ -33,8 +35,11 @@ pub(crate) async fn work(healer: Healer) {
 /// Runs each check once in all clusters. A slow Prometheus delays only its own cluster.
 pub async fn run(healer: &Healer, now: Timestamp) {
     let clusters = healer.clusters.names();
-    for prefix in [THROTTLING_SOURCE, AGENTS_SOURCE] {
-        if let Err(error) = own_alerts::end_removed(&healer.ledger, prefix, &clusters, now).await {
+    let watched = Vec::from_iter(healer.clusters.watched().iter().map(|cluster| cluster.name().to_string()));
+    for (prefix, clusters) in
+        [(THROTTLING_SOURCE, &clusters), (AGENTS_SOURCE, &clusters), (ENDPOINTS_SOURCE, &watched)]
+    {
+        if let Err(error) = own_alerts::end_removed(&healer.ledger, prefix, clusters, now).await {
             tracing::warn!(%error, "cannot end the alerts of clusters that are no longer configured");
         }
     }

@@ -6,7 +6,7 @@
 
 use super::alert_state::Suppression;
 use super::kubernetes::watcher_event;
-use crate::checks::THROTTLING_SOURCE;
+use crate::checks::{ENDPOINTS_SOURCE, THROTTLING_SOURCE};
 use crate::healer::Healer;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{InventoryFilter, Ledger, NewEvent, Result, Ticker};
@@ -25,8 +25,15 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 const GRACE_PERIOD: SignedDuration = SignedDuration::from_mins(30);
 /// The sources that Petrel checks itself, each followed by a cluster's name. They always report the
 /// end of an alert, but never repeat its beginning.
-const OWN_SOURCES: [&str; 6] =
-    [WATCHER_SOURCE, crate::verdict::SOURCE, THROTTLING_SOURCE, "inspection/", "objectives/", "otlp/"];
+const OWN_SOURCES: [&str; 7] = [
+    WATCHER_SOURCE,
+    crate::verdict::SOURCE,
+    THROTTLING_SOURCE,
+    ENDPOINTS_SOURCE,
+    "inspection/",
+    "objectives/",
+    "otlp/",
+];
 
 /// Ends expired alerts until the process stops.
 pub async fn work(healer: Healer) {

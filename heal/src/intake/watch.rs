@@ -5,6 +5,7 @@
 use super::counter::EventLabels;
 use super::kubernetes::{self, lease_name};
 use super::unwatched;
+use crate::checks::endpoints::{self, Suspects};
 use crate::healer::Healer;
 use actions::watcher::{ProblemChange, WatchUpdate, Watcher, find_workload};
 use backon::{ConstantBuilder, Retryable};
@@ -161,14 +162,23 @@ async fn watch_until_unreachable(
             };
         }
     };
+    let suspects = Suspects::default();
+    let services = Box::pin(endpoints::follow(healer, cluster.name(), &suspects));
     tokio::select! {
         () = probes => WatchEnd::Unreachable,
-        error = watch(healer, cluster, lease, restarted) => WatchEnd::Failed(error),
+        error = services, if cluster.is_watched() => WatchEnd::Failed(error.to_string()),
+        error = watch(healer, cluster, lease, restarted, &suspects) => WatchEnd::Failed(error),
     }
 }
 
 /// Watches a cluster until an error occurs. Returns the error.
-async fn watch(healer: &Healer, cluster: &Cluster, lease: &Lease, restarted: &LastRestart) -> String {
+async fn watch(
+    healer: &Healer,
+    cluster: &Cluster,
+    lease: &Lease,
+    restarted: &LastRestart,
+    suspects: &Suspects,
+) -> String {
     let (ledger, name) = (&healer.ledger, cluster.name());
     let source = kubernetes::source(name);
     let now = healer.now();
@@ -191,7 +201,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, lease: &Lease, restarted: &La
     let mut checked: Option<Instant> = None;
     let mut has_lost_objects = false;
     loop {
-        let WatchUpdate { problems, inventory, releases, crashing, changed_maps, events } =
+        let WatchUpdate { problems, inventory, releases, crashing, changed_maps, vacated, events } =
             watcher.next().await;
         crate::verdict::notice_crashes(healer, &crashing).await;
         // Report problems of controllers last, because reporting them has to wait for answers from
@@ -215,6 +225,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, lease: &Lease, restarted: &La
             Err(error @ LedgerError::LeaseLost(_)) => return error.to_string(),
             stored => has_lost_objects |= stored.is_err(),
         }
+        suspects.note(&inventory, vacated);
         for releases in releases.chunks(EVENTS) {
             let store = || async {
                 ledger.inventory().store_releases(name, releases, cluster.judges_releases()).await

@@ -5,6 +5,7 @@ use language::ast::{ANY, ArgumentValue, Attribute, List, RuleStep, SubjectKind, 
 use language::{ArgumentKind, NAMESPACE, StepCatalogue, attribute_text, step_text};
 use ledger::Result;
 use model::Target;
+use model::incident::Cause;
 use model::incident::ProposedStep;
 use serde_json::{Map, json};
 use std::time::Duration;
@@ -112,6 +113,11 @@ pub(super) fn resolve(step: &Prepared, symptom: Symptom<'_>) -> Result<ProposedS
                 continue;
             }
             ArgumentValue::Subject(subject) => json!(symptom.event.text(subject.word(), None)),
+            ArgumentValue::Attribute(attribute) if attribute_text(attribute) == "cause.replicas" => {
+                let missing =
+                    || UnresolvedStep::Attribute { attribute: attribute_text(attribute), step: text.clone() };
+                json!(symptom.cause.and_then(Cause::replicas).ok_or_else(missing)?)
+            }
             ArgumentValue::Attribute(attribute) => json!(word(text, attribute, symptom)?),
             ArgumentValue::Percent(share) => json!({ "percent": share }),
             ArgumentValue::Text(text) => json!(text),
@@ -177,8 +183,13 @@ fn target(text: &str, given: &ArgumentValue, symptom: Symptom<'_>) -> Result<Tar
             (kind.to_string(), name.to_string(), namespace.filter(|_| *word != SubjectKind::Node))
         }
         ArgumentValue::Attribute(attribute) => {
-            let is_config_map = attribute_text(attribute) == "cause.config_map";
-            let kind = if is_config_map { "ConfigMap" } else { ANY };
+            let kind = match attribute_text(attribute).as_str() {
+                "cause.config_map" => "ConfigMap",
+                "cause.object" => {
+                    symptom.cause.and_then(Cause::restorable).map_or(ANY, |object| &object.kind)
+                }
+                _ => ANY,
+            };
             (kind.to_string(), word(text, attribute, symptom)?.to_string(), namespace)
         }
         ArgumentValue::Text(words) => {

@@ -32,15 +32,16 @@ impl<'a> Symptom<'a> {
         if attribute.name.value != "cause" {
             return self.event.text(&attribute.name.value, key);
         }
-        match (key, self.cause) {
-            (None, Some(cause)) => cause.word(),
-            (
-                Some("container"),
-                Some(Cause::MemoryLimit { container, .. } | Cause::CpuLimit { container, .. }),
-            ) => container,
-            (Some("config_map"), Some(Cause::Configuration { config_map, .. })) => config_map,
-            _ => "",
-        }
+        let of_cause = |cause: &'a Cause| match key {
+            None => Some(cause.word()),
+            Some("container") => cause.container(),
+            Some("config_map") if cause.word() == "configuration" => {
+                Some(cause.own_change()?.object.name.as_str())
+            }
+            Some("object") => Some(cause.restorable()?.name.as_str()),
+            _ => None,
+        };
+        self.cause.and_then(of_cause).unwrap_or_default()
     }
 }
 

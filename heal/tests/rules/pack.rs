@@ -1,11 +1,13 @@
 //! Tests the rules that come with Petrel, and the values that steps take from alerts.
 
 use super::{alert, load};
+use diagnosis::{ChangeKind, CpuBurner, Fault, NodeTrouble, ObjectRef};
 use heal::rules::{Pack, RuleFacts, RuleFile, RuleHistory, RuleVerdict, Rules, Symptom, fill_query};
 use language::StepCatalogue;
 use model::event::Event;
 use model::examples::NOW;
-use model::incident::{Cause, NodeTrouble};
+use model::examples::cause;
+use model::incident::Cause;
 
 const WEB: &[(&str, &str)] = &[("namespace", "shop"), ("deployment", "web")];
 
@@ -36,12 +38,28 @@ fn the_pack_has_the_listed_rules_and_a_copy_of_it_is_valid() {
 #[test]
 fn each_standard_problem_gets_its_rule_and_others_get_none() {
     let rules = with_pack("", &Pack::all());
-    let release = Cause::Release { at: NOW, revision: 2, image: None };
-    let changed = Cause::Configuration { at: NOW, config_map: "settings".into() };
-    let memory = Cause::MemoryLimit { container: "app".into(), limit: "1Gi".into() };
-    let cpu = Cause::CpuLimit { container: "app".into(), limit: "1".into() };
-    let node = Cause::Node { node: "n1".into(), trouble: NodeTrouble::NotReady };
-    let (room, load) = (Cause::NoRoom { pods: 2 }, Cause::Load { times: 3.0 });
+    let object = |kind, name| ObjectRef::new(kind, "shop", name);
+    let own = |fault| cause(object("Deployment", "web"), fault, None);
+    let crash = || Fault::Crash { container: "app".into(), exit_code: Some(1) };
+    let new = ChangeKind::Release { revision: 2, previous: 1, image: None };
+    let release = cause(object("Deployment", "web"), crash(), Some(new));
+    let changed = cause(object("ConfigMap", "settings"), crash(), Some(ChangeKind::Edit));
+    let selector = Fault::ServiceSelector { selector: "app=wbe".into(), labels: None };
+    let unwired = cause(object("Service", "web"), selector, Some(ChangeKind::Edit));
+    let off = |namespace| {
+        cause(
+            ObjectRef::new("Deployment", namespace, "db"),
+            Fault::ZeroReplicas,
+            Some(ChangeKind::Scale { from: 3 }),
+        )
+    };
+    let (off, off_elsewhere) = (off("shop"), off("bank"));
+    let quota = Fault::Quota { quota: "team".into(), resource: "pods".into(), refused: "Pod".into() };
+    let lowered = cause(object("ResourceQuota", "team"), quota, Some(ChangeKind::Edit));
+    let memory = own(Fault::MemoryLimit { container: "app".into(), limit: Some("1Gi".into()) });
+    let cpu = own(Fault::CpuLimit { container: "app".into(), limit: "1".into(), burner: CpuBurner::Unknown });
+    let node = cause(ObjectRef::node("n1"), Fault::Node { trouble: NodeTrouble::NotReady }, None);
+    let (room, load) = (own(Fault::NoRoom { pods: 2, resource: None }), own(Fault::Load { times: 3.0 }));
     let info = [WEB, &[("severity", "info")][..]].concat();
     let job: &[(&str, &str)] = &[("namespace", "shop"), ("job_name", "backup")];
     let claim: &[(&str, &str)] = &[("namespace", "shop"), ("persistentvolumeclaim", "data")];
@@ -55,6 +73,10 @@ fn each_standard_problem_gets_its_rule_and_others_get_none() {
             Some(&changed),
             "restore-configuration: restore_previous prod-eu: shop/ConfigMap settings",
         ),
+        ("NoEndpoints", WEB, Some(&unwired), "restore-object: restore_previous prod-eu: shop/Service web"),
+        ("OurOwnErrors", WEB, Some(&off), "restore-replicas: scale prod-eu: shop/Deployment db"),
+        ("OurOwnErrors", WEB, Some(&off_elsewhere), ""),
+        ("KubeDeploymentReplicasMismatch", WEB, Some(&lowered), ""),
         ("KubePodCrashLooping", WEB, Some(&memory), "more-memory: raise_limit"),
         ("SlowAnswers", WEB, Some(&cpu), "more-cpu: raise_limit"),
         ("KubeHpaMaxedOut", WEB, Some(&load), "more-replicas: raise_maximum"),

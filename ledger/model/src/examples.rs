@@ -1,9 +1,11 @@
 //! Example requests and plans for the tests of all crates.
 
+use crate::incident::Cause;
 use crate::{
     Actor, Ask, BlastRadius, Condition, Decision, Flow, Keys, MaskedPlanWithDigest, ObjectRef, PatchKind,
     Person, Plan, Quorum, Request, RequestId, Risk, RoomId, Step, Target, Verdict, Verify, Vote,
 };
+use diagnosis::{Change, ChangeKind, Finding, Fix};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
@@ -165,4 +167,28 @@ pub mod ended {
         let problem = has_problem.then(|| Problem { what: "pods crash".into(), object });
         Outcome::new(Ending::Undone { why, problem, is_drill: false, has_lost_claims: false })
     }
+}
+
+/// Returns a cause of an incident of Deployment `web` in `shop`. A change is one of `object`.
+pub fn cause(object: diagnosis::ObjectRef, fault: diagnosis::Fault, change: Option<ChangeKind>) -> Cause {
+    let subject = diagnosis::ObjectRef::new("Deployment", "shop", "web");
+    let fix = change.as_ref().map(|kind| match *kind {
+        ChangeKind::Release { previous, .. } => {
+            Fix::Rollback { workload: object.clone(), revision: previous }
+        }
+        ChangeKind::Scale { from } => Fix::Scale { workload: object.clone(), replicas: from },
+        _ => Fix::Revert { object: object.clone() },
+    });
+    let finding = Finding {
+        change: change.map(|kind| Change { object: object.clone(), at: NOW, by: None, kind }),
+        workload: Some(if object.kind == "Deployment" { object.clone() } else { subject.clone() }),
+        object,
+        fault,
+        fix,
+        since: None,
+        evidence: Vec::new(),
+        unsure: false,
+        affected: Vec::new(),
+    };
+    Cause { finding, subject }
 }

@@ -4,9 +4,11 @@
 pub const PREFIX: &str = "petrel/";
 
 /// The shipped rules, in the order in which they are tried.
-pub const RULES: [&str; 10] = [
+pub const RULES: [&str; 12] = [
     "petrel/rollback",
     "petrel/restore-configuration",
+    "petrel/restore-object",
+    "petrel/restore-replicas",
     "petrel/more-memory",
     "petrel/more-cpu",
     "petrel/cpu-at-limit",

@@ -11,7 +11,7 @@ use crate::replicas::lease::{Lease, lock_lease};
 use crate::{Inventory, Ledger, Result, sql};
 use jiff::{SignedDuration, Timestamp};
 use model::{KnownObject, SeenObject, SeenObjects};
-use serde_json::json;
+use serde_json::{Value, json};
 use sqlx::{Postgres, QueryBuilder};
 use uuid::Uuid;
 
@@ -224,6 +224,32 @@ impl Inventory<'_> {
         let query = query.build_query_scalar();
         let rows: Vec<ObjectRow> = query.fetch_all(&self.pool).await.map_err(sql("read the inventory"))?;
         Ok(rows.into_iter().filter_map(|row| row.object(&self)).collect())
+    }
+
+    /// Lists objects with their newest configuration, if that contains `text`. Like
+    /// [`Inventory::configuration`], it is not verified. It is null if the object has no versions.
+    pub async fn with_configurations(
+        self,
+        filter: &InventoryFilter,
+        text: &str,
+    ) -> Result<Vec<(KnownObject, Value)>> {
+        let mut query = QueryBuilder::<Postgres>::new(
+            "select o, coalesce(config, 'null') from known_object o left join lateral (
+                 select v.config::text from object_version v
+                 where (v.cluster, v.kind, v.namespace, v.name) = (o.cluster, o.kind, o.namespace, o.name)
+                 order by v.number desc limit 1) newest on true",
+        );
+        filter.push_conditions(&mut query);
+        query.push(" and position(").push_bind(text).push(" in coalesce(config, '')) > 0");
+        filter.push_order(&mut query);
+        query.push(" limit ").push(filter.limit);
+        let query = query.build_query_as();
+        let rows: Vec<(ObjectRow, String)> =
+            query.fetch_all(&self.pool).await.map_err(sql("read configurations"))?;
+        let read = |(row, config): (ObjectRow, String)| {
+            Some((row.object(&self)?, self.parse_or_ignore("version", &config)?))
+        };
+        Ok(rows.into_iter().filter_map(read).collect())
     }
 
     /// Returns the objects of a cluster that have these uids.

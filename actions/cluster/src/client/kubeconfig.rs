@@ -123,6 +123,10 @@ impl MergedKubeconfig {
         found.read("cluster", &cluster)
     }
 
+    pub fn namespace(&self, context: &str) -> Option<String> {
+        self.contexts.get(context)?.reference("namespace")
+    }
+
     /// Returns the cluster if there is exactly one.
     pub fn only_cluster(&self) -> Option<Cluster> {
         let (name, only) = self.clusters.first_key_value().filter(|_| self.clusters.len() == 1)?;

@@ -128,7 +128,6 @@ mod tests {
             "unblock",
             "people",
             "drift-accept",
-            "why",
         ] {
             assert!(Grammar::built_in().is_command(command), "{command} has another name now");
             assert!(!tools.iter().any(|tool| tool == command), "{command}");

@@ -6,7 +6,7 @@ use crate::access::{Guard, guard, permission};
 use crate::shown::Shown;
 use actions::policy::Access;
 use ledger::LedgerError;
-use model::incident::{Cause, Handling, Incident};
+use model::incident::{Handling, Incident};
 use std::collections::BTreeSet;
 
 /// Maximum number of symptoms that a card names.
@@ -16,12 +16,12 @@ const MAX_NAMED: usize = 12;
 pub fn sentence(incident: &Incident, handling: &Handling) -> Option<(String, Vec<Access>)> {
     let cause = if incident.end.is_some() { handling.last_cause() } else { handling.cause() }?;
     let mut needs = vec![Access { query: permission::DESCRIBE.into(), ..guard::incident(&incident.group) }];
-    let callee = cause.elsewhere(&incident.group).filter(|_| matches!(cause, Cause::Service { .. }));
+    let callee = cause.elsewhere(&incident.group).filter(|_| cause.callee().is_some());
     needs.extend(callee.as_ref().map(guard::incident));
     let began = handling.leading_event().map_or(incident.times.began, |event| event.started);
     let sentence = match cause.elsewhere(&incident.group).zip(heal::cause_last_seen(handling)) {
         Some((source, last_seen)) => draw::past_cause(&source, last_seen),
-        None => draw::cause(cause, &incident.group, began),
+        None => draw::cause(cause, began),
     };
     Some((sentence, needs))
 }
@@ -67,7 +67,15 @@ pub(super) async fn add(
             readers(&symptoms).needs,
         );
     }
-    if let Some((sentence, needs)) = sentence(incident, handling) {
+    if let Some((mut sentence, needs)) = sentence(incident, handling) {
+        // While a rule or another incident has the fix, nobody has to look for one.
+        let needs_person =
+            incident.end.is_none() && handling.execution.is_none() && handling.parent().is_none();
+        if let Some(cause) =
+            handling.cause().filter(|_| needs_person && heal::cause_last_seen(handling).is_none())
+        {
+            sentence = format!("{sentence}\n{}", draw::advice(cause));
+        }
         card.begin_with_cause(sentence, needs);
     }
     Ok(())

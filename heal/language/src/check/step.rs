@@ -110,6 +110,11 @@ fn value(problems: &mut Problems, parameter: &StepParameter, given: &WithSpan<Ar
         (ArgumentKind::Choice(words), ArgumentValue::Text(text)) if words.contains(&text.as_str()) => return,
         (ArgumentKind::Switch, ArgumentValue::Switch(_)) => return,
         (ArgumentKind::Percent, ArgumentValue::Percent(share)) if (1.0..=400.0).contains(share) => return,
+        (ArgumentKind::Count | ArgumentKind::Change, ArgumentValue::Attribute(one))
+            if one.name.value == "cause" && one.key.as_ref().is_some_and(|key| key.value == "replicas") =>
+        {
+            return;
+        }
         (
             ArgumentKind::Target(_) | ArgumentKind::Text | ArgumentKind::Count,
             ArgumentValue::Attribute(one),
@@ -135,8 +140,8 @@ fn value(problems: &mut Problems, parameter: &StepParameter, given: &WithSpan<Ar
 
 fn attribute(problems: &mut Problems, attribute: &Attribute) {
     let help = match (attribute.name.value.as_str(), attribute.key.as_ref().map(|key| key.value.as_str())) {
-        ("cause", Some("container" | "config_map")) | ("labels", Some(_)) => return,
-        ("cause", _) => "write `cause.container` or `cause.config_map`",
+        ("cause", Some("container" | "config_map" | "object")) | ("labels", Some(_)) => return,
+        ("cause", _) => "write `cause.container`, `cause.config_map` or `cause.object`",
         _ => "name a label, such as `labels.container`",
     };
     problems.push(Problem::error(attribute.span(), "a step cannot use this value").help(help));

@@ -312,7 +312,8 @@ fn ended(event: &Event, last: Timestamp, at: Timestamp) -> Event {
 fn is_own_event(name: &str) -> bool {
     ProblemKind::ALL.map(ProblemKind::name).contains(&name)
         || objective::EVENTS.contains(&name)
-        || [crate::checks::CPU_AT_LIMIT, crate::checks::AGENT_STOPPED].contains(&name)
+        || [crate::checks::CPU_AT_LIMIT, crate::checks::AGENT_STOPPED, crate::checks::endpoints::NO_ENDPOINTS]
+            .contains(&name)
         || crate::verdict::EVENTS.contains(&name)
 }
 

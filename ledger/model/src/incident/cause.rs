@@ -2,7 +2,8 @@
 
 use super::group::Group;
 use crate::IncidentId;
-use crate::event::{Fingerprint, NamedObject, Workload};
+use crate::event::{Fingerprint, Workload};
+use diagnosis::{Change, ChangeKind, Fault, Finding, Fix, ObjectRef};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -25,92 +26,25 @@ pub struct Diagnosis {
     pub last_found: Option<(Timestamp, Cause)>,
 }
 
-/// A likely cause with its evidence. It has names and numbers, and no free text from a cluster.
+/// The finding that explains an incident. It has names and numbers, and no free text from a cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-pub enum Cause {
-    /// The workload got a new pod template shortly before the problem began.
-    Release {
-        at: Timestamp,
-        revision: u64,
-        image: Option<String>,
-    },
-    /// A ConfigMap of the workload changed shortly before the problem began.
-    Configuration {
-        at: Timestamp,
-        config_map: String,
-    },
-    Node {
-        node: String,
-        trouble: NodeTrouble,
-    },
-    /// The kernel has killed the container at its memory limit, such as `256Mi`.
-    MemoryLimit {
-        container: String,
-        limit: String,
-    },
-    /// The container is throttled at its CPU limit, such as `500m`.
-    CpuLimit {
-        container: String,
-        limit: String,
-    },
-    /// The autoscaler wants more replicas than its maximum.
-    ReplicaLimit {
-        autoscaler: String,
-        max: u32,
-    },
-    /// A ResourceQuota is used up, so Kubernetes refuses new pods.
-    Quota {
-        quota: String,
-        resource: String,
-    },
-    /// No node has room for these pods.
-    NoRoom {
-        pods: u32,
-    },
-    /// The pods need a Secret, a ConfigMap or a volume claim that does not exist.
-    Missing {
-        object: NamedObject,
-    },
-    /// The workload gets `times` as many requests as expected at this time.
-    Load {
-        times: f64,
-    },
-    /// A workload that this one calls, directly or through others.
-    Service {
-        namespace: String,
-        workload: Workload,
-        sign: ServiceSign,
-    },
+pub struct Cause {
+    /// It has no evidence, which is private, or changes with each look.
+    pub finding: Finding,
+    /// The workload or the node of the incident.
+    pub subject: ObjectRef,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum NodeTrouble {
-    NotReady,
-    /// The node lacks memory, disk space or process ids.
-    Pressure,
-    /// The node takes no new pods, and its pods are leaving.
-    Drained,
-}
-
-/// What is wrong with a service that others call.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ServiceSign {
-    /// It has too few ready pods.
-    Unready { ready: u32, wanted: u32 },
-    /// This share of its requests fails.
-    Errors { share: f64 },
-    /// It answers `times` slower than before.
-    Slow { times: f64 },
-}
+/// The kinds whose last change a rule may undo. A quota is somebody's decision, and stays.
+const RESTORED: [&str; 4] = ["Service", "Ingress", "NetworkPolicy", "HorizontalPodAutoscaler"];
 
 impl Cause {
-    /// All results of [`Cause::word`].
-    pub const WORDS: [&str; 11] = [
+    /// All results of [`Cause::word`], apart from the empty one.
+    pub const WORDS: [&str; 13] = [
         "release",
         "configuration",
+        "change",
+        "scaled-down",
         "node",
         "memory-limit",
         "cpu-limit",
@@ -122,33 +56,81 @@ impl Cause {
         "service",
     ];
 
-    /// Returns the name by which rules refer to this kind of cause.
+    /// Returns `None` if the finding only repeats the problem of `subject`, such as its crashes.
+    pub fn of(finding: Finding, subject: &ObjectRef) -> Option<Cause> {
+        let finding = Finding { evidence: Vec::new(), affected: Vec::new(), ..finding };
+        let cause = Cause { finding, subject: subject.clone() };
+        (!cause.finding.fault.is_symptom() || !cause.word().is_empty()).then_some(cause)
+    }
+
+    /// Returns the name by which rules refer to this kind of cause. It is empty for a fault that
+    /// only a person can repair.
     pub fn word(&self) -> &'static str {
-        match self {
-            Cause::Release { .. } => "release",
-            Cause::Configuration { .. } => "configuration",
-            Cause::Node { .. } => "node",
-            Cause::MemoryLimit { .. } => "memory-limit",
-            Cause::CpuLimit { .. } => "cpu-limit",
-            Cause::ReplicaLimit { .. } => "replica-limit",
-            Cause::Quota { .. } => "quota",
-            Cause::NoRoom { .. } => "no-room",
-            Cause::Missing { .. } => "missing",
-            Cause::Load { .. } => "load",
-            Cause::Service { .. } => "service",
+        let Finding { fault, fix, .. } = &self.finding;
+        let change = self.finding.change.as_ref().map(|change| (&change.kind, change.object.kind.as_str()));
+        match (fault, change) {
+            (Fault::Node { .. }, _) => "node",
+            _ if self.restorable().is_some() => match fix {
+                Some(Fix::Scale { .. }) => "scaled-down",
+                _ => "change",
+            },
+            _ if self.callee().is_some() => "service",
+            (_, Some((ChangeKind::Release { .. }, _))) if fix.is_some() => "release",
+            (_, Some((ChangeKind::Edit, "ConfigMap"))) if fix.is_some() => "configuration",
+            (Fault::MemoryLimit { limit: Some(_), .. }, _) => "memory-limit",
+            (Fault::CpuLimit { .. }, _) => "cpu-limit",
+            (Fault::ReplicaLimit { .. }, _) => "replica-limit",
+            (Fault::Quota { .. }, _) => "quota",
+            (Fault::NoRoom { .. } | Fault::TooBig { .. }, _) => "no-room",
+            (Fault::Missing { .. }, _) => "missing",
+            (Fault::Load { .. }, _) => "load",
+            _ => "",
         }
     }
 
-    /// Returns the node or the workload that has the problem, if the incident of `own` is only a
-    /// symptom of it.
+    /// Returns the workload with the fault, if the incident's workload only calls it.
+    pub fn callee(&self) -> Option<&ObjectRef> {
+        // The pods of a Job's incident can count as those of its CronJob.
+        self.finding.workload.as_ref().filter(|one| **one != self.subject && !one.kind.ends_with("Job"))
+    }
+
+    /// Returns the object whose previous version or replicas remove the fault. An alert gets no fix
+    /// outside of its namespace.
+    pub fn restorable(&self) -> Option<&ObjectRef> {
+        let object = match self.finding.fix.as_ref()? {
+            Fix::Revert { object } if RESTORED.contains(&object.kind.as_str()) => object,
+            Fix::Scale { workload, .. } => workload,
+            _ => return None,
+        };
+        (object.namespace == self.subject.namespace).then_some(object)
+    }
+
+    /// Returns the change that is the cause, if that is a release or an edit of a ConfigMap.
+    pub fn own_change(&self) -> Option<&Change> {
+        self.finding.change.as_ref().filter(|_| matches!(self.word(), "release" | "configuration"))
+    }
+
+    pub fn container(&self) -> Option<&str> {
+        match &self.finding.fault {
+            Fault::MemoryLimit { container, .. } | Fault::CpuLimit { container, .. } => Some(container),
+            _ => None,
+        }
+    }
+
+    /// Returns the replicas from before somebody has scaled the workload down.
+    pub fn replicas(&self) -> Option<u32> {
+        if let Some(Fix::Scale { replicas, .. }) = self.finding.fix { Some(replicas) } else { None }
+    }
+
+    /// Returns the node or the workload that has the problem, if that is not the one of `own`.
     pub fn elsewhere(&self, own: &Group) -> Option<Group> {
         let cluster = own.cluster().map(String::from);
-        let group = match self {
-            Cause::Node { node, .. } => Group::Node { cluster, node: node.clone() },
-            Cause::Service { namespace, workload, .. } => {
-                Group::Workload { cluster, namespace: Some(namespace.clone()), workload: workload.clone() }
+        let group = match self.finding.fault {
+            Fault::Node { .. } => Group::Node { cluster, node: self.finding.object.name.clone() },
+            _ => {
+                let ObjectRef { kind, namespace, name } = self.callee()?.clone();
+                Group::Workload { cluster, namespace: Some(namespace), workload: Workload { kind, name } }
             }
-            _ => return None,
         };
         (group != *own).then_some(group)
     }

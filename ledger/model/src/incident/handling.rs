@@ -93,8 +93,11 @@ impl Handling {
     }
 
     /// Whether a node or another service has the problem, so that no fix of `own` can help.
+    /// A change that Petrel can undo is the job of the one incident that stands for it.
     pub fn is_symptom(&self, own: &Group) -> bool {
-        self.cause().is_some_and(|cause| cause.elsewhere(own).is_some())
+        self.cause().is_some_and(|cause| {
+            cause.elsewhere(own).is_some() && (self.parent().is_some() || cause.restorable().is_none())
+        })
     }
 
     /// Returns false if nothing has changed.

@@ -34,7 +34,7 @@ mod storm;
 
 pub use alert::{ALERT_LAG, Alert, AlertChange};
 pub use breaker::{BreakerRefusal, CircuitBreaker, HealingAttempt};
-pub use cause::{Cause, Diagnosis, NodeTrouble, ServiceSign};
+pub use cause::{Cause, Diagnosis};
 pub use execution::{Next, ProposedStep, RuleExecution, StepEnd, TO_PEOPLE, Task, VerifyClause};
 pub use group::Group;
 pub use handling::{Handling, IncidentEvidence, MetricEvidence};

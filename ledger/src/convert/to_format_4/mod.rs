@@ -1,6 +1,7 @@
 //! Gives the documents of format 3 their present form. Each concept has a file with its rules.
 
 mod cancellation;
+mod cause;
 
 use super::rule::{Rule, apply, document};
 use crate::Result;
@@ -11,6 +12,7 @@ use sqlx::PgConnection;
 const RULES: &[&[Rule]] = &[
     &[("request", "plan_signature", |row, _| Some(json!({"plan": plan(document(row, "plan")?)})))],
     cancellation::RULES,
+    cause::RULES,
 ];
 
 /// The rules for plans. They are apart, because a plan of format 1 needs them before it is masked.

@@ -1,6 +1,7 @@
 //! Tests the causes that only metrics show, with a real Prometheus.
 
 use super::{alertmanager, prepare_environment};
+use diagnosis::Fault;
 use jiff::{SignedDuration, Timestamp};
 use model::incident::Cause;
 use serde_json::json;
@@ -80,7 +81,7 @@ async fn metrics_lead_to_a_distant_callee_to_load_and_to_throttling() {
         alertmanager(&env).post("/hook/alertmanager/other", TOKEN, body).await.expect("an answer");
     assert!(status.is_success(), "{answer}");
     // On a slow machine, only a later search gets to the end of the chain in time.
-    let is_complete = |[_, front, _]: &[Cause; 3]| matches!(front, Cause::Service { workload, .. } if workload.name == "db");
+    let is_complete = |[_, front, _]: &[Cause; 3]| front.callee().is_some_and(|callee| callee.name == "db");
     let causes = wait::until("three causes, of which one is db", || async {
         let open = env.ledger.incidents().list(true, 10).await.ok()?;
         let found = open
@@ -92,8 +93,8 @@ async fn metrics_lead_to_a_distant_callee_to_load_and_to_throttling() {
     })
     .await;
     let [busy, _, tight] = &causes;
-    assert!(matches!(busy, Cause::Load { times } if (times - 3.0).abs() < 0.1), "{busy:?}");
-    assert_eq!(*tight, Cause::CpuLimit { container: "app".into(), limit: "500m".into() });
+    assert!(matches!(busy.finding.fault, Fault::Load { times } if (times - 3.0).abs() < 0.1), "{busy:?}");
+    assert_eq!((tight.word(), tight.container()), ("cpu-limit", Some("app")));
 
     let charts = wait::until("the charts of errors and load", || async {
         let open = env.ledger.incidents().list(true, 10).await.ok()?;

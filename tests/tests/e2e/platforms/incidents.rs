@@ -62,10 +62,7 @@ async fn a_cause_and_its_symptom_share_a_card_whose_thread_knows_the_workload() 
     .await;
     let details =
         env.api("ann").ask("details", &format!("incident {}", symptom.0.id)).await.expect("details");
-    assert!(
-        details.to_string().contains("depends on Deployment ledger, which has 0 of 1 pod ready"),
-        "{details}"
-    );
+    assert!(details.to_string().contains("depends on Deployment ledger."), "{details}");
 
     let (slack_thread, discord_thread) =
         (in_slack()[0].ts.clone(), in_discord(&discord_ops)[0].id.to_string());

@@ -2,6 +2,7 @@
 //! `tests/node/run`. A difference between the two is a bug of the practice cluster.
 
 mod chart;
+mod faults;
 mod monitoring;
 mod rules;
 mod verdicts;

@@ -1,6 +1,7 @@
 //! Petrel says "verified" only about pods that work, whoever has released them.
 
 use super::{IMAGES, Shop, container, real_node, service};
+use diagnosis::ChangeKind;
 use jiff::Timestamp;
 use model::incident::Cause;
 use model::{Health, Target};
@@ -64,7 +65,8 @@ async fn a_release_with_errors_by_others_gets_an_incident_whose_proposal_heals_i
     shop.warm_up("web", 20).await;
     shop.release("web", "errors").await;
     let (_, handling) = shop.incident("web", |incident| !incident.healings.is_empty()).await;
-    assert!(matches!(handling.cause(), Some(Cause::Release { revision: 2, .. })), "{:?}", handling.cause());
+    let release = handling.cause().and_then(Cause::own_change).map(|change| &change.kind);
+    assert!(matches!(release, Some(ChangeKind::Release { revision: 2, .. })), "{:?}", handling.cause());
     let fix = shop.accept_proposal("web").await;
     assert_eq!((&fix["action"], &fix["state"]), (&json!("rollback"), &json!("succeeded")), "{fix:#}");
     shop.incident("web", |incident| incident.active == 0).await;

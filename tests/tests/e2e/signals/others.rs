@@ -1,6 +1,7 @@
 //! Petrel judges the releases that others make, and notices errors without a release.
 
 use super::{BROKEN, WORKLOADS, monitor};
+use diagnosis::ChangeKind;
 use model::incident::{Cause, End, Handling, Incident};
 use model::{ReleaseHistory, Target};
 use serde_json::{Value, json};
@@ -111,7 +112,8 @@ async fn a_bad_release_by_others_fails_its_pipeline_and_gets_a_proposal_that_hea
     assert!(timeline.contains("Verdict about revision 2") && !timeline.contains("Incident"), "{timeline}");
 
     let (found, handling) = incident(&env, "checkout", |incident, _| !incident.healings.is_empty()).await;
-    assert!(matches!(handling.cause(), Some(Cause::Release { revision: 2, .. })), "{:?}", handling.cause());
+    let release = handling.cause().and_then(Cause::own_change).map(|change| &change.kind);
+    assert!(matches!(release, Some(ChangeKind::Release { revision: 2, .. })), "{:?}", handling.cause());
     let proposal = found.healings[0].request.to_string();
     let waits =
         async || env.api("ann").request(&proposal).await.ok().filter(|one| one["state"] == "awaiting");

@@ -288,6 +288,26 @@ impl Cluster {
         self.log(namespace, pod, &pairs).await
     }
 
+    /// Like [`Cluster::logs`], with a timestamp before each line.
+    pub async fn timed_logs(
+        &self,
+        namespace: &str,
+        pod: &str,
+        container: &str,
+        previous: bool,
+        lines: u32,
+        limit_bytes: u32,
+    ) -> Result<String> {
+        let pairs = [
+            ("tailLines", lines.to_string()),
+            ("limitBytes", limit_bytes.to_string()),
+            ("container", container.to_string()),
+            ("previous", previous.to_string()),
+            ("timestamps", "true".into()),
+        ];
+        self.log(namespace, pod, &pairs).await
+    }
+
     /// Returns the recent log of a container, oldest lines first, up to `limit_bytes`.
     pub async fn recent_logs(
         &self,

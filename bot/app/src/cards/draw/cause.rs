@@ -1,8 +1,9 @@
-//! The sentence about the likely cause of an incident.
+//! The sentences about the likely cause of an incident: what is wrong, since when, and what to do.
 
-use super::{count, length, time};
+use super::{length, time};
+use diagnosis::{Change, ChangeKind};
 use jiff::Timestamp;
-use model::incident::{Cause, Group, NodeTrouble, ServiceSign};
+use model::incident::{Cause, Group};
 
 /// The clocks of Prometheus and of the API server can differ by this many seconds.
 const CLOCK_SKEW_S: i64 = 10;
@@ -12,85 +13,71 @@ pub fn past_cause(source: &Group, last_seen: Timestamp) -> String {
     format!("Likely cause: a problem of {}, last seen at {}.", source.place(), time(last_seen))
 }
 
-/// Describes the cause of a problem of `own` that `began`, with its evidence.
-pub fn cause(cause: &Cause, own: &Group, began: Timestamp) -> String {
-    let when = |at: &Timestamp| match began.duration_since(*at).as_secs() {
-        seconds if seconds < -CLOCK_SKEW_S => "after the first alert".to_string(),
-        ..=0 => "just before the alert".to_string(),
-        seconds => format!("{} before the alert", length(seconds)),
+/// Describes the cause of a problem that `began`. A card stays, so no time is relative to the present.
+pub fn cause(cause: &Cause, began: Timestamp) -> String {
+    let finding = &cause.finding;
+    let mut sentences = vec![if finding.unsure { "Possible cause:" } else { "Likely cause:" }.to_string()];
+    sentences.extend(cause.callee().map(|callee| match callee.namespace == cause.subject.namespace {
+        true => format!("This workload depends on {callee}."),
+        false => format!("This workload depends on {callee} in {}.", callee.namespace),
+    }));
+    sentences.push(finding.explain(began).what);
+    sentences.extend(match &finding.change {
+        Some(change) => Some(history(change, began)),
+        None => finding.since.map(|since| format!("It began at {}.", time(since))),
+    });
+    without_markup(&sentences.join(" "))
+}
+
+pub fn advice(cause: &Cause) -> String {
+    without_markup(&format!("To do: {}", cause.finding.explain(Timestamp::UNIX_EPOCH).advice))
+}
+
+/// A name from a cluster must not look like a command that Petrel suggests (G12).
+fn without_markup(text: &str) -> String {
+    text.replace('`', "'")
+}
+
+fn history(Change { object, at, by, kind }: &Change, began: Timestamp) -> String {
+    let by = by.as_ref().map(|by| format!(" by {by}")).unwrap_or_default();
+    let deed = match kind {
+        ChangeKind::Release { revision, image: Some(image), .. } => {
+            format!("Release {revision} with the image {image} came")
+        }
+        ChangeKind::Release { revision, .. } => format!("Release {revision} came"),
+        ChangeKind::Edit => format!("{object} was changed{by}"),
+        ChangeKind::Scale { from } => format!("It was scaled down from {from}{by}"),
+        ChangeKind::Deletion => format!("{object} was deleted"),
     };
-    let words = match cause {
-        Cause::Release { at, revision, image } => {
-            let image = image.as_ref().map(|image| format!(" with the image {image}")).unwrap_or_default();
-            format!("the release of revision {revision}{image}, {}", when(at))
-        }
-        Cause::Configuration { at, config_map } => {
-            format!("a change of ConfigMap {config_map}, {}", when(at))
-        }
-        Cause::Node { node, trouble } => match trouble {
-            NodeTrouble::NotReady => format!("node {node} is not ready"),
-            NodeTrouble::Pressure => format!("node {node} is short of memory, disk space or process ids"),
-            NodeTrouble::Drained => format!("node {node} is being drained"),
-        },
-        Cause::MemoryLimit { container, limit } => {
-            format!("container {container} was killed at its memory limit of {limit}")
-        }
-        Cause::CpuLimit { container, limit } => {
-            format!(
-                "container {container} is throttled more than a quarter of the time at its CPU limit of {limit}"
-            )
-        }
-        Cause::ReplicaLimit { autoscaler, max } => {
-            format!("HPA {autoscaler} is at its maximum of {}", count(*max, "replica"))
-        }
-        Cause::Quota { quota, resource } => {
-            format!(
-                "Kubernetes refuses new pods, because they would exceed the limit for {resource} in ResourceQuota {quota}"
-            )
-        }
-        Cause::NoRoom { pods } => format!("no node has room for {}", count(*pods, "pending pod")),
-        Cause::Missing { object } => {
-            format!("the pods need {} {}, which does not exist", object.kind, object.name)
-        }
-        Cause::Load { times } => format!("the workload gets {times:.1} times as many requests as usual"),
-        Cause::Service { namespace, workload, sign } => {
-            let place =
-                if own.namespace() == Some(namespace) { String::new() } else { format!(" in {namespace}") };
-            let sign = match sign {
-                ServiceSign::Unready { ready, wanted } => {
-                    format!("has {ready} of {} ready", count(*wanted, "pod"))
-                }
-                ServiceSign::Errors { share } => format!("fails {:.1} % of its requests", 100.0 * share),
-                ServiceSign::Slow { times } => format!("takes {times:.1} times as long to answer as before"),
-            };
-            format!("this workload depends on {} {}{place}, which {sign}", workload.kind, workload.name)
-        }
-    };
-    format!("Likely cause: {words}.")
+    match began.duration_since(*at).as_secs() {
+        seconds if seconds < -CLOCK_SKEW_S => format!("{deed} after the first alert."),
+        ..=0 => format!("{deed} just before the alert."),
+        seconds => format!("{deed} {} before the alert.", length(seconds)),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::examples::{NOW, at};
+    use diagnosis::{Fault, ObjectRef, ProbeKind, ProbeProblem};
+    use model::examples::{self, at};
 
     #[test]
-    fn a_full_quota_names_its_limit() {
-        let full = Cause::Quota { quota: "team".into(), resource: "pods".into() };
-        let sentence = cause(&full, &Group::Node { cluster: None, node: "n1".into() }, NOW);
+    fn a_cause_says_what_is_wrong_and_since_when() {
+        let problem = ProbeProblem::Port { asks: "8081".into(), listens: vec![8080] };
+        let fault = Fault::Probe { container: "app".into(), probe: ProbeKind::Liveness, problem };
+        let release = ChangeKind::Release { revision: 2, previous: 1, image: None };
+        let found = examples::cause(ObjectRef::new("Deployment", "shop", "web"), fault, Some(release));
+        let sentence = |second| cause(&found, at(second));
         assert!(
-            sentence.ends_with("they would exceed the limit for pods in ResourceQuota team."),
-            "{sentence}"
+            ["Likely cause:", "8081", "8080"].iter().all(|part| sentence(0).contains(part)),
+            "{}",
+            sentence(0)
         );
-    }
-
-    #[test]
-    fn a_release_that_fails_at_once_has_come_before_its_alert() {
-        let own = Group::Node { cluster: None, node: "n1".into() };
-        let sentence =
-            |second| cause(&Cause::Release { at: at(second), revision: 2, image: None }, &own, NOW);
-        assert_eq!(sentence(0), "Likely cause: the release of revision 2, just before the alert.");
-        assert_eq!(sentence(1), sentence(0));
-        assert!(sentence(60).ends_with("after the first alert."));
+        for (second, when) in
+            [(30, "30 s before the alert"), (-1, "just before the alert"), (-60, "after the first alert")]
+        {
+            assert!(sentence(second).ends_with(&format!("Release 2 came {when}.")), "{}", sentence(second));
+        }
     }
 }

@@ -13,7 +13,7 @@ mod steps;
 mod text;
 mod title;
 
-pub use cause::{cause, past_cause};
+pub use cause::{advice, cause, past_cause};
 pub use fields::{requester, value_to_approve};
 pub use incident::{
     end as incident_end, end_tone, fix_result, incident, incident_details, notice, tone_and_status,

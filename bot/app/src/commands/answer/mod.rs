@@ -261,7 +261,7 @@ async fn dispatch(app: &App, caller: &Caller, command: &OwnLine) -> Result<Reply
         OwnCommand::Waiting => waiting::list(app, caller).await,
         OwnCommand::Incidents => incidents::list(app, caller, command).await,
         OwnCommand::Incident => incidents::show(app, caller, command).await,
-        OwnCommand::Why => why::investigate(app, caller, command).await,
+        OwnCommand::Why => Box::pin(why::answer(app, caller, command)).await,
         OwnCommand::Take => incidents::take(app, caller, command).await,
         OwnCommand::Silence => incidents::silence(app, caller, command).await,
         OwnCommand::Resolve => incidents::resolve(app, caller, command).await,

@@ -15,6 +15,8 @@ pub const AT: &str = "at";
 pub const DRY_RUN: &str = "dry_run";
 /// The option `-A` of queries.
 pub const ALL: &str = "all_namespaces";
+/// The kind of a target that is the id of an incident.
+pub const INCIDENT: &str = "Incident";
 /// The made-up id in the examples of all commands.
 pub const EXAMPLE_ID: &str = "1f3c9a2b";
 
@@ -111,6 +113,15 @@ pub fn target() -> Arg {
         .help("kind/name, such as deploy/checkout")
 }
 
+/// Like [`target`]. The id of an incident becomes a target of the kind [`INCIDENT`].
+pub fn target_or_incident() -> Arg {
+    let parse = |text: &str| match parse_id(text) {
+        Ok(name) => Ok(KindAndName { kind: INCIDENT.into(), name }),
+        Err(_) => parse_target(text),
+    };
+    target().value_parser(parse).help("deploy/checkout, ns/shop, or the id of an incident")
+}
+
 pub fn request_id() -> Arg {
     id().help("The id of the request, as on its card")
 }
@@ -121,12 +132,13 @@ pub fn incident_id() -> Arg {
 
 /// The argument `<ID>`: the eight characters on the card, or the complete id.
 pub fn id() -> Arg {
-    let parse = |text: &str| {
-        let is_short = text.len() == 8 && text.bytes().all(|b| b.is_ascii_hexdigit());
-        match is_short || text.parse::<RequestId>().is_ok() {
-            true => Ok(text.to_ascii_lowercase()),
-            false => Err(format!("an id has eight letters and digits, such as {EXAMPLE_ID}")),
-        }
-    };
-    Arg::new("id").value_name("ID").required(true).value_parser(parse)
+    Arg::new("id").value_name("ID").required(true).value_parser(parse_id)
+}
+
+fn parse_id(text: &str) -> Result<String, String> {
+    let is_short = text.len() == 8 && text.bytes().all(|b| b.is_ascii_hexdigit());
+    match is_short || text.parse::<RequestId>().is_ok() {
+        true => Ok(text.to_ascii_lowercase()),
+        false => Err(format!("an id has eight letters and digits, such as {EXAMPLE_ID}")),
+    }
 }

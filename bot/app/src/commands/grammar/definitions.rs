@@ -2,7 +2,7 @@
 
 use super::arguments::{
     CLUSTER, NAMESPACE, anywhere, at, code, for_changes, id, incident_id, label, reason, release_name,
-    request_id, requests, target, why,
+    request_id, requests, target, target_or_incident, why,
 };
 use actions::query::{flag, option};
 use clap::{Arg, ArgAction, value_parser};
@@ -380,10 +380,11 @@ pub(super) const INCIDENT: OwnDefinition = OwnDefinition {
 
 pub(super) const WHY: OwnDefinition = OwnDefinition {
     name: "why",
-    about: "Let a language model look for the cause of an incident",
-    arguments: || vec![incident_id()],
-    example: "why 1f3c9a2b",
-    is_private: true,
+    about: "Name the fault of a workload, a namespace or an incident, with its evidence and its fix",
+    arguments: || vec![target_or_incident()],
+    example: "why deploy/checkout -n shop -c prod-eu",
+    wants_target: true,
+    reads: true,
     ..HEAL
 };
 

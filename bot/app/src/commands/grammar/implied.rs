@@ -30,8 +30,8 @@ pub fn with_implied(
     let takes_id = |command: &ParsedCommand| matches!(command, ParsedCommand::Own(own) if matches!(own.kind, Incident | Resolve | Silence | Take | Unblock | Why));
     let takes_object =
         |command: &ParsedCommand| !matches!(command, ParsedCommand::Own(own) if !own.kind.wants_target());
-    let by_object = object.and_then(with).filter(takes_object);
-    by_object.or_else(|| with(incident).filter(takes_id)).or(typed).map(complete)
+    let by_object = || object.and_then(with).filter(takes_object);
+    with(incident).filter(takes_id).or_else(by_object).or(typed).map(complete)
 }
 
 /// Whether the command is `events` without an object, in the namespace of the incident.
@@ -69,6 +69,8 @@ mod tests {
             ("events --since 1h", Some("events deployment/orders --since 1h -n shop -c prod")),
             ("events deploy/cart", Some("events deploy/cart -n shop -c prod")),
             ("events -n data", Some("events -n data -c prod")),
+            ("why", Some("why 1f3c9a2b")),
+            ("why deploy/cart", Some("why deploy/cart -n shop -c prod")),
             ("take", Some("take 1f3c9a2b")),
             ("silence 2h", Some("silence 1f3c9a2b 2h")),
             ("whoami", None),

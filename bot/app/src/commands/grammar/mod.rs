@@ -40,7 +40,7 @@ use ::text::similar::nearest;
 use actions::catalogue::Action;
 use actions::policy::PlannedStart;
 use actions::query::Query;
-use arguments::ALL;
+use arguments::{ALL, INCIDENT};
 use clap::{ArgMatches, error::ErrorKind};
 use cluster::argument::ArgumentError;
 use cluster::by_word;
@@ -218,12 +218,12 @@ impl Invocation<'_> {
 
     fn own_line(&self, kind: OwnCommand) -> Result<OwnLine, UsageError> {
         let matches = self.matches.clone();
-        if !kind.wants_target() {
+        let target = self.matches.try_get_one::<KindAndName>("target").ok().flatten();
+        if !kind.wants_target() || target.is_some_and(|target| target.kind == INCIDENT) {
             let canonical = self.canonical(None);
             return Ok(OwnLine { kind, cluster: None, namespace: None, matches, canonical });
         }
         let cluster = self.cluster()?;
-        let target = self.matches.try_get_one::<KindAndName>("target").ok().flatten();
         let namespace = self.namespace_for(target.map_or("", |target| &target.kind))?;
         let canonical =
             self.canonical(Some(CommandScope { cluster: &cluster, namespace: namespace.as_deref() }));

@@ -85,8 +85,8 @@ impl OwnCommand {
 
     /// Whether the answer lists values, events or log messages of a cluster (G12).
     pub fn quotes_free_text(self) -> bool {
-        use OwnCommand::{Drift, Owner, Patterns, Release, Timeline, Versions};
-        matches!(self, Drift | Owner | Patterns | Release | Timeline | Versions)
+        use OwnCommand::{Drift, Owner, Patterns, Release, Timeline, Versions, Why};
+        matches!(self, Drift | Owner | Patterns | Release | Timeline | Versions | Why)
     }
 
     pub fn reads(self) -> bool {

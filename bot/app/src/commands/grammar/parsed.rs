@@ -1,10 +1,11 @@
 //! The parser's context and its result.
 
-use super::arguments::{CLUSTER, NAMESPACE, WHY};
+use super::arguments::{CLUSTER, INCIDENT, NAMESPACE, WHY};
 use super::own::OwnCommand;
 use super::tree::Grammar;
 use actions::{policy::PlannedStart, query::Query};
 use clap::ArgMatches;
+use cluster::objects::KindAndName;
 use model::Target;
 use serde_json::Value;
 
@@ -86,6 +87,12 @@ pub struct OwnLine {
 impl OwnLine {
     pub fn text(&self, name: &str) -> Option<&str> {
         self.matches.try_get_one::<String>(name).ok().flatten().map(String::as_str)
+    }
+
+    /// Returns the id of the incident that the command names, as it was typed.
+    pub fn incident(&self) -> Option<&str> {
+        let target = self.matches.try_get_one::<KindAndName>("target").ok().flatten();
+        self.text("id").or(target.filter(|target| target.kind == INCIDENT).map(|target| target.name.as_str()))
     }
 
     /// Returns the cluster of the command's target or filter.

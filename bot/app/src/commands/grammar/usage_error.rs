@@ -120,7 +120,7 @@ impl UsageError {
             "request" | "pull-request" => {
                 "Replace <ID> with the id of a request. `requests --all` lists the requests."
             }
-            "incident" | "why" | "take" | "silence" | "resolve" | "unblock" => {
+            "incident" | "take" | "silence" | "resolve" | "unblock" => {
                 "Replace <ID> with the id of an incident. `incidents` lists the open incidents."
             }
             _ => return self,

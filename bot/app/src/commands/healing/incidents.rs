@@ -138,7 +138,7 @@ pub async fn unblock(app: &App, caller: &Caller, command: &OwnLine) -> CommandRe
 /// Finds the incident with the id `<ID>`. Stops with a card if the id is ambiguous, or if the
 /// caller may read no such incident.
 pub(crate) async fn find_id(app: &App, caller: &Caller, command: &OwnLine) -> Result<IncidentId, Stop> {
-    let text = command.text("id").unwrap_or_default();
+    let text = command.incident().unwrap_or_default();
     let candidates = match text.parse::<IncidentId>() {
         Ok(id) => vec![id],
         Err(_) => app.ledger.incidents().find_incident(text).await?,

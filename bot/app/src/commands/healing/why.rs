@@ -1,38 +1,200 @@
-//! The command `why` starts an investigation of an incident by a language model, in
-//! `workers::investigate`.
+//! The command `why` names the faults of a workload, a namespace or an incident. For an incident,
+//! it also asks the language model of `workers::investigate`, if there is one.
 
 use super::incidents::find_id;
+use super::intervene::no_such_incident;
 use crate::App;
-use crate::cards::{Card, Tone, draw};
+use crate::access::{Guard, permission};
+use crate::cards::{Button, Card, CardField, Code, Tone, draw};
 use crate::commands::grammar::OwnLine;
+use crate::commands::line::target;
 use crate::commands::people::identities;
-use crate::commands::reply::{Caller, CommandResult, Reply};
+use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
 use crate::shown::Shown;
-use ledger::Investigation;
-use model::Refusal;
+use actions::policy::{self, Access};
+use diagnosis::{Alert, Fix, Scope};
+use heal::why::{Limits, Question, ReadRight, Report, ask, scope_of};
+use ledger::{Investigation, LedgerError};
+use model::IncidentId;
+use model::outcome::plain;
 
 /// Maximum number of investigations per person and hour.
 const PER_HOUR: u32 = 10;
+const MAX_FINDINGS: usize = 8;
+const MAX_BUTTONS: usize = 3;
 
-pub async fn investigate(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    let incident = find_id(app, caller, command).await?;
-    let link = Some(format!("/incidents/{incident}"));
-    let Some(model) = &app.config.investigate else {
-        let text = "To use this command, an administrator must add the section [investigate] to petrel.toml. \
-                    To see what changed before an incident without a model, use `incident <ID>`.";
-        let card = Card::titled(Tone::Bad, "No language model is configured");
-        return Ok(Reply::private_error(Card { text: Some(Shown::own(text)), link, ..card }));
+pub async fn answer(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    if command.incident().is_some() {
+        return of_incident(app, caller, find_id(app, caller, command).await?).await;
+    }
+    let target = target(command)?;
+    match scope_of(&target.kind, target.namespace.as_deref().unwrap_or("NAME"), &target.name) {
+        Ok(scope) => diagnose(app, caller, &target.cluster, scope, None).await,
+        Err(why) => Ok(Reply::private_error(Card::titled(Tone::Bad, draw::upper(&why)))),
+    }
+}
+
+async fn of_incident(app: &App, caller: &Caller, id: IncidentId) -> CommandResult {
+    let Some((incident, handling)) = app.incident_for(&caller.who, id, caller.now).await? else {
+        return Ok(Reply::private_error(no_such_incident()));
+    };
+    let (group, event) = (&incident.group, handling.leading_event());
+    let cluster = group.cluster().filter(|name| app.clusters.get(name).is_ok());
+    let subject = event.and_then(|event| heal::subject_of(group, event));
+    let alert = match subject.as_ref().zip(event).filter(|_| incident.end.is_none()) {
+        Some((subject, event)) => Some(heal::alert_about(&app.ledger, subject, event).await),
+        None => None,
+    };
+    let scope = subject.map(Scope::Workload).or(group.namespace().map(|name| Scope::Namespace(name.into())));
+    let mut reply = match cluster.zip(scope) {
+        Some((cluster, scope)) => diagnose(app, caller, cluster, scope, alert).await?,
+        None => Reply::private(Card::titled(Tone::Neutral, "The alert names nothing that Petrel can read")),
+    };
+    if let Reply::Public(card) | Reply::Private(card) | Reply::PrivateError(card) = &mut reply {
+        card.link = Some(format!("/incidents/{id}"));
+        if incident.end.is_some() {
+            card.prepend_text("The incident has ended. This is the present state.".into());
+        }
+        if let Some(note) = investigate(app, caller, id).await? {
+            card.prepend_text(note);
+        }
+    }
+    Ok(reply)
+}
+
+/// Answers from what the caller may read (G13).
+async fn diagnose(
+    app: &App,
+    caller: &Caller,
+    cluster: &str,
+    scope: Scope,
+    alert: Option<Alert>,
+) -> Result<Reply, Stop> {
+    let Caller { who, now, .. } = caller;
+    let access = |query: &str, namespace: &str| {
+        let scope =
+            if namespace.is_empty() { policy::Scope::Cluster } else { policy::Scope::of(Some(namespace)) };
+        Access { query: query.into(), cluster: cluster.into(), scope }
+    };
+    let to_read =
+        |namespace: &str| [permission::DESCRIBE, permission::EVENTS].map(|query| access(query, namespace));
+    let home = match &scope {
+        Scope::Namespace(name) => name.clone(),
+        Scope::Workload(object) => object.namespace.clone(),
+    };
+    let [describe, events] = to_read(&home);
+    app.may_query(who, &events, *now)?;
+    let client = app.client_for(who, &describe, *now)?;
+    let rights = |namespace: &str| {
+        let may = |access: &Access| app.may_query(who, access, *now).is_ok();
+        match (to_read(namespace).iter().all(may), may(&access(permission::LOGS, namespace))) {
+            (false, _) => ReadRight::Nothing,
+            (true, false) => ReadRight::Objects,
+            (true, true) => ReadRight::Logs,
+        }
+    };
+    // The inventory has objects that the person's own account may not read.
+    let ledger = client.user().is_none().then_some(&app.ledger);
+    let question = Question {
+        cluster: &client,
+        ledger,
+        scope,
+        alert,
+        now: *now,
+        limits: Limits::PERSON,
+        rights: &rights,
+    };
+    let badge = Some(draw::badge(cluster, client.labels()));
+    Ok(match Box::pin(ask(question)).await {
+        Ok(report) => {
+            let logs = report.logs_of.iter().map(|namespace| access(permission::LOGS, namespace));
+            let needs =
+                report.namespaces.iter().chain([&home]).flat_map(|namespace| to_read(namespace)).chain(logs);
+            Reply::public(Card {
+                cluster: badge,
+                guard: Guard::all(needs.map(Guard::from)),
+                ..card(&report, cluster)
+            })
+        }
+        Err(error) => Reply::private_error(Card {
+            cluster: badge,
+            guard: describe.into(),
+            is_outage: error.is_unavailable(),
+            ..Card::titled(Tone::Bad, draw::upper(&error.to_string()))
+        }),
+    })
+}
+
+fn card(report: &Report, cluster: &str) -> Card {
+    let (mut fields, mut evidence, mut buttons) = (Vec::new(), Vec::new(), Vec::new());
+    for finding in report.findings.iter().take(MAX_FINDINGS) {
+        let words = finding.explain(report.now);
+        let label = format!("{}: {}", report.name(&finding.object), words.title);
+        let mut lines =
+            vec![[Some(words.what), words.since].into_iter().flatten().collect::<Vec<_>>().join(" ")];
+        lines
+            .extend(finding.unsure.then(|| "Petrel is not sure: the evidence fits other faults too.".into()));
+        lines.extend(report.affected(finding).map(|names| format!("Also affected: {names}.")));
+        lines.push(format!("To do: {}", words.advice));
+        if !words.evidence.is_empty() {
+            evidence.extend((report.findings.len() > 1).then(|| format!("# {label}")));
+            evidence.extend(words.evidence.into_iter().map(|line| line.text));
+        }
+        fields.push(CardField::new(&label, Shown::own(lines.join("\n"))));
+        buttons.extend(finding.fix.as_ref().and_then(|fix| button(fix, cluster, buttons.len())));
+    }
+    buttons.truncate(MAX_BUTTONS);
+    let mut text = Vec::from_iter(report.findings.is_empty().then(|| report.coverage()));
+    text.extend(
+        (report.findings.len() > MAX_FINDINGS).then(|| format!("These are the first {MAX_FINDINGS}.")),
+    );
+    text.extend(report.gaps().map(|gaps| format!("Not checked: {}.", plain(&gaps))));
+    Card {
+        text: (!text.is_empty()).then(|| Shown::own(text.join("\n"))),
+        code: (!evidence.is_empty()).then(|| Code::plain(evidence.join("\n"))),
+        fields,
+        buttons,
+        ..Card::titled(if report.findings.is_empty() { Tone::Neutral } else { Tone::Bad }, report.headline())
+    }
+}
+
+fn button(fix: &Fix, cluster: &str, position: usize) -> Option<Button> {
+    let (object, namespace) = Report::typed(fix)?;
+    let (label, line) = match fix {
+        Fix::Rollback { workload, revision } => {
+            (format!("Roll back {}", workload.name), format!("rollback {object} --to {revision}"))
+        }
+        Fix::Scale { workload, replicas } => {
+            (format!("Scale {} to {replicas}", workload.name), format!("scale {object} {replicas}"))
+        }
+        Fix::Revert { object: changed } => {
+            (format!("Show versions of {}", changed.name), format!("versions {object}"))
+        }
+    };
+    Some(Button::command(&format!("fix-{position}"), &label, format!("{line} -n {namespace} -c {cluster}")))
+}
+
+/// Asks the language model, and returns a sentence about that. An agent asks no other model.
+async fn investigate(
+    app: &App,
+    caller: &Caller,
+    incident: IncidentId,
+) -> Result<Option<String>, LedgerError> {
+    let Some(model) = app.config.investigate.as_ref().filter(|_| !caller.actor.is_agent()) else {
+        return Ok(None);
     };
     let Caller { key, actor, room, now, .. } = caller.clone();
     let answers_on = if room.is_some() { "here" } else { "on the page of the incident" };
     let identities = identities(app, &caller.who.person.0).await?;
     let asked = Investigation { key, incident, actor, room, asked_at: now };
-    if let Some(next) = app.ledger.incidents().begin_investigation(&asked, &identities, PER_HOUR).await? {
-        let next = draw::time(next);
-        let reason = format!("You have asked the model {PER_HOUR} times in an hour. Ask again after {next}.");
-        return Ok(Reply::Refused(Refusal::Policy { reason }));
-    }
-    let text = format!("Petrel posts the answer {answers_on} within {:#}.", model.within);
-    let title = format!("The model {} is looking for the cause", model.model);
-    Ok(Reply::private(Card { text: Some(Shown::own(text)), link, ..Card::titled(Tone::Working, title) }))
+    Ok(Some(match app.ledger.incidents().begin_investigation(&asked, &identities, PER_HOUR).await? {
+        Some(next) => format!(
+            "You have asked the model {PER_HOUR} times in an hour. Ask again after {}.",
+            draw::time(next)
+        ),
+        None => format!(
+            "The model {} is looking too. Petrel posts the answer {answers_on} within {:#}.",
+            model.model, model.within
+        ),
+    }))
 }
