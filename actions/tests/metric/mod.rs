@@ -104,7 +104,8 @@ async fn only_the_first_warnings_of_an_answer_are_kept() {
     let warnings: Vec<String> = (0..1000).map(|number| format!("warning {number}")).collect();
     let answer = NOTHING.replacen('{', &format!(r#"{{"warnings":{warnings:?},"#), 1);
     let server = StandIn::start(move |_| (200, answer.clone())).await;
-    assert_eq!(patient(&server.url).value("up", now()).await.unwrap().warnings, warnings[..10]);
+    let kept = patient(&server.url).value("up", now()).await.unwrap().warnings;
+    assert_eq!(Vec::from_iter(kept.iter().map(ToString::to_string)), warnings[..10]);
 }
 
 #[tokio::test]

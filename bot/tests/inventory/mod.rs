@@ -54,7 +54,7 @@ async fn people_find_objects_and_those_who_are_responsible() {
     assert_eq!(names(&env.answer("ann", "find deploy/checkout", &[]).await), ["checkout"]);
     let later = Timestamp::now() + SignedDuration::from_mins(5);
     let notes = env.app.inventory_notes(&["prod-eu".into()], later).await.unwrap();
-    assert_eq!(notes, ["The data of prod-eu is 5 min old"]);
+    assert_eq!(Vec::from_iter(notes.iter().map(ToString::to_string)), ["The data of prod-eu is 5 min old"]);
     for command in ["owner", "versions", "timeline", "drift"] {
         let line = format!("{command} deploy/checkout -n shop -c prod-eu");
         let incoming = IncomingCommand {

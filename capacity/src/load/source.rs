@@ -133,11 +133,7 @@ impl LoadSource<'_> {
     }
 
     async fn complete_line(self, promql: &str, range: Range) -> Result<Vec<(i64, f64)>, MetricError> {
-        let answer = self.cluster.prometheus()?.line(promql, range).await?;
-        match answer.warnings.into_iter().next() {
-            Some(warning) => Err(MetricError::Partial { warning }),
-            None => Ok(answer.data),
-        }
+        self.cluster.prometheus()?.line(promql, range).await?.complete()
     }
 
     /// Adds zeros for the time in which a workload was scaled to zero, and so had no samples.

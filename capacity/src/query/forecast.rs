@@ -10,7 +10,9 @@ use actions::query::question::{
 use cluster::objects::accept;
 use cluster::views::{Bound, Pod, Workload, millis};
 use cluster::{ClusterError, DAEMON_SETS, DEPLOYMENTS, NAMESPACES, PODS, Right, STATEFUL_SETS, Verb, may};
-use connect::metric::{MetricHistory, NoForecast, Range, SETTLED, account, amount, moment, resolution};
+use connect::metric::{
+    MetricHistory, MissingData, NoForecast, Range, SETTLED, account, amount, moment, resolution,
+};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use std::time::Duration;
@@ -184,9 +186,8 @@ pub async fn forecast_peak(
     }
     let load = LoadQuestion { namespace: Some(namespace), target, metric, horizon };
     let history = measure(source, load, now).await?.history;
-    if !history.warnings.is_empty() {
-        let why = format!("parts of the history are missing: {}", history.warnings.join("; "));
-        return Err(NoForecast::Refused(why).into());
+    if let Some(warning) = history.warnings.first() {
+        return Err(NoForecast::Partial(warning.clone()).into());
     }
     let newest = history.newest.unwrap_or_default();
     // The history ends a few minutes ago, so the first steps of its forecast are already over.
@@ -274,7 +275,7 @@ impl ForecastSubject {
         format!("{} of {} in {}, next {ahead}", self.metric, self.workload, self.location)
     }
 
-    fn refusal(&self, why: &str, warnings: &[String]) -> Answer {
+    fn refusal(&self, why: &str, warnings: &[MissingData]) -> Answer {
         Answer {
             title: format!("No forecast: {}", self.title()),
             text: Some(format!("{}{}.", why[..1].to_uppercase(), &why[1..])),
@@ -283,7 +284,7 @@ impl ForecastSubject {
         }
     }
 
-    fn success(&self, series: Series, forecast: Forecast, warnings: &[String]) -> Answer {
+    fn success(&self, series: Series, forecast: Forecast, warnings: &[MissingData]) -> Answer {
         let Some(peak_step) = peak_index(forecast.mean.iter().copied()) else {
             return self.refusal("the forecast period is empty", warnings);
         };
@@ -390,8 +391,9 @@ fn unit(metric: &str) -> &str {
     }
 }
 
-fn missing_data_field(warnings: &[String]) -> Option<AnswerField> {
-    let text = format!("Prometheus warns that data may be missing: {}", warnings.join("; "));
+fn missing_data_field(warnings: &[MissingData]) -> Option<AnswerField> {
+    let reasons = Vec::from_iter(warnings.iter().map(MissingData::to_string)).join("; ");
+    let text = format!("Prometheus warns that data may be missing: {reasons}");
     (!warnings.is_empty()).then(|| ("partial".to_string(), text))
 }
 

@@ -3,7 +3,7 @@
 
 use super::budget::{ObjectiveRecord, QUARTER, Rate, WINDOWS, quarters};
 use super::definition::Objective;
-use connect::metric::{Measurement, MetricError, Prometheus, Range, SETTLED};
+use connect::metric::{MetricError, Prometheus, Range, SETTLED};
 use jiff::Timestamp;
 use ledger::Result;
 use std::collections::BTreeMap;
@@ -15,21 +15,6 @@ const AT_ONCE: i64 = 12;
 /// The label that identifies the window of a sample in the query result.
 const WINDOW: &str = "window";
 
-#[derive(Debug, thiserror::Error)]
-pub(super) enum MeasureError {
-    #[error(transparent)]
-    Metric(#[from] MetricError),
-    #[error("Prometheus returned a partial result: {0}")]
-    Partial(String),
-}
-
-fn complete<T>(measured: Measurement<T>) -> Result<T, MeasureError> {
-    match measured.warnings.into_iter().next() {
-        Some(warning) => Err(MeasureError::Partial(warning)),
-        None => Ok(measured.data),
-    }
-}
-
 /// Adds the latest measurements to a record. If this fails,
 /// the record keeps what was read until then, and the next attempt reads only the rest.
 pub(super) async fn measure(
@@ -37,7 +22,7 @@ pub(super) async fn measure(
     prometheus: &Prometheus,
     record: &mut ObjectiveRecord,
     now: Timestamp,
-) -> Result<(), MeasureError> {
+) -> Result<(), MetricError> {
     let promql = objective.promql(prometheus, Duration::from_secs(QUARTER as u64))?;
     if record.promql != promql {
         *record = ObjectiveRecord { promql, ..ObjectiveRecord::default() };
@@ -90,10 +75,10 @@ async fn past_rates(
     prometheus: &Prometheus,
     promql: &[String; 2],
     range: Range,
-) -> Result<Vec<Rate>, MeasureError> {
+) -> Result<Vec<Rate>, MetricError> {
     let [good, total] = promql.each_ref().map(|query| prometheus.line(query, range));
     let (good, total) = futures::try_join!(good, total)?;
-    let [good, total] = [complete(good)?, complete(total)?].map(BTreeMap::from_iter);
+    let [good, total] = [good.complete()?, total.complete()?].map(BTreeMap::from_iter);
     let times = (range.start()..=range.end()).step_by(QUARTER as usize);
     Ok(times.map(|at| Rate { good: value(good.get(&at)), total: value(total.get(&at)) }).collect())
 }
@@ -109,7 +94,7 @@ async fn rates<const N: usize>(
     prometheus: &Prometheus,
     windows: [Duration; N],
     now: Timestamp,
-) -> Result<[Rate; N], MeasureError> {
+) -> Result<[Rate; N], MetricError> {
     let (mut good, mut total) = (Vec::new(), Vec::new());
     for (place, window) in windows.into_iter().enumerate() {
         let named = |query| format!("label_replace({query}, \"{WINDOW}\", \"{place}\", \"\", \"\")");
@@ -121,7 +106,7 @@ async fn rates<const N: usize>(
     let (good, total) = (good.join(" or "), total.join(" or "));
     let (found, all) = futures::try_join!(prometheus.instant(&good, now), prometheus.instant(&total, now))?;
     let mut rates = [Rate::default(); N];
-    for (samples, query, is_good) in [(complete(found)?, good, true), (complete(all)?, total, false)] {
+    for (samples, query, is_good) in [(found.complete()?, good, true), (all.complete()?, total, false)] {
         if samples.len() > N {
             return Err(MetricError::Several { count: samples.len(), query }.into());
         }

@@ -17,8 +17,28 @@ const MAX_WARNINGS: usize = 10;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Measurement<T> {
     pub data: T,
-    /// Warnings of Prometheus that parts of the data may be missing. Empty if the data is complete.
-    pub warnings: Vec<String>,
+    /// Empty if the data is complete.
+    pub warnings: Vec<MissingData>,
+}
+
+impl<T> Measurement<T> {
+    /// Returns the data, or fails if a part of it may be missing.
+    pub fn complete(self) -> Result<T, MetricError> {
+        match self.warnings.into_iter().next() {
+            Some(warning) => Err(MetricError::Partial { warning }),
+            None => Ok(self.data),
+        }
+    }
+}
+
+/// Why a result may lack data.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MissingData {
+    #[error("a storage node did not answer")]
+    StorageNode,
+    /// The server's own warning, without secrets.
+    #[error("{0}")]
+    Reported(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -86,10 +106,15 @@ impl PrometheusResponse {
 
     /// Returns the reasons why data may be missing. Thanos also lists hints about the style of a
     /// query as warnings.
-    fn reasons_for_missing_data(&self) -> impl Iterator<Item = &str> {
-        let warnings = self.warnings.iter().map(String::as_str);
-        let partial = self.is_partial.then_some("a storage node did not answer");
-        partial.into_iter().chain(warnings.filter(|text| !text.starts_with("PromQL info:")))
+    fn missing_data(&self, hide: impl Fn(&str) -> String) -> Vec<MissingData> {
+        let warnings = self.warnings.iter().filter(|text| !text.starts_with("PromQL info:"));
+        let reported = warnings.map(|text| MissingData::Reported(hide(text)));
+        self.is_partial
+            .then_some(MissingData::StorageNode)
+            .into_iter()
+            .chain(reported)
+            .take(MAX_WARNINGS)
+            .collect()
     }
 }
 
@@ -108,7 +133,7 @@ impl QueryOrigin<'_> {
         status: u16,
         body: &[u8],
         sent: Option<&HeaderValue>,
-    ) -> Result<(Data, Vec<String>), MetricError> {
+    ) -> Result<(Data, Vec<MissingData>), MetricError> {
         let hide = |text: &str| hide(&hide_credentials(text, sent));
         let cluster = self.cluster.to_string();
         if matches!(status, 401 | 403) {
@@ -126,7 +151,7 @@ impl QueryOrigin<'_> {
                 });
             }
         };
-        let warnings = envelope.reasons_for_missing_data().take(MAX_WARNINGS).map(hide).collect();
+        let warnings = envelope.missing_data(hide);
         match (envelope.status.as_str(), envelope.data) {
             ("success", Some(data)) => Ok((data, warnings)),
             ("success", None) => Err(MetricError::Unreadable { cluster, why: "no data".into() }),
@@ -214,18 +239,18 @@ mod tests {
         let body = r#"{"status":"success","warnings":["store eu-2 is down"],"data":{"resultType":"scalar","result":[1,"4"]}}"#;
         let (data, warnings) = ASKED.read(200, body.as_bytes(), None).unwrap();
         assert_eq!(samples(data).unwrap()[0].value, 4.0);
-        assert_eq!(warnings, ["store eu-2 is down"]);
+        assert_eq!(warnings, [MissingData::Reported("store eu-2 is down".into())]);
     }
 
     /// Returns the warnings of a response with these additional fields.
-    fn warnings(fields: &str) -> Vec<String> {
+    fn warnings(fields: &str) -> Vec<MissingData> {
         let body = format!(r#"{{"status":"success",{fields},"data":{{"resultType":"vector","result":[]}}}}"#);
         ASKED.read(200, body.as_bytes(), None).unwrap().1
     }
 
     #[test]
     fn a_partial_answer_of_victoria_metrics_has_a_warning() {
-        assert_eq!(warnings(r#""isPartial":true"#).len(), 1);
+        assert_eq!(warnings(r#""isPartial":true"#), [MissingData::StorageNode]);
         assert!(warnings(r#""isPartial":false"#).is_empty());
     }
 

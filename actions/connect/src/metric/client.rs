@@ -1,7 +1,7 @@
 //! A client for the Prometheus API, based on the crate `prometheus-http-query`.
 //! Adds warnings about incomplete results, a size limit, and long time ranges in several requests.
 
-use super::answer::{self, Measurement, QueryOrigin, Reading, Sample, TimeSeries};
+use super::answer::{self, Measurement, MissingData, QueryOrigin, Reading, Sample, TimeSeries};
 use super::config::PrometheusConfig;
 use super::error::{MetricError, Result};
 use super::range::Range;
@@ -124,7 +124,12 @@ impl Prometheus {
         level = "debug", name = "query Prometheus", skip_all,
         fields(otel.kind = "client", k8s.cluster.name = self.cluster())
     )]
-    async fn ask(&self, query: &str, moment: QueryTime, room: &mut usize) -> Result<(Data, Vec<String>)> {
+    async fn ask(
+        &self,
+        query: &str,
+        moment: QueryTime,
+        room: &mut usize,
+    ) -> Result<(Data, Vec<MissingData>)> {
         let asked = QueryOrigin { cluster: self.cluster(), query, seconds: self.0.config.timeout_s };
         let asking = async {
             // Waiting for the semaphore cannot fail, because nobody closes it.

@@ -1,3 +1,5 @@
+use super::answer::MissingData;
+
 pub type Result<T, E = MetricError> = std::result::Result<T, E>;
 
 /// The reason why a metrics query failed. The text says what to do.
@@ -30,7 +32,7 @@ pub enum MetricError {
     )]
     TooLarge { cluster: String, limit_mib: usize, query: String },
     #[error("Prometheus returned a partial result: {warning}")]
-    Partial { warning: String },
+    Partial { warning: MissingData },
     /// The query found several series, but must find a single one.
     #[error(
         "the query returned {count} series instead of one; aggregate with sum(), max() or avg(): {query}"

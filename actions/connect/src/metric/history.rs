@@ -1,5 +1,6 @@
 //! Reads the past values of a metric for a forecast.
 
+use super::answer::MissingData;
 use super::calendar::LoadCalendar;
 use super::client::Prometheus;
 use super::error::Result;
@@ -18,8 +19,7 @@ pub struct MetricHistory {
     pub series: Option<Series>,
     /// Time of the newest sample in Unix seconds.
     pub newest: Option<i64>,
-    /// Warnings of Prometheus that parts of the history may be missing.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<MissingData>,
     pub calendar: LoadCalendar,
 }
 
@@ -46,6 +46,8 @@ pub enum NoForecast {
     TooShort { have: String, horizon: String, need: String },
     #[error("{missing} of {total} samples are missing; check the scrapes of Prometheus")]
     TooGappy { missing: usize, total: usize },
+    #[error("parts of the history are missing: {0}")]
+    Partial(MissingData),
     /// The forecast failed for another reason, which the text explains.
     #[error("{0}")]
     Refused(String),
@@ -65,7 +67,12 @@ pub fn check_age(newest: i64, step: Duration, now: Timestamp) -> Result<(), NoFo
 
 impl MetricHistory {
     /// Returns the history with these points, whose seasons follow UTC.
-    pub fn of(promql: String, range: Range, points: &[(i64, f64)], warnings: Vec<String>) -> MetricHistory {
+    pub fn of(
+        promql: String,
+        range: Range,
+        points: &[(i64, f64)],
+        warnings: Vec<MissingData>,
+    ) -> MetricHistory {
         let newest = points.iter().rev().find(|(_, value)| value.is_finite()).map(|(at, _)| *at);
         MetricHistory {
             promql,

@@ -4,7 +4,7 @@
 //! pods of all revisions, and needs no series that link pods to their owners.
 
 use super::client::Prometheus;
-use super::error::{MetricError, Result};
+use super::error::Result;
 use super::range::Range;
 use super::template::{MAX_POD_PREFIX, MetricScope, RANDOM};
 use jiff::Timestamp;
@@ -147,10 +147,7 @@ impl Prometheus {
             let range = Range::before(end, seconds(period.end - period.start - measure.step()), step);
             let answer =
                 self.range(&self.query(&template(measure, only.is_some()), scope, step), range).await?;
-            if let Some(warning) = answer.warnings.into_iter().next() {
-                return Err(MetricError::Partial { warning });
-            }
-            for mut line in answer.data {
+            for mut line in answer.complete()? {
                 let label = |name: &str| line.labels.get(name).map(String::as_str);
                 let (Some(namespace), Some(workload)) = (label("namespace"), label("workload")) else {
                     continue;

@@ -20,7 +20,7 @@ mod unit;
 mod workload;
 
 pub use account::{account, moment};
-pub use answer::{Measurement, Reading, Sample, TimeSeries};
+pub use answer::{Measurement, MissingData, Reading, Sample, TimeSeries};
 pub use band::{Band, UsualRange};
 pub use calendar::LoadCalendar;
 pub use client::Prometheus;

@@ -4,7 +4,8 @@
 
 use super::permission;
 use crate::App;
-use crate::cards::{Card, draw};
+use crate::cards::Card;
+use crate::cards::note::InventoryNote;
 use crate::shown::Shown;
 use actions::policy::{Access, Principal, Scope};
 use engine::identity;
@@ -123,11 +124,11 @@ impl App {
         &self,
         clusters: &[String],
         now: Timestamp,
-    ) -> Result<Vec<String>, LedgerError> {
+    ) -> Result<Vec<InventoryNote>, LedgerError> {
         let watched = self.ledger.inventory().watched_clusters().await?;
         let note = |name: &String| {
             let Some(one) = watched.iter().find(|one| one.cluster == *name) else {
-                return Some(format!("Petrel has not read {name} yet"));
+                return Some(InventoryNote::NotRead { cluster: name.clone() });
             };
             age_note(name, one.at, now).or_else(|| gap_note(name, &one.missing))
         };
@@ -159,16 +160,12 @@ impl App {
     }
 }
 
-/// Returns a note if Petrel cannot watch some kinds in a cluster. The inventory keeps the objects
-/// of these kinds that it has read earlier.
-fn gap_note(cluster: &str, missing: &[String]) -> Option<String> {
-    (!missing.is_empty()).then(|| {
-        format!("Missing or outdated: {}, which Petrel cannot watch in {cluster}", missing.join(", "))
-    })
+fn gap_note(cluster: &str, missing: &[String]) -> Option<InventoryNote> {
+    (!missing.is_empty())
+        .then(|| InventoryNote::Unwatched { cluster: cluster.into(), resources: missing.to_vec() })
 }
 
-/// Returns a note if Petrel has not read a cluster recently.
-fn age_note(cluster: &str, read_at: Timestamp, now: Timestamp) -> Option<String> {
+fn age_note(cluster: &str, read_at: Timestamp, now: Timestamp) -> Option<InventoryNote> {
     let age = now.duration_since(read_at);
-    (age > CURRENT).then(|| format!("The data of {cluster} is {} old", draw::length(age.as_secs())))
+    (age > CURRENT).then(|| InventoryNote::Old { cluster: cluster.into(), age })
 }

@@ -12,6 +12,7 @@ pub mod incident;
 pub mod inspection;
 mod listed;
 mod markup;
+pub mod note;
 mod objective;
 pub mod picture;
 pub mod plan_chart;

@@ -9,6 +9,7 @@ pub use row::{FleetRow, Order, Totals};
 
 use crate::App;
 use crate::access::{Guard, guard, permission};
+use crate::cards::note::InventoryNote;
 use actions::policy::{Access, Principal, Scope};
 use capacity::load::{Sizing, sizings};
 use futures::FutureExt;
@@ -21,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Fleet {
     pub rows: Vec<FleetRow>,
     /// Why rows or their advice may be missing.
-    pub notes: Vec<String>,
+    pub notes: Vec<InventoryNote>,
     /// What a reader of the rows and the notes must be allowed to see.
     pub guard: Guard,
 }
@@ -102,12 +103,10 @@ impl App {
         let note = match self.clusters.get(cluster) {
             _ if rows.is_empty() => None,
             Ok(known) if known.prometheus().is_err() => {
-                Some(format!("No usage data for {cluster}, because it has no Prometheus"))
+                Some(InventoryNote::NoPrometheus { cluster: cluster.into() })
             }
-            _ if is_loading => Some(format!(
-                "Petrel is still reading the history of {cluster}, so costs and advice are incomplete"
-            )),
-            _ => lacks_top.then(|| format!("No usage data for {cluster} where you may not use `top`")),
+            _ if is_loading => Some(InventoryNote::HistoryLoading { cluster: cluster.into() }),
+            _ => lacks_top.then(|| InventoryNote::UsageHidden { cluster: cluster.into() }),
         };
         Ok(Fleet {
             rows,

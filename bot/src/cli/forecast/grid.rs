@@ -1,5 +1,6 @@
 //! Puts the samples of one series on regular steps, without dropping any in silence.
 
+use super::note::{SeriesNote, SharedSteps};
 use anyhow::{Context, Result, bail, ensure};
 use forecast::Series;
 use std::time::Duration;
@@ -38,7 +39,7 @@ pub fn indexed(mut samples: Vec<CsvSample>) -> Result<Series> {
 }
 
 /// Puts each sample on the nearest step. Adds a note if some steps have several samples.
-pub fn timed(mut samples: Vec<CsvSample>, notes: &mut Vec<String>) -> Result<Series> {
+pub fn timed(mut samples: Vec<CsvSample>, notes: &mut Vec<SeriesNote>) -> Result<Series> {
     samples.sort_by_key(|sample| sample.at);
     let distances = samples.windows(2).map(|pair| pair[1].at - pair[0].at);
     let mut distances: Vec<i64> = distances.filter(|distance| *distance > 0).collect();
@@ -69,20 +70,15 @@ pub fn timed(mut samples: Vec<CsvSample>, notes: &mut Vec<String>) -> Result<Ser
     }
     let describe = |all: &[[CsvSample; 2]]| {
         let [a, b] = all.first()?;
-        Some(format!(
-            "for the same time in {} of {filled} steps, first in lines {} and {}",
-            all.len(),
-            a.line,
-            b.line
-        ))
+        Some(SharedSteps { count: all.len(), filled, first_lines: [a.line, b.line] })
     };
-    notes.extend(describe(&repeated).map(|place| format!("it repeats a value {place}; each counts once")));
+    notes.extend(describe(&repeated).map(SeriesNote::Repeated));
     if let Some(place) = describe(&conflicts) {
         ensure!(
             conflicts.len() * RARE <= filled,
             "it has two values {place}; give each series its own name, or combine the values of each step"
         );
-        notes.push(format!("it has two values {place}; these steps count as gaps"));
+        notes.push(SeriesNote::Conflicting(place));
     }
     let series = Series::new(values);
     // Months have no fixed length, so such a series only counts its steps.

@@ -2,6 +2,7 @@
 
 mod explain;
 mod grid;
+mod note;
 mod number;
 pub(super) mod read;
 mod source;

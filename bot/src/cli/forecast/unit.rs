@@ -1,5 +1,6 @@
 //! The units of a series. A forecast keeps any unit, and a replay needs cores.
 
+use super::note::SeriesNote;
 use super::number::split_unit;
 use anyhow::{Result, bail, ensure};
 use regex::Regex;
@@ -46,7 +47,7 @@ impl Measure {
         self,
         column: &str,
         units: &[(u64, Box<str>)],
-        notes: &mut Vec<String>,
+        notes: &mut Vec<SeriesNote>,
     ) -> Result<Conversion> {
         let mut with_unit = units.iter().filter(|(_, text)| !split_unit(text).1.is_empty());
         if let Measure::Any = self {
@@ -56,7 +57,7 @@ impl Measure {
                      numbers, for example by turning off \"Formatted data\" in Grafana's export"
                 );
             }
-            notes.extend(with_unit.map(|(_, text)| format!("the values are in {}", split_unit(text).1)));
+            notes.extend(with_unit.map(|(_, text)| SeriesNote::Unit(split_unit(text).1.into())));
             return Ok(Conversion::None);
         }
         if let Some((line, text)) = with_unit.clone().find(|(_, text)| per_core(split_unit(text).1).is_none())
@@ -79,13 +80,13 @@ impl Conversion {
     }
 
     /// Returns what all values of a series must still be divided by.
-    pub fn divisor(self, values: impl Iterator<Item = f64>, notes: &mut Vec<String>) -> Result<f64> {
+    pub fn divisor(self, values: impl Iterator<Item = f64>, notes: &mut Vec<SeriesNote>) -> Result<f64> {
         let Conversion::BySize = self else { return Ok(1.0) };
         let mut used: Vec<f64> = values.filter(|value| *value > 0.0 && value.is_finite()).collect();
         used.sort_by(f64::total_cmp);
         let (Some(median), Some(peak)) = (used.get(used.len() / 2), used.last()) else { return Ok(1.0) };
         if *median >= FEW_NANOCORES {
-            notes.push("the values are in nanocores".into());
+            notes.push(SeriesNote::Nanocores);
             return Ok(NANO);
         }
         let is_whole = used.iter().all(|value| value.fract() == 0.0);

@@ -10,6 +10,7 @@ use cluster::objects::amount;
 use model::Target;
 use serde::Serialize;
 use serde_json::Map;
+use std::fmt;
 
 /// For more pods than this, Petrel computes no nodes. Such a number is a mistake.
 const MAX_PODS: u64 = 20_000;
@@ -33,9 +34,48 @@ pub struct MoreNodes {
     pub pools: Vec<PoolChange>,
     /// Where the pods find room.
     pub facts: Vec<String>,
-    /// Why some will not. Readers may lack the right to see nodes, so the texts name an unchanged
+    /// Why some will not. Readers may lack the right to see nodes, so the warnings name an unchanged
     /// pool only if the requester may see it (G13).
-    pub warnings: Vec<String>,
+    pub warnings: Vec<NodeWarning>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeWarning {
+    Unreadable,
+    /// This many pods fit on no node.
+    Misfits(u32),
+    /// People must give the pool this size themselves, which adds `more` nodes.
+    ByHand {
+        pool: Target,
+        size: u32,
+        more: u32,
+    },
+    /// The request does not add this many nodes.
+    Missing(u32),
+}
+
+impl fmt::Display for NodeWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            NodeWarning::Unreadable => f.write_str("Petrel cannot read the nodes, so it adds none"),
+            NodeWarning::Misfits(count) => {
+                write!(f, "{} would fit on no node, not even a new one", pods(*count))
+            }
+            NodeWarning::ByHand { pool, size, more } => write!(
+                f,
+                "the new pods need {} that this request does not add, because the pool could remove other nodes at \
+                 the end; to add them for good: `scale-nodes {}`",
+                nodes(*more),
+                pool.command_arguments().replacen(' ', &format!(" {size} "), 1)
+            ),
+            NodeWarning::Missing(count) => write!(
+                f,
+                "the new pods need {} that this request does not add; `nodes forecast` lists the pools",
+                nodes(*count)
+            ),
+        }
+    }
 }
 
 impl MoreNodes {
@@ -52,7 +92,7 @@ impl MoreNodes {
         let mut found = MoreNodes::default();
         let layout = match Layout::read(context.cluster, context.ledger).await {
             Err(ClusterError::Forbidden { .. }) => {
-                found.warnings.push("Petrel cannot read the nodes, so it adds none".into());
+                found.warnings.push(NodeWarning::Unreadable);
                 return Ok(found);
             }
             layout => layout?,
@@ -62,9 +102,7 @@ impl MoreNodes {
             found.facts.push("the present nodes have room for all new pods".into());
         }
         if shortage.misfits > 0 {
-            found
-                .warnings
-                .push(format!("{} would fit on no node, not even a new one", pods(shortage.misfits)));
+            found.warnings.push(NodeWarning::Misfits(shortage.misfits));
         }
         let (mut by_autoscaler, mut missing) = (0, 0);
         for (pool, &more) in &shortage.nodes {
@@ -76,7 +114,7 @@ impl MoreNodes {
                 Ok(Provision::ByHand { target, size })
                     if (context.may_read)(&Access::describe(&target)).is_ok() =>
                 {
-                    found.warnings.push(by_hand(&target, size, more));
+                    found.warnings.push(NodeWarning::ByHand { pool: target, size, more });
                     continue;
                 }
                 Ok(Provision::Limit(plan)) => PoolChange::of(*plan, false),
@@ -98,10 +136,7 @@ impl MoreNodes {
                 .push(format!("the node autoscaler can add the {} for the new pods", nodes(by_autoscaler)));
         }
         if missing > 0 {
-            let missing = nodes(missing);
-            found.warnings.push(format!(
-                "the new pods need {missing} that this request does not add; `nodes forecast` lists the pools"
-            ));
+            found.warnings.push(NodeWarning::Missing(missing));
         }
         Ok(found)
     }
@@ -152,15 +187,6 @@ fn raising_part(patch: &Value, live: &Value) -> Option<Value> {
         .filter_map(|(name, part)| Some((name.clone(), raising_part(part, &live[name.as_str()])?)))
         .collect();
     (!raising.is_empty()).then_some(Value::Object(raising))
-}
-
-fn by_hand(pool: &Target, size: u32, more: u32) -> String {
-    let arguments = pool.command_arguments().replacen(' ', &format!(" {size} "), 1);
-    format!(
-        "the new pods need {} that this request does not add, because the pool could remove other nodes at the \
-         end; to add them for good: `scale-nodes {arguments}`",
-        nodes(more)
-    )
 }
 
 fn nodes(count: u32) -> String {

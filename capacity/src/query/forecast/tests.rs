@@ -99,7 +99,7 @@ fn an_unreliable_forecast_has_no_number() {
 #[test]
 fn a_partial_answer_has_a_note() {
     let (mut past, now) = history(14);
-    past.warnings = vec!["store eu-2 is down".into()];
+    past.warnings = vec![MissingData::Reported("store eu-2 is down".into())];
     let (label, text) = subject(None, None).answer(past, now).fields.pop().unwrap();
     assert!(label == "partial" && text.ends_with("store eu-2 is down"));
 }

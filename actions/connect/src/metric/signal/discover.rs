@@ -2,7 +2,7 @@
 
 use super::convention::{CONVENTIONS, Convention, Reach, SCRAPED};
 use super::labels::{TAG, is_failure, sum_requests};
-use super::read::{RESTARTS, WatchTimes, complete};
+use super::read::{RESTARTS, WatchTimes};
 use super::scope;
 use crate::metric::template::fill;
 use crate::metric::{CLUSTER, MetricError, MetricScope, Prometheus, Sample};
@@ -85,7 +85,7 @@ impl Prometheus {
     ) -> Result<Vec<Sample>, MetricError> {
         let template = sum_requests(&format!("{TAG},"), &terms.join(" or "));
         let query = fill(&template, scope(workload), times.step * STEPS_BEFORE as u32, &self.labels());
-        complete(self.instant(&query, times.began).await?)
+        self.instant(&query, times.began).await?.complete()
     }
 
     /// Returns the workloads whose requests Prometheus counts, as `namespace/name`, for each product.

@@ -4,7 +4,7 @@ use super::convention::{Convention, Counters, Reach, SCRAPED};
 use super::labels::{TAG, is_failure, is_probe, sum_requests};
 use super::scope;
 use crate::metric::template::{fill, for_revision};
-use crate::metric::{Measurement, MetricError, Prometheus, Range, TimeSeries};
+use crate::metric::{MetricError, Prometheus, Range, TimeSeries};
 use forecast::verdict::{MOST_STEPS, Periods, STEPS, STEPS_BEFORE, Step};
 use futures::future::try_join_all;
 use jiff::Timestamp;
@@ -167,7 +167,7 @@ impl Prometheus {
         let count = ((range.end() - range.start()) / range.step()) as usize + 1;
         let mut workloads = BTreeMap::new();
         for (answer, (_, add)) in answers.into_iter().zip(&queries) {
-            for series in complete(answer)?.into_iter().filter(|series| !is_probe(&series.labels)) {
+            for series in answer.complete()?.into_iter().filter(|series| !is_probe(&series.labels)) {
                 let name = series.labels.get(TAG).unwrap_or(&workload.name).clone();
                 let steps = workloads.entry(name).or_insert_with(|| vec![Step::default(); count]);
                 for (at, value) in series.points.iter().filter(|(_, value)| value.is_finite()) {
@@ -203,13 +203,6 @@ fn add_oom_kills(step: &mut Step, _: &TimeSeries, count: f64) {
 
 pub(super) fn add_pods(step: &mut Step, _: &TimeSeries, count: f64) {
     step.pods += count;
-}
-
-pub(super) fn complete<T>(measured: Measurement<T>) -> Result<T, MetricError> {
-    match measured.warnings.into_iter().next() {
-        Some(warning) => Err(MetricError::Partial { warning }),
-        None => Ok(measured.data),
-    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 use super::convention::{CONVENTIONS, Convention, Reach};
 use super::discover::if_native;
 use super::labels::{TAG, is_failure, sum_requests};
-use super::read::complete;
 use crate::metric::template::fill;
 use crate::metric::{CLUSTER, MetricError, MetricScope, Prometheus};
 use forecast::verdict::Step;
@@ -68,7 +67,7 @@ impl Prometheus {
         at: Timestamp,
     ) -> Result<BTreeMap<[String; 3], Step>, MetricError> {
         let mut all = BTreeMap::<_, Step>::new();
-        for sample in complete(self.instant(query, at).await?)? {
+        for sample in self.instant(query, at).await?.complete()? {
             let Some(has_failed) = is_failure(&sample.labels).filter(|_| sample.value.is_finite()) else {
                 continue;
             };

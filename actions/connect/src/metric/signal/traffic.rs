@@ -2,7 +2,7 @@
 
 use super::convention::{Convention, Reach};
 use super::labels::{is_probe, sum_requests};
-use super::read::{WatchTimes, complete};
+use super::read::WatchTimes;
 use super::scope;
 use crate::metric::{MetricError, Prometheus, Range, Sample};
 use forecast::verdict::{STEPS, Step};
@@ -137,7 +137,7 @@ impl Prometheus {
             let counts = samples.into_iter().filter(|one| one.value.is_finite() && !is_probe(&one.labels));
             counts.map(|one| one.value / 15.0).reduce(|sum, count| sum + count)
         };
-        Ok([complete(day)?, complete(week)?].into_iter().filter_map(per_minute).reduce(f64::max))
+        Ok([day.complete()?, week.complete()?].into_iter().filter_map(per_minute).reduce(f64::max))
     }
 
     /// Returns a query for the share of the time in which the most throttled container is throttled.

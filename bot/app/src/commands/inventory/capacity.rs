@@ -1,5 +1,6 @@
 //! The command `capacity` ranks workloads by their possible saving or by their risk.
 
+use crate::cards::note::InventoryNote;
 use crate::cards::{Button, Card, Table, Tone};
 use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply};
@@ -25,7 +26,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let filter = [("cluster", cluster), ("namespace", namespace), ("by", Some(order.name()))];
     let query = address::query(filter.map(|(name, value)| (name, value.unwrap_or_default())));
     let link = Some(format!("/capacity?{query}"));
-    let footer = (!fleet.notes.is_empty()).then(|| fleet.notes.join(" · "));
+    let footer = InventoryNote::join(&fleet.notes, " · ");
     Ok(Reply::public(Card { guard: fleet.guard, footer, link, ..card }))
 }
 

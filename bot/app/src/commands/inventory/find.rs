@@ -3,6 +3,7 @@
 
 use crate::access::inventory::access;
 use crate::access::{Guard, guard};
+use crate::cards::note::InventoryNote;
 use crate::cards::{Card, CardField, Table, Tone, draw};
 use crate::commands::grammar::OwnLine;
 use crate::commands::line::target;
@@ -55,7 +56,7 @@ pub async fn find(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let clusters = app.clusters_for(&caller.who, caller.now).listed;
     let mut notes = app.inventory_notes(&clusters, caller.now).await?;
     if has_more {
-        notes.insert(0, format!("Showing the first {MAX_RESULTS} results; add a word to narrow the search"));
+        notes.insert(0, InventoryNote::FirstResults(MAX_RESULTS));
     }
     // Require permission to see all searched clusters if the answer has notes or is empty. Notes
     // name clusters, and an empty result reveals something about each of them.
@@ -71,7 +72,7 @@ pub async fn find(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let links = found.iter().map(|one| link(one).unwrap_or_default());
     Ok(Reply::public(Card {
         table: Table::new(&header, found.iter().map(row), links),
-        footer: (!notes.is_empty()).then(|| notes.join(" · ")),
+        footer: InventoryNote::join(&notes, " · "),
         guard: Guard::all(needs.into_iter().map(Guard::from)),
         ..Card::titled(Tone::Neutral, title)
     }))
@@ -104,7 +105,7 @@ pub async fn owner(app: &App, caller: &Caller, command: &OwnLine) -> CommandResu
     let namespace = typed.namespace.as_deref();
     let Some(object) = one(app, caller, &typed.cluster, &typed.kind, &typed.name, namespace).await? else {
         let notes = app.inventory_notes(std::slice::from_ref(&typed.cluster), caller.now).await?;
-        let text = Some(notes.join(" · ")).filter(|text| !text.is_empty()).map(Shown::own);
+        let text = InventoryNote::join(&notes, " · ").map(Shown::own);
         let card = Card { text, ..Card::titled(Tone::Neutral, format!("There is no {typed}")) };
         return Ok(Reply::visible_to(app, caller, Card { guard: Guard::configuration(&typed), ..card }));
     };

@@ -5,13 +5,14 @@ use super::find::link;
 use crate::App;
 use crate::access::{Guard, guard};
 use crate::access::{inventory::access, permission};
+use crate::cards::note::InventoryNote;
 use crate::cards::{Card, CardField, Table, Tone};
 use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply};
 use crate::settings::Prices;
 use crate::shown::Shown;
 use actions::policy::{Access, Scope};
-use actions::volumes::{Disk, MAX_OBJECTS, USERS, USUAL_IDLE_TIME, disks, filter};
+use actions::volumes::{Disk, USERS, USUAL_IDLE_TIME, disks, filter};
 use connect::metric::amount;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ClaimUser, InventoryFilter, LedgerError};
@@ -77,7 +78,7 @@ pub async fn clusters(
     app: &App,
     caller: &Caller,
     named: Option<&str>,
-) -> Result<(Vec<String>, Vec<String>, Guard), LedgerError> {
+) -> Result<(Vec<String>, Vec<InventoryNote>, Guard), LedgerError> {
     let mut clusters = app.clusters_for(&caller.who, caller.now).listed;
     clusters.retain(|name| named.is_none_or(|named| named == name));
     let mut notes = app.inventory_notes(&clusters, caller.now).await?;
@@ -88,7 +89,7 @@ pub async fn clusters(
         let Some(one) = watched.iter().find(|one| one.cluster == *name) else { return false };
         let lacks_users = one.missing.iter().any(can_use_claims);
         if lacks_users {
-            notes.push(format!("{name} is left out, because Petrel cannot see what uses its volumes"));
+            notes.push(InventoryNote::UnknownVolumeUsers { cluster: name.clone() });
         }
         !lacks_users
     });
@@ -96,8 +97,8 @@ pub async fn clusters(
 }
 
 /// Returns the answer if [`clusters`] has left out all clusters.
-pub(crate) fn no_cluster_card(notes: &[String], guard: Guard) -> Card {
-    let text = (!notes.is_empty()).then(|| Shown::own(notes.join("\n")));
+pub(crate) fn no_cluster_card(notes: &[InventoryNote], guard: Guard) -> Card {
+    let text = InventoryNote::join(notes, "\n").map(Shown::own);
     Card { text, guard, ..Card::titled(Tone::Neutral, "Petrel has too little data to answer") }
 }
 
@@ -106,11 +107,11 @@ pub async fn objects(
     app: &App,
     caller: &Caller,
     filter: InventoryFilter,
-    notes: &mut Vec<String>,
+    notes: &mut Vec<InventoryNote>,
 ) -> Result<Vec<KnownObject>, LedgerError> {
     let (objects, is_complete) = app.search_objects(&caller.who, filter, caller.now).await?;
     if !is_complete {
-        notes.insert(0, format!("Petrel read only {MAX_OBJECTS} objects; name a cluster with `-c`"));
+        notes.insert(0, InventoryNote::TooManyObjects);
     }
     Ok(objects)
 }
@@ -138,7 +139,7 @@ pub(crate) fn volumes<'a>(
 fn card(
     mut all: Vec<Volume<'_>>,
     idle: Option<SignedDuration>,
-    mut notes: Vec<String>,
+    mut notes: Vec<InventoryNote>,
     prices: &Prices,
 ) -> Card {
     all.retain(|one| one.idle_since.is_some() || idle.is_none());
@@ -146,10 +147,7 @@ fn card(
     if let Some(idle) = idle {
         let recent = all.extract_if(.., |one| !one.is_unused).count();
         if recent > 0 {
-            let idle = show(idle.unsigned_abs());
-            notes.push(format!(
-                "Volumes that have been idle for less than {idle}: {recent}; `--idle 0s` includes them"
-            ));
+            notes.push(InventoryNote::RecentlyIdleVolumes { count: recent, idle });
         }
     }
     let cost = prices.words(all.iter().map(|one| one.cost).sum());
@@ -160,7 +158,7 @@ fn card(
         count => format!("{count} volumes{what}, {cost} per month"),
     };
     if all.len() > MAX_ROWS {
-        notes.insert(0, format!("Showing the {MAX_ROWS} most expensive volumes"));
+        notes.insert(0, InventoryNote::MostExpensiveVolumes(MAX_ROWS));
     }
     let shown = &all[..all.len().min(MAX_ROWS)];
     let header = ["volume", "claim", "cluster", "size", "class", "used by", "idle since", "per month"];
@@ -183,7 +181,7 @@ fn card(
     Card {
         fields: commands.into_iter().map(|line| CardField::new("To delete them", Shown::own(line))).collect(),
         table: Table::new(&header, shown.iter().map(row), links),
-        footer: (!notes.is_empty()).then(|| notes.join(" · ")),
+        footer: InventoryNote::join(&notes, " · "),
         guard: Guard::all(needs.into_iter().map(Guard::from)),
         ..Card::titled(Tone::Neutral, title)
     }

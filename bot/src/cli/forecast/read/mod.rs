@@ -5,6 +5,7 @@
 //! Petrel reads it three times: for its layout, for the notation of each series, and for the values.
 
 use super::grid::{self, CsvSample};
+use super::note::{FileNote, SeriesNote};
 use super::number::{self, Notation, NumberSurvey};
 use super::source::TextSource;
 use super::table::{CsvRow, CsvTable, TimeColumns};
@@ -27,7 +28,7 @@ pub struct SeriesFile {
     /// The readable series, in the order in which they first appear.
     pub all: Vec<(String, Series)>,
     /// Messages about how the file was read, and about each unreadable series.
-    pub notes: Vec<String>,
+    pub notes: Vec<FileNote>,
     pub unreadable: usize,
 }
 
@@ -54,7 +55,7 @@ struct SeriesSurvey {
 
 struct SeriesCells {
     name: String,
-    notes: Vec<String>,
+    notes: Vec<SeriesNote>,
     reading: Result<(Notation, Conversion)>,
     cells: Vec<Cell>,
 }
@@ -77,19 +78,25 @@ fn read(source: &TextSource, measure: Measure) -> Result<SeriesFile> {
     let layout = Layout::of(&table, time, &mut file.notes)?;
     for SeriesCells { name, mut notes, reading, cells } in layout.cells(&table, measure)? {
         let series = reading.and_then(|(_, conversion)| layout.series(cells, conversion, &mut notes));
-        if let Err(why) = &series {
-            notes = vec![format!("{why:#}")];
-            file.unreadable += 1;
+        match series {
+            Ok(series) => file.all.push((name.clone(), series)),
+            Err(why) => {
+                notes = vec![SeriesNote::Unreadable(why)];
+                file.unreadable += 1;
+            }
         }
-        file.notes.extend(notes.iter().map(|note| format!("{name}: {note}")));
-        file.all.extend(series.ok().map(|series| (name, series)));
+        file.notes.extend(notes.into_iter().map(|note| FileNote::Series { name: name.clone(), note }));
     }
-    ensure!(!file.all.is_empty(), "{}", file.notes.join("\n"));
+    ensure!(
+        !file.all.is_empty(),
+        "{}",
+        Vec::from_iter(file.notes.iter().map(FileNote::to_string)).join("\n")
+    );
     Ok(file)
 }
 
 impl Layout {
-    fn of(table: &CsvTable<'_>, time: TimeColumns, notes: &mut Vec<String>) -> Result<Layout> {
+    fn of(table: &CsvTable<'_>, time: TimeColumns, notes: &mut Vec<FileNote>) -> Result<Layout> {
         let header = &table.header;
         let id = ID_NAMES.iter().find_map(|name| table.columns(&[name]).first().copied());
         let others =
@@ -130,7 +137,7 @@ impl Layout {
             None => textual.into_iter().filter(|column| is_long && !values.contains(column)).collect(),
         };
         let ignored = others.iter().filter(|column| !values.contains(column) && !labels.contains(column));
-        notes.extend(ignored.map(|column| format!("the column {} is not used", header[*column])));
+        notes.extend(ignored.map(|column| FileNote::UnusedColumn(header[*column].to_string())));
         Ok(Layout { time, times, places, labels, values })
     }
 
@@ -186,7 +193,12 @@ impl Layout {
         Ok(all)
     }
 
-    fn series(&self, cells: Vec<Cell>, conversion: Conversion, notes: &mut Vec<String>) -> Result<Series> {
+    fn series(
+        &self,
+        cells: Vec<Cell>,
+        conversion: Conversion,
+        notes: &mut Vec<SeriesNote>,
+    ) -> Result<Series> {
         let divisor = conversion.divisor(cells.iter().map(|cell| cell.value), notes)?;
         let sample = |Cell { line, time, value }| {
             Some(CsvSample { line: line.into(), at: self.places[time as usize]?, value: value / divisor })

@@ -154,7 +154,10 @@ fn a_rare_repeated_time_is_reported_and_a_common_one_is_refused() {
     let SeriesFile { all, notes, .. } =
         series(&file(hours().chain([(START + 7_200, 8), (START, 7)]))).unwrap();
     assert_eq!(all[0].1.values().iter().position(|value| value.is_nan()), Some(2));
-    assert!(notes[0].contains("lines 2 and 51") && notes[1].contains("lines 4 and 50"), "{notes:?}");
+    assert!(
+        notes[0].to_string().contains("lines 2 and 51") && notes[1].to_string().contains("lines 4 and 50"),
+        "{notes:?}"
+    );
     let two_pods = series(&file(hours().flat_map(|(at, value)| [(at, value), (at, 900)])));
     assert!(two_pods.is_err_and(|why| why.to_string().contains("two values for the same time in 48 of 48")));
 }
@@ -170,7 +173,7 @@ fn a_bad_series_is_named_and_the_others_are_read() {
     ] {
         let file = series(&format!("series_id,ts,value\n{bad}\ngood,60,1\ngood,120,2\n")).unwrap();
         assert_eq!((file.all.len(), file.all[0].0.as_str(), file.unreadable), (1, "good", 1), "{bad}");
-        assert!(file.notes[0].starts_with("bad: "), "{:?}", file.notes);
+        assert!(file.notes[0].to_string().starts_with("bad: "), "{:?}", file.notes);
     }
 }
 

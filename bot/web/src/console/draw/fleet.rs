@@ -31,7 +31,7 @@ impl CapacityPage<'_> {
         let main = html! {
             h1 { "Capacity" }
             (self.filter())
-            @for note in &self.fleet.notes { p.notice.tone-waiting.fleet-note { (visible::line(note)) } }
+            @for note in &self.fleet.notes { p.notice.tone-waiting.fleet-note { (visible::line(&note.to_string())) } }
             @if rows.is_empty() { p.empty { "There are no workloads here." } } @else {
                 (self.totals(Totals::of(rows)))
                 form.fleet method="get" action="/capacity/resize" {

@@ -1,14 +1,15 @@
 //! Draws lists of namespaces, workloads and other objects.
 
 use app::address;
+use app::cards::note::InventoryNote;
 use app::cards::visible;
 use maud::{Html, html};
 use model::KnownObject;
 use std::collections::BTreeMap;
 
 /// Draws the notes about an outdated or incomplete inventory.
-pub fn notes(notes: &[String]) -> Html {
-    html! { @for note in notes { p.error { (visible::line(note)) } } }
+pub fn notes(notes: &[InventoryNote]) -> Html {
+    html! { @for note in notes { p.error { (visible::line(&note.to_string())) } } }
 }
 
 pub fn namespaces(cluster: &str, workloads: &[KnownObject]) -> Html {

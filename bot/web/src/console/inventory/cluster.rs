@@ -16,6 +16,7 @@ use crate::console::pages::home::runs_out;
 use crate::console::problem::ErrorPage;
 use actions::policy::Principal;
 use app::calendar::CalendarEntry;
+use app::cards::note::InventoryNote;
 use app::timeline::TimelineSubject;
 use app::{App, address};
 use axum::extract::{Path, Query, State};
@@ -179,7 +180,7 @@ async fn readable(
     cluster: &str,
     namespace: Option<&str>,
     now: Timestamp,
-) -> Result<(Vec<KnownObject>, Vec<String>), LedgerError> {
+) -> Result<(Vec<KnownObject>, Vec<InventoryNote>), LedgerError> {
     let kinds = if namespace.is_some() { &IN_NAMESPACE[..] } else { &IN_CLUSTER[..] };
     let filter = InventoryFilter {
         clusters: vec![cluster.into()],

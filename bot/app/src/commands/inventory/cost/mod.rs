@@ -7,6 +7,7 @@ use super::volumes::{Volume, clusters, no_cluster_card, objects, volumes};
 use crate::App;
 use crate::access::Guard;
 use crate::access::inventory::access;
+use crate::cards::note::InventoryNote;
 use crate::cards::{Card, Tone};
 use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply};
@@ -61,7 +62,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         pods.retain(|pod| pod.namespace.as_deref() == Some(namespace));
     }
     if fleet.rows.is_empty() && pods.is_empty() && disks.is_empty() && nodes.is_empty() {
-        let text = (!notes.is_empty()).then(|| Shown::own(notes.join("\n")));
+        let text = InventoryNote::join(&notes, "\n").map(Shown::own);
         let card = Card::titled(Tone::Neutral, "There are no workloads or volumes here");
         return Ok(Reply::public(Card { text, guard: Guard::all([guard, fleet.guard]), ..card }));
     }

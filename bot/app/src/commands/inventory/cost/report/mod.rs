@@ -1,5 +1,6 @@
 //! Sums up the costs of workloads, other pods and disks, finds savings, and draws the card. Does no I/O.
 
+use crate::cards::note::InventoryNote;
 use crate::cards::{Button, Card, CardField, Table, Tone};
 use crate::commands::inventory::find::contacts;
 use crate::commands::inventory::volumes::Volume;
@@ -178,7 +179,7 @@ pub(super) struct Costs<'a> {
 }
 
 impl Costs<'_> {
-    pub(super) fn card(&self, by: GroupBy, index: &ObjectIndex<'_>, notes: &[String]) -> Card {
+    pub(super) fn card(&self, by: GroupBy, index: &ObjectIndex<'_>, notes: &[InventoryNote]) -> Card {
         let sums = self.sum_by(|object, workload| match by {
             GroupBy::Namespace => format!("{}/{}", workload.cluster, workload.namespace),
             GroupBy::Workload => format!("{}/{} {}", workload.cluster, workload.namespace, workload.owner),
@@ -200,7 +201,7 @@ impl Costs<'_> {
             fields: savings.iter().map(|saving| self.saving_field(saving)).collect(),
             buttons: buttons.collect(),
             table: Table::new(&header, rows, []),
-            footer: (!notes.is_empty()).then(|| notes.join(" · ")),
+            footer: InventoryNote::join(notes, " · "),
             ..Card::titled(Tone::Neutral, format!("Workloads and disks cost {total_cost} per month"))
         }
     }
