@@ -39,6 +39,7 @@ pub struct Plot {
     pub forecast: ::forecast::Forecast,
     /// The current capacity, in the unit of the series.
     pub capacity: Option<f64>,
+    pub is_bytes: bool,
 }
 
 pub type Result<T, E = QueryError> = std::result::Result<T, E>;

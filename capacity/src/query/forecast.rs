@@ -3,18 +3,21 @@
 use super::volume_forecast;
 use crate::load::LoadSource;
 use ::forecast::{Forecast, Series};
+use actions::catalogue::workload::pods;
 use actions::policy::Scope;
 use actions::query::question::{
     Answer, Plot, Query, QueryContext, QueryError, Result, option, place, reference, scope_of, target, typed,
 };
 use cluster::objects::accept;
-use cluster::views::{Bound, Pod, Workload, millis};
-use cluster::{ClusterError, DAEMON_SETS, DEPLOYMENTS, NAMESPACES, PODS, Right, STATEFUL_SETS, Verb, may};
-use connect::metric::{
-    MetricHistory, MissingData, NoForecast, Range, SETTLED, account, amount, moment, resolution,
+use cluster::views::{Bound, Hpa, Pod, Workload, millis, requests};
+use cluster::{
+    AUTOSCALERS, Cluster, ClusterError, DAEMON_SETS, DEPLOYMENTS, NAMESPACES, PODS, Right, STATEFUL_SETS,
+    Verb, may,
 };
+use connect::metric::{MetricHistory, MissingData, NoForecast, account, amount, moment, steps_over};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
+use model::Allowance;
 use std::time::Duration;
 use text::duration::duration;
 
@@ -23,6 +26,9 @@ const SUPPORTED_KINDS: &[&str] = &["Deployment", "StatefulSet", "DaemonSet", "Ro
 
 const MIN_HORIZON: Duration = Duration::from_secs(30 * 60);
 const MAX_HORIZON: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// The chart leaves out a capacity above this multiple of the load, which would flatten its line.
+const FAR_ABOVE: f64 = 10.0;
 
 /// A label and its value, as in [`Answer::fields`].
 type AnswerField = (String, String);
@@ -57,7 +63,7 @@ impl Query for ForecastLoad {
     fn rights(&self) -> Vec<Right> {
         [
             may([Verb::Get], [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, cluster::ARGO_ROLLOUTS, NAMESPACES]),
-            may([Verb::List], [PODS]),
+            may([Verb::List], [PODS, AUTOSCALERS]),
         ]
         .concat()
     }
@@ -115,11 +121,9 @@ async fn answer_forecast(
     let LoadQuestion { metric, horizon, .. } = question;
     let target = reference(question.target, question.namespace)?;
     let total_resources = match workload {
-        // Without the pods, the answer only lacks the resources of injected sidecars.
-        Some(workload) => {
-            total_resources(&workload, &workload.pods(cluster).await.unwrap_or_default().items, metric)
-        }
-        None => TotalResources::default(),
+        _ if !is_resource(metric) => TotalResources::default(),
+        Some(workload) => Box::pin(of_workload(cluster, &workload, metric)).await,
+        None => Box::pin(of_namespace(cluster, &target.name, metric)).await,
     };
     let subject = ForecastSubject {
         metric: metric.to_string(),
@@ -190,12 +194,9 @@ pub async fn forecast_peak(
         return Err(NoForecast::Partial(warning.clone()).into());
     }
     let newest = history.newest.unwrap_or_default();
-    // The history ends a few minutes ago, so the first steps of its forecast are already over.
-    let (length, step) = resolution(horizon);
-    let end = Range::before(now - SETTLED, length, step).end();
-    let past = (now.as_second().abs_diff(end) / step.as_secs()) as usize;
-    let computed = tokio::task::spawn_blocking(move || history.forecast_further(horizon, past, now)).await;
+    let computed = tokio::task::spawn_blocking(move || history.forecast(horizon, now)).await;
     let (series, forecast) = computed.map_err(|_| internal_error())??;
+    let past = steps_over(&series, now);
     let values = forecast.quantile(quantile);
     let highest = past + peak_index(values.iter().skip(past).copied()).ok_or_else(internal_error)?;
     let at = series.time_at(series.values().len() + highest).unwrap_or_default();
@@ -220,11 +221,30 @@ struct ForecastSubject {
     total_resources: TotalResources,
 }
 
-/// The total requests and limits of all replicas.
+/// The requests and limits of all present pods.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct TotalResources {
-    requests: Option<f64>,
-    limits: Option<f64>,
+enum TotalResources {
+    /// The metric is no resource, or Petrel cannot read the pods.
+    #[default]
+    Unknown,
+    /// The workloads of a namespace scale separately, so it has no ceiling.
+    Namespace {
+        requests: f64,
+    },
+    Workload {
+        pod: Allowance,
+        replicas: u32,
+        reach: Reach,
+    },
+}
+
+/// How many pods a workload can get without a request.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Reach {
+    Fixed,
+    /// The maximum of its autoscaler.
+    Autoscaled(u32),
+    Unknown,
 }
 
 /// The amount of a resource that the forecast is compared with.
@@ -233,13 +253,21 @@ struct LoadCeiling {
     value: f64,
     /// Either `limit` or `request`.
     name: &'static str,
+    reach: Reach,
 }
 
 impl TotalResources {
-    /// Returns the limit, or the request if there is no limit.
+    /// Returns the limit of the most pods, or their request if there is no limit.
     fn ceiling(self) -> Option<LoadCeiling> {
-        let limit = self.limits.map(|value| LoadCeiling { value, name: "limit" });
-        limit.or(self.requests.map(|value| LoadCeiling { value, name: "request" }))
+        let TotalResources::Workload { pod, replicas, reach } = self else { return None };
+        let pods = match reach {
+            Reach::Fixed => replicas,
+            Reach::Autoscaled(max) => max,
+            Reach::Unknown => return None,
+        };
+        let (each, name) =
+            pod.limit.map(|each| (each, "limit")).or(pod.request.map(|each| (each, "request")))?;
+        (pods > 0).then(|| LoadCeiling { value: each * f64::from(pods), name, reach })
     }
 }
 
@@ -248,24 +276,49 @@ fn is_resource(metric: &str) -> bool {
     matches!(metric, "cpu" | "memory")
 }
 
-fn total_resources(workload: &Workload, pods: &[Pod], metric: &str) -> TotalResources {
-    if !is_resource(metric) {
-        return TotalResources::default();
+async fn of_workload(cluster: &Cluster, workload: &Workload, metric: &str) -> TotalResources {
+    // Without the pods, the answer only lacks the resources of injected sidecars.
+    let pod = per_pod(workload, &workload.pods(cluster).await.unwrap_or_default().items, metric);
+    let scalers = match workload.kind.has_replicas() {
+        true => Hpa::of_workload::<Hpa>(cluster, &workload.reference()).await.and_then(|all| all.complete()),
+        false => Ok(Vec::new()),
+    };
+    let reach = match scalers.as_deref() {
+        Ok([hpa]) => Reach::Autoscaled(hpa.max()),
+        // Kubernetes ignores all HPAs of a workload that has several.
+        Ok(_) => Reach::Fixed,
+        Err(_) => Reach::Unknown,
+    };
+    TotalResources::Workload { pod, replicas: workload.replicas(), reach }
+}
+
+async fn of_namespace(cluster: &Cluster, namespace: &str, metric: &str) -> TotalResources {
+    let request = |object: serde_json::Value| {
+        let pod = Pod::from(&object);
+        let amounts = requests(&pod.spec).into_iter().filter(|(name, _)| name == metric && pod.is_live());
+        amounts.map(|(_, millis)| millis as f64 / 1000.0).sum::<f64>()
+    };
+    match cluster.list_parts("v1", "Pod", Some(namespace), None, None, request).await {
+        Ok(each) => TotalResources::Namespace { requests: each.into_iter().sum() },
+        Err(_) => TotalResources::Unknown,
     }
+}
+
+fn per_pod(workload: &Workload, pods: &[Pod], metric: &str) -> Allowance {
     let containers = workload.admitted_containers(pods);
-    // If one container has no limit, the whole workload has none.
+    // If one container has no limit, the whole pod has none.
     let sum = |bound: Bound| {
         let sum: Option<i128> = containers.iter().map(|one| bound.of(one, metric).map(millis)).sum();
-        Some(sum? as f64 / 1000.0 * f64::from(workload.replicas())).filter(|sum| *sum > 0.0)
+        Some(sum? as f64 / 1000.0).filter(|sum| *sum > 0.0)
     };
-    TotalResources { requests: sum(Bound::Request), limits: sum(Bound::Limit) }
+    Allowance { request: sum(Bound::Request), limit: sum(Bound::Limit) }
 }
 
 impl ForecastSubject {
     fn answer(&self, history: MetricHistory, now: Timestamp) -> Answer {
         let warnings = history.warnings.clone();
         match history.forecast(self.horizon, now) {
-            Ok((series, forecast)) => self.success(series, forecast, &warnings),
+            Ok((series, forecast)) => self.success(series, forecast, &warnings, now),
             Err(reason) => self.refusal(&reason.to_string(), &warnings),
         }
     }
@@ -284,11 +337,19 @@ impl ForecastSubject {
         }
     }
 
-    fn success(&self, series: Series, forecast: Forecast, warnings: &[MissingData]) -> Answer {
-        let Some(peak_step) = peak_index(forecast.mean.iter().copied()) else {
+    fn success(
+        &self,
+        series: Series,
+        forecast: Forecast,
+        warnings: &[MissingData],
+        now: Timestamp,
+    ) -> Answer {
+        let past = steps_over(&series, now);
+        let Some(peak_step) = peak_index(forecast.mean.iter().skip(past).copied()).map(|step| past + step)
+        else {
             return self.refusal("the forecast period is empty", warnings);
         };
-        let outlook = Outlook { metric: &self.metric, series: &series, forecast: &forecast, peak_step };
+        let outlook = Outlook { metric: &self.metric, series: &series, forecast: &forecast, past, peak_step };
         let ceiling = self.total_resources.ceiling();
         let text = match ceiling {
             Some(ceiling) => format!("{} {}", outlook.describe_peak(), outlook.compare_with(ceiling)),
@@ -296,12 +357,19 @@ impl ForecastSubject {
         };
         let mut fields = outlook.load_fields();
         fields.extend(self.resource_fields());
-        fields.extend(account(&series, &forecast).into_iter().map(|(label, text)| (label.to_string(), text)));
+        fields.extend(
+            account(&self.metric, &series, &forecast)
+                .into_iter()
+                .map(|(label, text)| (label.to_string(), text)),
+        );
         fields.extend(missing_data_field(warnings));
         let plot = Plot {
-            title: format!("{} ({})", self.title(), unit(&self.metric)),
+            title: format!("{}{}", self.title(), unit(&self.metric)),
+            is_bytes: self.metric.starts_with("memory"),
             alt: format!("{}: {text}", self.title()),
-            capacity: ceiling.map(|ceiling| ceiling.value),
+            capacity: ceiling
+                .map(|ceiling| ceiling.value)
+                .filter(|value| *value <= FAR_ABOVE * outlook.worst()),
             series,
             forecast,
         };
@@ -315,13 +383,17 @@ impl ForecastSubject {
     }
 
     fn resource_fields(&self) -> Vec<AnswerField> {
-        if !is_resource(&self.metric) {
-            return Vec::new();
+        let field = |label: &str, total: Option<f64>| {
+            (label.to_string(), total.map_or_else(|| "none".into(), |total| amount(&self.metric, total)))
+        };
+        match self.total_resources {
+            TotalResources::Unknown => Vec::new(),
+            TotalResources::Namespace { requests } => vec![field("requests", Some(requests))],
+            TotalResources::Workload { pod, replicas, .. } => {
+                let of_all = |each: Option<f64>| each.map(|each| each * f64::from(replicas));
+                vec![field("requests", of_all(pod.request)), field("limits", of_all(pod.limit))]
+            }
         }
-        let show =
-            |total: Option<f64>| total.map_or_else(|| "none".into(), |total| amount(&self.metric, total));
-        let TotalResources { requests, limits } = self.total_resources;
-        vec![("requests".into(), show(requests)), ("limits".into(), show(limits))]
     }
 }
 
@@ -330,7 +402,9 @@ struct Outlook<'a> {
     metric: &'a str,
     series: &'a Series,
     forecast: &'a Forecast,
-    /// The step of the forecast with the highest mean.
+    /// How many steps of the forecast are already over.
+    past: usize,
+    /// The future step with the highest mean.
     peak_step: usize,
 }
 
@@ -347,12 +421,15 @@ impl Outlook<'_> {
     }
 
     fn compare_with(&self, ceiling: LoadCeiling) -> String {
-        let ceiling_text = format!("the {} of {}", ceiling.name, self.amount(ceiling.value));
-        let exceeds = |value: &f64| *value > ceiling.value;
-        let possible = self.forecast.interval(0.95);
-        if let Some(step) = self.forecast.mean.iter().position(exceeds) {
+        let mut ceiling_text = format!("the {} of {}", ceiling.name, self.amount(ceiling.value));
+        if let Reach::Autoscaled(max) = ceiling.reach {
+            ceiling_text += &format!(" at the autoscaler's maximum of {}", pods(max));
+        }
+        let (mean, possible) = (&self.forecast.mean, self.forecast.interval(0.95));
+        let mut ahead = self.past..mean.len();
+        if let Some(step) = ahead.clone().find(|step| mean[*step] > ceiling.value) {
             format!("The load is expected to exceed {ceiling_text} starting at {}.", self.time_of(step))
-        } else if let Some(step) = possible.upper.iter().position(exceeds) {
+        } else if let Some(step) = ahead.find(|step| possible.upper[*step] > ceiling.value) {
             format!("The load may exceed {ceiling_text} starting at {} (95 % interval).", self.time_of(step))
         } else {
             format!("That is {:.0} % of {ceiling_text}.", self.peak() / ceiling.value * 100.0)
@@ -362,9 +439,12 @@ impl Outlook<'_> {
     fn load_fields(&self) -> Vec<AnswerField> {
         let samples = self.series.values();
         let current = samples.iter().rev().find(|value| value.is_finite()).copied().unwrap_or(f64::NAN);
-        let worst = self.forecast.interval(0.95).upper.iter().copied().fold(f64::MIN, f64::max);
-        let peak = format!("{}, 95 %: up to {}", self.amount(self.peak()), self.amount(worst));
+        let peak = format!("{}, 95 %: up to {}", self.amount(self.peak()), self.amount(self.worst()));
         vec![("now".into(), self.amount(current)), ("peak".into(), peak)]
+    }
+
+    fn worst(&self) -> f64 {
+        self.forecast.interval(0.95).upper.iter().skip(self.past).copied().fold(f64::MIN, f64::max)
     }
 
     fn peak(&self) -> f64 {
@@ -383,11 +463,10 @@ impl Outlook<'_> {
 
 fn unit(metric: &str) -> &str {
     match metric {
-        "cpu" => "cores",
-        "memory" => "bytes",
-        "qps" => "requests a second",
-        "replicas" => "pods",
-        _ => "as measured",
+        "cpu" => " (cores)",
+        "qps" => " (requests a second)",
+        "replicas" => " (pods)",
+        _ => "",
     }
 }
 

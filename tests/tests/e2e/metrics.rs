@@ -74,7 +74,10 @@ async fn a_forecast_in_chat_has_its_numbers_its_reasons_and_its_picture() {
     let peak = cores(&said.text, "Expected to peak at ");
     assert!((1.5..1.7).contains(&peak), "the peak is a third above the mean of 1.2 cores: {}", said.text);
     let noon = said.text.split_once(" around ").expect("a time").1;
-    assert!(["11:", "12:"].contains(&&noon[11..14]), "at noon: {}", said.text);
+    let noon = noon.split_once(" UTC").expect("a zone").0;
+    assert!([" 11:", " 12:"].iter().any(|hour| noon.contains(hour)), "at noon: {}", said.text);
+    let around = said.html.split_once(" around ").expect("a time").1;
+    assert!(around.starts_with("<time"), "the reader's zone: {around}");
     for words in ["every day", "MASE", "simply repeated", "in the 95 % interval", "0.02 cores", "limits"] {
         assert!(said.text.contains(words), "{words}: {}", said.text);
     }
@@ -82,6 +85,10 @@ async fn a_forecast_in_chat_has_its_numbers_its_reasons_and_its_picture() {
     let picture = picture.split_once(".svg").expect("as SVG").0;
     let svg = ann.page(&format!("/pictures/{picture}.svg")).await.expect("the picture");
     assert!(svg.starts_with("<svg") && svg.contains("cpu of Deployment checkout"), "{}", &svg[..200]);
+
+    let whole =
+        ann.say(&format!("forecast ns/{} -c measured", env.cluster.namespace)).await.expect("an answer");
+    assert!(whole.text.contains("0.02 cores") && !whole.text.contains("limits"), "{}", whole.text);
 
     let short = ann.say(&line("--metric memory")).await.expect("an answer");
     assert!(
@@ -237,4 +244,35 @@ async fn a_clusters_api_server_reads_forecasts_over_tls() {
     let value = list["items"][0]["value"].as_str().unwrap_or_else(|| panic!("{list:#}"));
     let cores = value.trim_end_matches('m').parse::<f64>().expect("a number") / 1000.0;
     assert!((1.5..1.8).contains(&cores), "the peak is a third above the mean of 1.2 cores: {list:#}");
+}
+
+#[tokio::test]
+async fn a_pod_that_has_gone_does_not_count() {
+    if !Prometheus::is_installed() {
+        return eprintln!("skipped: prometheus and promtool are not installed (./dev test installs them)");
+    }
+    cluster::install_tls();
+    let (end, mut past) = (1_767_225_600, String::new());
+    // Samples of the past have no mark at their end, so the series of the gone pod ends earlier.
+    for (name, pod, until) in [
+        ("container_memory_working_set_bytes", "db-0", end),
+        ("container_memory_working_set_bytes", "db-1", end - 120),
+        ("kube_pod_info", "db-0", end),
+        ("kube_pod_info", "db-1", end - 360),
+    ] {
+        for at in (end - 3600..=until).step_by(60) {
+            let _ = writeln!(past, r#"{name}{{namespace="shop",pod="{pod}",container="app"}} 100 {at}"#);
+        }
+    }
+    let server = Prometheus::with_past(&past).await.expect("a prometheus");
+    let config = serde_json::from_value(serde_json::json!({"url": server.url})).expect("a configuration");
+    let prometheus = connect::metric::Prometheus::new("measured", config);
+    let db = model::ObjectRef::new("apps/v1", "StatefulSet", Some("shop"), "db");
+    let (scope, step) = (connect::metric::MetricScope::of(&db), std::time::Duration::from_mins(1));
+    let query = prometheus.metric("memory", scope, step).expect("a query").promql;
+    let now = jiff::Timestamp::from_second(end).expect("a time");
+    assert_eq!(prometheus.value(&query, now).await.expect("an answer").data.value(), Some(100.0));
+    let days = prometheus.load(None, end - 3600..end).await.expect("the load");
+    let pods: Vec<_> = days["shop/StatefulSet/db"][0].points(model::LoadMeasure::Pods, "").collect();
+    assert_eq!(pods[pods.len() - 2..], [(end - 300, 2.0), (end, 1.0)]);
 }

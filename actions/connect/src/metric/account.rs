@@ -1,11 +1,11 @@
 //! Explains a forecast to people: its seasons, its growth, and its accuracy.
 
-use super::unit::digits;
+use super::unit::amount;
 use forecast::{Errors, Forecast, Series};
 use jiff::Timestamp;
 
-/// Returns pairs of a label and a text, most important first.
-pub fn account(series: &Series, forecast: &Forecast) -> Vec<(&'static str, String)> {
+/// Returns pairs of a label and a text, most important first. `metric` decides the unit.
+pub fn account(metric: &str, series: &Series, forecast: &Forecast) -> Vec<(&'static str, String)> {
     let components = &forecast.components;
     let seasons = components.seasons.iter().map(|season| {
         format!(
@@ -15,7 +15,8 @@ pub fn account(series: &Series, forecast: &Forecast) -> Vec<(&'static str, Strin
         )
     });
     let turns = components.changepoints.iter().map(|turn| {
-        let (before, after) = (growth(series, turn.slope_before), growth(series, turn.slope_after));
+        let (before, after) =
+            (growth(metric, series, turn.slope_before), growth(metric, series, turn.slope_after));
         format!("{} ({before} to {after})", moment(series, turn.index))
     });
     let members = forecast.members.iter().filter(|member| member.weight >= 0.005);
@@ -76,18 +77,18 @@ fn every(series: &Series, period: usize) -> String {
 }
 
 /// Describes the growth per day, or per step if the step's duration is unknown.
-fn growth(series: &Series, slope: f64) -> String {
+fn growth(metric: &str, series: &Series, slope: f64) -> String {
     let (slope, per) = match series.step() {
         Some(step) => (slope * 86_400.0 / step.as_secs_f64(), "day"),
         None => (slope, "step"),
     };
-    format!("{}{} a {per}", if slope > 0.0 { "+" } else { "" }, digits(slope))
+    format!("{}{} a {per}", if slope > 0.0 { "+" } else { "" }, amount(metric, slope))
 }
 
-/// Formats the time of a data point, such as `2026-11-21 09:05 UTC`, or its index without a time.
+/// Formats the time of a data point, such as `2026-11-21 09:05:00 UTC`, or its index without a time.
 pub fn moment(series: &Series, index: usize) -> String {
     match series.time_at(index).and_then(|at| Timestamp::from_second(at).ok()) {
-        Some(at) => model::format_minute(at),
+        Some(at) => model::format_time(at),
         None => format!("point {index}"),
     }
 }
@@ -101,15 +102,18 @@ mod tests {
     fn seasons_changepoints_and_accuracy_are_explained() {
         let values = (0..24 * 21).map(|hour| {
             let growth = f64::from((hour - 24 * 14).max(0)) * 0.2;
-            100.0 + growth + 40.0 * (f64::from(hour % 24) / 24.0 * std::f64::consts::TAU).sin()
+            (100.0 + growth + 40.0 * (f64::from(hour % 24) / 24.0 * std::f64::consts::TAU).sin())
+                * 1_048_576.0
         });
         let series = Series::new(values.collect::<Vec<_>>())
             .every(std::time::Duration::from_secs(3600))
             .starting_at(1_767_225_600);
-        let lines = account(&series, &forecast::forecast(&series, &Options::horizon(24)).unwrap());
+        let lines = account("memory", &series, &forecast::forecast(&series, &Options::horizon(24)).unwrap());
         let said = |label: &str| &lines.iter().find(|(known, _)| *known == label).unwrap().1;
         assert!(said("seasons").starts_with("every day ("), "{lines:?}");
-        assert!(said("trend changes").starts_with("2026-01-1") && said("trend changes").contains("a day)"));
+        assert!(
+            said("trend changes").starts_with("2026-01-1") && said("trend changes").contains("MiB a day)")
+        );
         assert!(said("backtest").contains("MASE") && said("baseline").contains("repeated"));
         assert!(said("methods").contains('%') && said("coverage").contains("95 % interval"));
     }

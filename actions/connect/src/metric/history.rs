@@ -65,6 +65,12 @@ pub fn check_age(newest: i64, step: Duration, now: Timestamp) -> Result<(), NoFo
     Ok(())
 }
 
+/// Returns how many steps after the end of a series are already over.
+pub fn steps_over(series: &Series, now: Timestamp) -> usize {
+    let next = series.values().len();
+    (next..).take_while(|index| series.time_at(*index).is_some_and(|at| at <= now.as_second())).count()
+}
+
 impl MetricHistory {
     /// Returns the history with these points, whose seasons follow UTC.
     pub fn of(
@@ -83,24 +89,15 @@ impl MetricHistory {
         }
     }
 
-    /// Computes the forecast. Call this outside of async tasks, because it needs much CPU time.
+    /// Computes the forecast until `horizon` after `now`. Its first [`steps_over`] lie in the past.
+    /// Call this outside of async tasks, because it needs much CPU time.
     pub fn forecast(self, horizon: Duration, now: Timestamp) -> Result<(Series, Forecast), NoForecast> {
-        self.forecast_further(horizon, 0, now)
-    }
-
-    /// Computes a forecast that is `extra_steps` longer than `horizon`.
-    pub fn forecast_further(
-        self,
-        horizon: Duration,
-        extra_steps: usize,
-        now: Timestamp,
-    ) -> Result<(Series, Forecast), NoForecast> {
         let (_, step) = resolution(horizon);
         let (Some(series), Some(newest)) = (self.series, self.newest) else {
             return Err(NoForecast::Missing { promql: self.promql });
         };
         check_age(newest, step, now)?;
-        let steps = (horizon.as_secs() / step.as_secs()) as usize + extra_steps;
+        let steps = (horizon.as_secs() / step.as_secs()) as usize + steps_over(&series, now);
         match self.calendar.forecast(&series, steps) {
             Ok(forecast) => Ok((series, forecast)),
             // Report the limit as a duration, because people do not know the length of a step.

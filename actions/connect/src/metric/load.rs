@@ -40,6 +40,18 @@ pub fn declared_amounts(bound: &str, resource: &str, matchers: &str) -> String {
     )
 }
 
+/// Returns a template for the memory of each container whose pod still exists. `pods` is empty, or
+/// has matchers and ends with a comma.
+///
+/// cAdvisor sends its own timestamps, so Prometheus keeps its series for five minutes after their end.
+/// Those of kube-state-metrics end at once. Without them, all pods count.
+pub(super) fn present_memory(pods: &str) -> String {
+    let (known, unless) = (format!("kube_pod_info{{$labels {pods}}}"), "unless on (namespace, pod)");
+    format!(
+        r#"container_memory_working_set_bytes{{$labels {pods}container!="",container!="POD"}} {unless} (last_over_time({known}[10m]) {unless} {known})"#
+    )
+}
+
 /// Returns the patterns of pod names, each with the first part of its key. The last match wins.
 fn pod_patterns() -> [(&'static str, String); 6] {
     [
@@ -78,8 +90,8 @@ fn template(measure: LoadMeasure, is_for_one: bool) -> String {
     };
     let (aggregate, each) = match measure {
         LoadMeasure::Cpu => ("sum", cpu("5m")),
-        LoadMeasure::Memory => ("sum", once(memory.clone())),
-        LoadMeasure::Pods => ("count", format!("max by (namespace, pod) ({memory})")),
+        LoadMeasure::Memory => ("sum", once(present_memory(&pods))),
+        LoadMeasure::Pods => ("count", format!("max by (namespace, pod) ({})", present_memory(&pods))),
         LoadMeasure::ContainerCpu => ("sum", cpu("1h")),
         LoadMeasure::BusiestCpu => ("max", cpu("1h")),
         LoadMeasure::PeakMemory => ("max", once(format!("max_over_time({memory}[1h])"))),

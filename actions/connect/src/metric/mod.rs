@@ -27,7 +27,7 @@ pub use client::Prometheus;
 pub use config::{PrometheusConfig, QueryConfig};
 pub use error::MetricError;
 pub use history::check_age;
-pub use history::{MetricHistory, NoForecast, resolution};
+pub use history::{MetricHistory, NoForecast, resolution, steps_over};
 pub use load::{declared_amounts, pod_group};
 pub use look::PrometheusHealth;
 pub use range::{Range, SETTLED};

@@ -1,6 +1,6 @@
 //! Templates for PromQL queries. All inserted values are escaped.
 
-use super::load::declared_amounts;
+use super::load::{declared_amounts, present_memory};
 use std::time::Duration;
 
 /// Metrics with a built-in query. `cpu` is in cores, `memory` in bytes.
@@ -66,19 +66,20 @@ pub(super) fn fill(template: &str, scope: MetricScope<'_>, window: Duration, lab
 /// A container often has several series. VictoriaMetrics scrapes it from two paths of the kubelet,
 /// and Prometheus from each Service of the kubelet. So `max` picks one series before each `sum`.
 pub(super) fn usual(metric: &str, kind: &str) -> Option<String> {
+    let memory = |pods: &str| format!("sum(max by (namespace, pod, container) ({}))", present_memory(pods));
     let query = match (metric, kind) {
         ("cpu", CLUSTER) => {
             r#"sum(max by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{$labels container!="",container!="POD"}[$window])))"#
         }
         ("memory", CLUSTER) => {
-            r#"sum(max by (namespace, pod, container) (container_memory_working_set_bytes{$labels container!="",container!="POD"}))"#
+            return Some(memory(""));
         }
         (_, CLUSTER) => return None,
         ("cpu", _) => {
             r#"sum(max by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"}[$window])))"#
         }
         ("memory", _) => {
-            r#"sum(max by (namespace, pod, container) (container_memory_working_set_bytes{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"}))"#
+            return Some(memory(r#"namespace="$namespace",pod=~"$pods","#));
         }
         ("qps", _) => {
             r#"sum(rate(http_requests_total{$labels namespace="$namespace",pod=~"$pods"}[$window]))"#

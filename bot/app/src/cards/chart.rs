@@ -6,6 +6,7 @@ pub(super) mod canvas;
 pub use canvas::{ChartError, Theme};
 
 use canvas::{Colours, Drawing, Drawn, caption, short};
+use connect::metric::amount;
 use forecast::{Forecast, Series};
 use jiff::tz::TimeZone;
 use plotters::coord::Shift;
@@ -24,6 +25,7 @@ pub struct Chart<'a> {
     pub forecast: &'a Forecast,
     /// The current capacity, in the unit of the series.
     pub capacity: Option<f64>,
+    pub is_bytes: bool,
     pub zone: &'a TimeZone,
 }
 
@@ -39,6 +41,13 @@ impl Chart<'_> {
 
     pub fn png(&self, theme: Theme) -> Result<Vec<u8>, ChartError> {
         canvas::png(self, theme)
+    }
+
+    /// Returns the value that is drawn as 1. Bytes are drawn in MiB, GiB and so on, so that the marks
+    /// of the axis are round numbers.
+    fn unit(&self) -> f64 {
+        let most = self.forecast.mean.iter().copied().chain(self.capacity).fold(1.0, f64::max);
+        if self.is_bytes { 1024_f64.powf(most.log(1024.0).floor()) } else { 1.0 }
     }
 
     /// The index of the first drawn point of the history.
@@ -69,12 +78,18 @@ impl Drawing for Chart<'_> {
     /// Text stays readable at the width of a chat message.
     const SIZE: (u32, u32) = (860, 380);
 
+    fn value_label(&self, value: f64) -> String {
+        if self.is_bytes && value != 0.0 { amount("memory", value * self.unit()) } else { short(value) }
+    }
+
     fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, colours: &Colours) -> Drawn<B> {
         let (first, now) = (self.first(), self.series.values().len());
         let end = now + self.forecast.mean.len();
         let (near, far) = (self.forecast.interval(0.8), self.forecast.interval(0.95));
-        let history = thinned(self.series.values(), first);
+        let (mut history, unit) = (thinned(self.series.values(), first), self.unit());
         let (low, high) = self.range(&history, far.lower.iter().chain(&far.upper));
+        let (low, high) = (low / unit, high / unit);
+        history.iter_mut().for_each(|(_, value)| *value /= unit);
         let at = |index| self.series.time_at(index);
         let title = if at(first).is_some() { caption(self.title, self.zone) } else { self.title.to_string() };
         let time = |index: &f64| {
@@ -87,9 +102,9 @@ impl Drawing for Chart<'_> {
             }
         };
         let ranges = (first as f64..(end - 1).max(first + 1) as f64, (low, high));
-        let mut chart = Self::axes(area, colours, &title, ranges, &time)?;
+        let mut chart = self.axes(area, colours, &title, ranges, &time)?;
 
-        let place = |(step, value): (usize, &f64)| ((now + step) as f64, *value);
+        let place = |(step, value): (usize, &f64)| ((now + step) as f64, value / unit);
         for (interval, strength) in [(&far, 0.16), (&near, 0.26)] {
             let mut outline: Vec<(f64, f64)> = interval.lower.iter().enumerate().map(place).collect();
             outline.extend(interval.upper.iter().enumerate().map(place).rev());
@@ -107,10 +122,10 @@ impl Drawing for Chart<'_> {
         let last = history.iter().rev().find(|(_, value)| value.is_finite()).copied();
         let expected = last.into_iter().chain(self.forecast.mean.iter().enumerate().map(place));
         chart.draw_series(LineSeries::new(expected, colours.ahead.stroke_width(2)))?;
-        if let Some(level) = self.capacity {
+        if let Some(level) = self.capacity.map(|level| level / unit) {
             let line = vec![(first as f64, level), (end as f64, level)];
             chart.draw_series(DashedLineSeries::new(line, 7, 4, colours.capacity.stroke_width(2)))?;
-            let text = format!("capacity {}", short(level));
+            let text = format!("capacity {}", self.value_label(level));
             let style = colours.words(13).color(&colours.capacity).pos(Pos::new(HPos::Left, VPos::Bottom));
             chart.draw_series(std::iter::once(Text::new(text, (first as f64, level), style)))?;
         }
@@ -159,7 +174,7 @@ mod tests {
 
     fn chart<'a>(series: &'a Series, forecast: &'a Forecast) -> Chart<'a> {
         static UTC: TimeZone = TimeZone::UTC;
-        Chart { title: "cpu", series, forecast, capacity: None, zone: &UTC }
+        Chart { title: "cpu", series, forecast, capacity: None, is_bytes: false, zone: &UTC }
     }
 
     #[test]
@@ -173,6 +188,16 @@ mod tests {
         }
         let png = chart.png(Theme::Light).unwrap();
         assert!(png.starts_with(b"\x89PNG") && png.len() > 5_000);
+    }
+
+    #[test]
+    fn bytes_have_the_units_of_the_text() {
+        let series = Series::new(vec![1.5 * f64::from(1 << 30); 400]);
+        let answer = forecast(&series, &Options::horizon(3)).unwrap();
+        let chart =
+            Chart { capacity: Some(2.0 * f64::from(1 << 30)), is_bytes: true, ..chart(&series, &answer) };
+        let svg = chart.svg(Theme::Light).unwrap();
+        assert!(svg.contains("capacity 2 GiB") && svg.contains("1.8 GiB"), "{svg}");
     }
 
     #[test]

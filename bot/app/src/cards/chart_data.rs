@@ -64,7 +64,7 @@ impl ChartData {
         ChartData { title: sketch.title.clone(), is_bytes: false, times, lines, mark: Some(sketch.mark) }
     }
 
-    pub fn forecast(plot: &Plot, is_bytes: bool) -> ChartData {
+    pub fn forecast(plot: &Plot) -> ChartData {
         let (history, mean, interval) =
             (plot.series.values(), &plot.forecast.mean, plot.forecast.interval(0.95));
         let past = history.len().min(HISTORY_SHOWN * mean.len());
@@ -86,7 +86,7 @@ impl ChartData {
         lines.extend(plot.capacity.map(capacity));
         let times =
             (first..first + count).map(|index| plot.series.time_at(index).unwrap_or_default()).collect();
-        ChartData { title: plot.title.clone(), is_bytes, times, lines, mark: None }
+        ChartData { title: plot.title.clone(), is_bytes: plot.is_bytes, times, lines, mark: None }
     }
 
     pub fn plan(chart: &PlanChart) -> ChartData {
@@ -136,8 +136,15 @@ mod tests {
     fn a_forecast_continues_the_times_of_its_history() {
         let series = Series::new(vec![5.0; 400]).every(Duration::from_mins(1)).starting_at(0);
         let forecast = forecast::forecast(&series, &Options::horizon(2)).unwrap();
-        let plot = Plot { title: "cpu".into(), alt: String::new(), series, forecast, capacity: Some(8.0) };
-        let data = ChartData::forecast(&plot, false);
+        let plot = Plot {
+            title: "cpu".into(),
+            alt: String::new(),
+            series,
+            forecast,
+            capacity: Some(8.0),
+            is_bytes: false,
+        };
+        let data = ChartData::forecast(&plot);
         assert_eq!(data.times, Vec::from_iter((394..402).map(|minute| 60 * minute)));
         let known = |line: &ChartLine| line.values.iter().filter(|value| !value.is_nan()).count();
         assert_eq!(Vec::from_iter(data.lines.iter().map(known)), [6, 2, 2, 2, 8]);

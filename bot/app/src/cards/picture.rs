@@ -114,11 +114,12 @@ async fn store_as(
             series: &plot.series,
             forecast: &plot.forecast,
             capacity: plot.capacity,
+            is_bytes: plot.is_bytes,
             // Use UTC, because chat platforms do not reveal the time zones of their readers.
             zone: &TimeZone::UTC,
         };
         // A chat's theme is unknown. A picture with the light theme is readable in both.
-        Ok((ChartData::forecast(&plot, false).embedded_in(&chart.adaptive_svg()?), chart.png(Theme::Light)?))
+        Ok((ChartData::forecast(&plot).embedded_in(&chart.adaptive_svg()?), chart.png(Theme::Light)?))
     })
     .await
 }

@@ -58,7 +58,7 @@ impl Drawing for PlanChart {
         let (first, last) = (load.start(), load.end().max(load.start() + 60));
         let time = |second: &i64| Self::time_label(*second, last - first, &self.zone);
         let mut chart =
-            Self::axes(area, colours, &caption(&self.title, &self.zone), (first..last, (0.0, high)), &time)?;
+            self.axes(area, colours, &caption(&self.title, &self.zone), (first..last, (0.0, high)), &time)?;
         let styles = [(0.01, &colours.history), (0.1, &colours.capacity), (0.42, &colours.plan)];
         for ((place, colour), (label, line)) in styles.into_iter().zip(&lines) {
             for piece in line.split(|(_, value)| value.is_nan()) {

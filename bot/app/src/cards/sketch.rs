@@ -67,7 +67,7 @@ impl Drawing for Sketch {
         let (low, high) = self.range();
         let time = |second: &i64| Self::time_label(*second, last - first, &self.zone);
         let mut chart =
-            Self::axes(area, colours, &caption(&self.title, &self.zone), (first..last, (low, high)), &time)?;
+            self.axes(area, colours, &caption(&self.title, &self.zone), (first..last, (low, high)), &time)?;
         if let Some(bound) = self.bound {
             let line = vec![(first, bound), (last, bound)];
             chart.draw_series(DashedLineSeries::new(line, 6, 4, colours.capacity.stroke_width(1)))?;

@@ -184,6 +184,7 @@ fn draw(path: &Path, outcome: &SeriesResult, forecast: &Forecast) -> Result<()> 
         series: &outcome.series,
         forecast,
         capacity: None,
+        is_bytes: false,
         zone: &jiff::tz::TimeZone::UTC,
     };
     let bytes = match path.extension().and_then(|end| end.to_str()) {

@@ -4,13 +4,17 @@ use serde_json::{Value, json};
 
 const START: i64 = 1_767_225_600;
 
-fn subject(requests: Option<f64>, limits: Option<f64>) -> ForecastSubject {
+fn subject(request: Option<f64>, limit: Option<f64>) -> ForecastSubject {
     ForecastSubject {
         metric: "cpu".into(),
         workload: "Deployment checkout".into(),
         location: "prod-eu/shop".into(),
         horizon: Duration::from_secs(24 * 3600),
-        total_resources: TotalResources { requests, limits },
+        total_resources: TotalResources::Workload {
+            pod: Allowance { request, limit },
+            replicas: 1,
+            reach: Reach::Fixed,
+        },
     }
 }
 
@@ -37,7 +41,9 @@ fn the_answer_has_the_peak_with_its_time_interval_and_capacity() {
     assert_eq!(answer.title, "cpu of Deployment checkout in prod-eu/shop, next 24h");
     let text = answer.text.unwrap();
     assert!(
-        text.starts_with("Expected to peak at 1.5 cores around 2026-01-15 18:00 UTC (80 % likely between 1."),
+        text.starts_with(
+            "Expected to peak at 1.5 cores around 2026-01-15 18:00:00 UTC (80 % likely between 1."
+        ),
         "{text}"
     );
     assert!(text.ends_with("That is 75 % of the request of 2 cores."), "{text}");
@@ -66,6 +72,39 @@ fn the_answer_says_when_a_limit_will_be_exceeded() {
     let (past, now) = history(14);
     let text = subject(Some(2.0), Some(1.25)).answer(past, now).text.unwrap();
     assert!(text.contains("to exceed the limit of 1.25 cores starting at 2026-01-15 14:"), "{text}");
+}
+
+#[test]
+fn the_capacity_of_an_autoscaled_workload_is_what_its_autoscaler_can_reach() {
+    let text = |reach| {
+        let (past, now) = history(14);
+        let pod = Allowance { request: Some(0.25), limit: Some(0.5) };
+        let total_resources = TotalResources::Workload { pod, replicas: 2, reach };
+        ForecastSubject { total_resources, ..subject(None, None) }.answer(past, now).text.unwrap()
+    };
+    assert!(text(Reach::Fixed).contains("expected to exceed the limit of 1 core"));
+    let roomy = text(Reach::Autoscaled(6));
+    assert!(
+        roomy.ends_with("50 % of the limit of 3 cores at the autoscaler's maximum of 6 pods."),
+        "{roomy}"
+    );
+    assert!(text(Reach::Autoscaled(2)).contains("expected to exceed"));
+    assert!(!text(Reach::Unknown).contains("limit"));
+}
+
+#[test]
+fn neither_a_peak_nor_a_shortage_lies_in_the_past() {
+    // The history ends at 19:55, when the load falls. Its last half hour is missing.
+    let (mut past, _) = history(14);
+    let values: Vec<f64> = past.series.unwrap().values().iter().take(13 * 288 + 240).copied().collect();
+    let newest = START + (values.len() as i64 - 1) * 300;
+    past.series = Some(Series::new(values).every(Duration::from_secs(300)).starting_at(START));
+    past.newest = Some(newest);
+    let now = Timestamp::from_second(newest + 1800).unwrap();
+    let six_hours = Duration::from_hours(6);
+    let text =
+        ForecastSubject { horizon: six_hours, ..subject(Some(1.0), None) }.answer(past, now).text.unwrap();
+    assert_eq!(text.matches("2026-01-14 20:30:00 UTC").count(), 2, "{text}");
 }
 
 #[test]
@@ -105,17 +144,16 @@ fn a_partial_answer_has_a_note() {
 }
 
 #[test]
-fn capacity_is_the_sum_of_all_replicas_and_unknown_without_requests() {
+fn a_pod_has_the_sum_of_its_containers_and_nothing_without_requests() {
     let workload = |second: Value| {
         let object = json!({"kind": "Deployment", "spec": {"replicas": 4, "template": {"spec": {"containers": [
             {"resources": {"requests": {"cpu": "250m", "memory": "64Mi"}, "limits": {"cpu": "1"}}}, second]}}}});
         Workload::read(&object).unwrap()
     };
     let both = workload(json!({"resources": {"requests": {"cpu": "0.5"}, "limits": {"cpu": "500m"}}}));
-    assert_eq!(total_resources(&both, &[], "cpu"), TotalResources { requests: Some(3.0), limits: Some(6.0) });
-    assert_eq!(total_resources(&both, &[], "memory"), TotalResources::default());
-    assert_eq!(total_resources(&workload(json!({})), &[], "cpu"), TotalResources::default());
-    assert_eq!(total_resources(&both, &[], "qps"), TotalResources::default());
+    assert_eq!(per_pod(&both, &[], "cpu"), Allowance { request: Some(0.75), limit: Some(1.5) });
+    assert_eq!(per_pod(&both, &[], "memory"), Allowance::default());
+    assert_eq!(per_pod(&workload(json!({})), &[], "cpu"), Allowance::default());
 }
 
 #[test]

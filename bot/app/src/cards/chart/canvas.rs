@@ -74,8 +74,14 @@ pub(crate) trait Drawing {
 
     fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, colours: &Colours) -> Drawn<B>;
 
+    /// Returns the label of a value on the vertical axis.
+    fn value_label(&self, value: f64) -> String {
+        short(value)
+    }
+
     /// Draws the title and the axes. `x_label` names a place on the horizontal axis.
     fn axes<'a, B: DrawingBackend, X: AsRangedCoord<CoordDescType: ValueFormatter<X::Value>>>(
+        &self,
         area: &'a DrawingArea<B, Shift>,
         colours: &Colours,
         title: &str,
@@ -115,7 +121,7 @@ pub(crate) trait Drawing {
             .x_labels(labels)
             .y_labels(labels)
             .x_label_formatter(x_label)
-            .y_label_formatter(&|value| short(*value))
+            .y_label_formatter(&|value| self.value_label(*value))
             .draw()?;
         Ok(chart)
     }

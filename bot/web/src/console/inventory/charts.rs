@@ -73,7 +73,7 @@ impl PageChart {
             PageChart::Usage(sketch, step) => {
                 ChartData::usage(&sketch.title, &sketch.points, *step, is_bytes)
             }
-            PageChart::Forecast(plot) => ChartData::forecast(plot, is_bytes),
+            PageChart::Forecast(plot) => ChartData::forecast(plot),
             PageChart::Plan(chart) => ChartData::plan(chart),
         }
     }
@@ -82,8 +82,9 @@ impl PageChart {
         match self {
             PageChart::Usage(sketch, _) => sketch.adaptive_svg(),
             PageChart::Forecast(plot) => {
-                let Plot { title, series, forecast, capacity, .. } = &**plot;
-                Chart { title, series, forecast, capacity: *capacity, zone }.adaptive_svg()
+                let Plot { title, series, forecast, capacity, is_bytes, .. } = &**plot;
+                Chart { title, series, forecast, capacity: *capacity, is_bytes: *is_bytes, zone }
+                    .adaptive_svg()
             }
             PageChart::Plan(chart) => chart.adaptive_svg(),
         }
