@@ -161,9 +161,20 @@ async fn one_request_covers_every_step_the_report_and_the_way_back() {
     assert!((Some(50)..=Some(90)).contains(&target), "{target:?}");
     assert!(shop.env.records("plan.step").await.len() >= 3);
     let filter = RequestFilter { limit: 9, ..RequestFilter::default() };
-    assert_eq!(shop.env.app.ledger.requests().list(&filter).await.unwrap().len(), 1);
+    let [request] = shop.env.app.ledger.requests().list(&filter).await.unwrap().try_into().unwrap();
 
     let ann = Browser::sign_in(serve::router(shop.env.app.clone()), "ann").await;
+    let page = ann.get(&format!("/requests/{}", request.id)).await.text;
+    for words in ["So far", "End the plan", "The standing plan set the minimum from 3 to "] {
+        assert!(page.contains(words), "{words}: {page}");
+    }
+    let plan = shop.env.app.ledger.standing().active(None).await.unwrap().remove(0);
+    let saved = plan.state.saved.expect("a saving");
+    // The previous autoscaler has about 4 more pods of 250m in these hours.
+    assert!(
+        (1070..1080).contains(&saved.minutes) && (15.0..25.0).contains(&saved.request_hours.cores),
+        "{saved:?}"
+    );
     assert!(ann.get("/calendar").await.text.contains("Standing plan of Deployment checkout"));
     assert!(ann.get("/clusters/prod-eu/shop/deployment/checkout").await.text.contains("/charts/plan.svg"));
     let path =
@@ -176,6 +187,8 @@ async fn one_request_covers_every_step_the_report_and_the_way_back() {
     // The previous autoscaler has 11 pods on average.
     shop.look(21, 0).await;
     let report = shop.env.titled("ops", "ann", "saved").await;
+    let end = report.buttons[0].line.as_deref();
+    assert_eq!(end, Some("hpa rollback deployment/checkout -n shop -c prod-eu"));
     let rows = report.table.expect("the figures").rows;
     assert_eq!((rows[0][1].as_str(), rows[2][1].as_str()), ("8.0", "0"), "{rows:?}");
     assert!(report.picture.is_some() && rows.iter().any(|row| row[0] == "Forecast error"), "{rows:?}");

@@ -7,11 +7,12 @@ use super::course::{self, ChangeAuthor, OtherRequest};
 use super::harm;
 use super::step::{self, ScalerStep};
 use crate::load::LoadSource;
-use crate::standing::{PlanShape, PlannedWorkload, compute, learned_load, planned_load};
+use crate::standing::{PlanReview, PlanShape, PlannedWorkload, compute, learned_load, planned_load};
 use actions::catalogue::PlanError;
 use cluster::objects::{STEP_ANNOTATION, is_undo_key, request_of_key};
 use cluster::views::{PlanMark, Scaler, View, WithJson};
 use cluster::{Cluster, ClusterError};
+use connect::metric::SETTLED;
 use forecast::capacity::scaling::{
     HISTORY, HpaSettings, LOOK_BACK, MinuteLoad, RELEARN, RENEWAL, ScalingModel,
 };
@@ -33,6 +34,8 @@ const LEARN_FOR: Duration = Duration::from_mins(1);
 const RELEARN_SOON: Duration = Duration::from_hours(1);
 /// Planning a request takes at most this long.
 const PLANNING: SignedDuration = SignedDuration::from_mins(1);
+/// After an outage, the saving leaves out what is older than this.
+const COUNTED_BACK: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// A plan ends after this many reverted steps in a row.
 const MAX_REVERTS: u32 = 3;
 
@@ -60,6 +63,7 @@ struct PlanMemory {
     /// When the plan last made way. What happened before is not its harm.
     made_way_at: Option<Timestamp>,
     checked_at: Option<Timestamp>,
+    counted_at: Option<Timestamp>,
     learned: Option<LearnedModel>,
 }
 
@@ -190,6 +194,7 @@ impl FollowerTurn<'_> {
         if other.is_some() {
             memory.made_way_at = Some(now);
         } else if plan.state.ending.is_none() {
+            Box::pin(self.count_saving(&mut plan, memory)).await;
             plan.state.ending = self.reason_to_end(&plan, memory).await;
         }
         let period = Some(now.as_second().div_euclid(RENEWAL.as_secs() as i64));
@@ -221,6 +226,23 @@ impl FollowerTurn<'_> {
                 Ok(Some(PlanNotice::Refused(plan)))
             }
             Err(error) => Err(error),
+        }
+    }
+
+    /// Adds the time since the last count to what the plan has saved.
+    async fn count_saving(&self, plan: &mut StandingPlan, memory: &mut PlanMemory) {
+        let (now, saved) = (self.now, plan.state.saved.unwrap_or_default());
+        let since = saved.until.max(plan.sized_since()).max(now - COUNTED_BACK);
+        let minutes = (now - SETTLED).duration_since(since).as_mins();
+        let is_due = minutes > 0 && now >= memory.counted_at.unwrap_or(since) + self.bounds.after / 2;
+        let Some(learned) = memory.learned.as_ref().filter(|_| is_due && !self.rests) else { return };
+        memory.counted_at = Some(now);
+        let until = since + SignedDuration::from_mins(minutes);
+        match PlanReview::measure(self.source(), plan, &learned.workload, self.bounds, since..until).await {
+            Ok(review) => plan.state.saved = Some(review.added_to(saved, until)),
+            Err(error) => {
+                tracing::warn!(%error, request.id = %plan.request, "cannot measure what a standing plan has saved");
+            }
         }
     }
 

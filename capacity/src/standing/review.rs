@@ -10,7 +10,7 @@ use forecast::capacity::Replica;
 use forecast::capacity::scaling::{LOOK_BACK, MinuteLoad, PodUsage, within_reach};
 use forecast::capacity::watch::{Bounds, WatchRecord};
 use jiff::Timestamp;
-use model::{ObjectRef, Prices, StandingPlan};
+use model::{ObjectRef, PlanSaving, Prices, Resources, StandingPlan};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -75,8 +75,8 @@ pub struct PlanReview {
     pub previous_pods: MinuteLoad,
     /// The load that one pod serves.
     pub cores_per_pod: f64,
-    /// The cores and the bytes that one pod requests.
-    pub requests: (f64, f64),
+    /// The requests of one pod.
+    pub requests: Resources,
     pub record: WatchRecord,
     /// The longest start-up among the present pods.
     pub slowest_start: Option<Duration>,
@@ -101,7 +101,7 @@ impl PlanReview {
         PlanReview {
             record: WatchRecord { planned: usage(pods), previous: usage(&previous_pods), error: None },
             cores_per_pod: pod.carries(1.0),
-            requests: (workload.pod.request, workload.bytes),
+            requests: Resources { cores: workload.pod.request, bytes: workload.bytes },
             slowest_start: workload.slowest_start,
             pods: pods.clone(),
             load,
@@ -146,13 +146,22 @@ impl PlanReview {
 
     /// Returns the price of the requests of these pods.
     pub fn cost(&self, usage: &PodUsage, prices: &Prices) -> f64 {
-        let (cores, bytes) = self.requests;
-        prices.compute(cores, bytes, 0.0) * usage.pod_hours / HOURS_PER_MONTH
+        prices.of_hours(self.requests.times(usage.pod_hours))
     }
 
     /// Returns how much less the plan's pods have cost than those of the previous autoscaler.
     pub fn saved(&self, prices: &Prices) -> f64 {
-        self.cost(&self.record.previous, prices) - self.cost(&self.record.planned, prices)
+        prices.of_hours(self.saved_hours())
+    }
+
+    /// Adds this period, which ends at `until`, to what the plan had saved before it.
+    pub fn added_to(&self, before: PlanSaving, until: Timestamp) -> PlanSaving {
+        let minutes = before.minutes + self.record.planned.minutes;
+        PlanSaving { until, minutes, request_hours: before.request_hours.plus(self.saved_hours()) }
+    }
+
+    fn saved_hours(&self) -> Resources {
+        self.requests.times(self.record.previous.pod_hours - self.record.planned.pod_hours)
     }
 }
 

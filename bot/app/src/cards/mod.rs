@@ -19,6 +19,7 @@ pub mod plan_chart;
 pub mod request;
 pub mod signals;
 pub mod sketch;
+pub mod standing;
 mod stored;
 mod table;
 pub mod visible;

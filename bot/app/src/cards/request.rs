@@ -51,6 +51,9 @@ pub async fn request_with_warnings(app: &App, view: &RequestView, now: Timestamp
     if let Err(error) = added.and(Box::pin(add_conflicts(app, view, &mut card, now)).await) {
         tracing::warn!(%error, "cannot read the earlier requests for a card");
     }
+    if let Err(error) = Box::pin(super::standing::describe(app, &view.request, &mut card)).await {
+        tracing::warn!(%error, "cannot read the standing plan for a card");
+    }
     if let Some(id) = incident_of(&view.request).filter(|_| offers_approval(&card)) {
         match app.ledger.incidents().incident(id).await {
             Ok(Some((incident, _))) => warn_of_takeover(&mut card, &view.request, &incident),
@@ -65,6 +68,7 @@ pub async fn request_with_warnings(app: &App, view: &RequestView, now: Timestamp
 pub async fn details(app: &App, view: &RequestView, now: Timestamp) -> Result<Card, LedgerError> {
     let mut card = draw::details(view, &app.labels(&view.request.plan.target.cluster), now);
     super::signals::describe(app, view, &mut card);
+    Box::pin(super::standing::describe(app, &view.request, &mut card)).await?;
     Box::pin(add_conflicts(app, view, &mut card, now)).await?;
     Ok(card)
 }

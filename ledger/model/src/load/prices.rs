@@ -1,5 +1,6 @@
 //! `[cost]`: the prices of cores, memory, GPUs and disks.
 
+use super::Resources;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -46,6 +47,11 @@ impl Prices {
 
     pub fn compute(&self, cores: f64, bytes: f64, gpus: f64) -> f64 {
         HOURS_PER_MONTH * (cores * self.core_hour + bytes / GIB * self.gib_hour + gpus * self.gpu_hour)
+    }
+
+    /// Returns the price of cores and bytes that are multiplied by their hours.
+    pub fn of_hours(&self, Resources { cores, bytes }: Resources) -> f64 {
+        self.compute(cores, bytes, 0.0) / HOURS_PER_MONTH
     }
 
     pub fn disk(&self, class: Option<&str>, bytes: f64) -> f64 {

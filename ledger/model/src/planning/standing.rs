@@ -1,7 +1,7 @@
 //! Standing plans: one approval for all steps of an autoscaler within bounds, and for the way back
 //! (G3, G6).
 
-use crate::{ObjectRef, RequestId, SignalFigures, Target};
+use crate::{ObjectRef, RequestId, Resources, SignalFigures, Target};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -110,10 +110,22 @@ pub struct StandingState {
     /// The CPU request of a pod in millicores, and since when it applies.
     #[serde(default)]
     pub pod_size: Option<(u32, Timestamp)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved: Option<PlanSaving>,
     /// The end of the period of the last report.
     pub reported_until: Timestamp,
     /// Why the plan ends. Once this is set, only the way back and the last report remain.
     pub ending: Option<PlanEnd>,
+}
+
+/// What a plan has saved since its start, compared with a replay of the previous autoscaler.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct PlanSaving {
+    pub until: Timestamp,
+    /// The minutes in which the load and the pods are known.
+    pub minutes: u32,
+    /// The saved requests, multiplied by their hours. Negative if the plan had more pods.
+    pub request_hours: Resources,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,6 +171,7 @@ impl StandingPlan {
             reverts: 0,
             planned_from: Vec::new(),
             pod_size: None,
+            saved: None,
             reported_until: now,
             ending: None,
         };

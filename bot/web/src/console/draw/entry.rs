@@ -81,13 +81,17 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
         entry_kind::SIGN_IN_TERMINAL => format!("{who} signed in a terminal."),
         entry_kind::SIGN_IN_REFUSED => "Petrel refused a sign-in.".into(),
         "passkey.added" => format!("{who} added a passkey."),
-        _ => return None,
+        _ => return app::cards::standing::sentence(entry),
     })
 }
 
 /// Returns the reason that a person gave for a request or a vote.
 pub fn reason(entry: &Entry) -> Option<&str> {
-    entry.body[if entry.kind.starts_with("vote.") { "reason" } else { "why" }].as_str()
+    match entry.kind.split('.').next() {
+        Some("vote") => entry.body["reason"].as_str(),
+        Some("plan") => None,
+        _ => entry.body["why"].as_str(),
+    }
 }
 
 /// Returns the person who acted, or their identity if the entry names no person.

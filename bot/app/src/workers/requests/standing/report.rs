@@ -1,7 +1,7 @@
 //! The cards about a standing plan: what it has saved, why it has ended, and that it is stuck.
 
 use crate::access::guard::Guard;
-use crate::cards::{Button, Card, Table, Tone, draw};
+use crate::cards::{Card, Table, Tone, draw, standing};
 use crate::shown::Shown;
 use capacity::catalogue::scaling_in_words;
 use capacity::standing::PlanReview;
@@ -17,12 +17,8 @@ pub(super) fn card(
     review: Option<&PlanReview>,
 ) -> Card {
     let cost = |review: &PlanReview, usage: &PodUsage| review.cost(usage, prices);
-    let result = review.map(|review| {
-        let saved = review.saved(prices);
-        let verb = if saved < 0.0 { "cost an extra" } else { "saved" };
-        let time = draw::span(60 * u64::from(review.record.planned.minutes));
-        format!("{verb} {} in {time}", prices.words(saved.abs()))
-    });
+    let result =
+        review.map(|review| standing::result(review.saved(prices), review.record.planned.minutes, prices));
     let (tone, title, text) = match &plan.state.ending {
         Some(end) => {
             let result = result.map(|result| format!(" It {result}.")).unwrap_or_default();
@@ -52,40 +48,31 @@ pub(super) fn card(
         }));
         Table::new(&["", "With the plan", "Without it, replayed"], rows, [])
     });
-    Card { text: text.map(Shown::own), table, ..about(request, plan, tone, &title) }
+    let fields = Vec::from_iter(standing::saved_so_far(plan, prices));
+    let buttons = Vec::from_iter(plan.state.ending.is_none().then(|| standing::end_button(plan)));
+    Card { text: text.map(Shown::own), table, fields, buttons, ..about(request, plan, tone, &title) }
 }
 
 fn ending(end: &PlanEnd, plan: &StandingPlan) -> (Tone, String) {
-    let back = format!("The workload is back at {}.", scaling_in_words(&plan.state.previous));
+    let why = standing::why_it_ends(end);
+    let restored = format!("{why} The workload is back at {}.", scaling_in_words(&plan.state.previous));
     match end {
-        PlanEnd::TimeIsOver => (Tone::Neutral, format!("Its time is over. {back}")),
-        PlanEnd::TakenBack => (Tone::Neutral, "Somebody has taken it back.".into()),
-        PlanEnd::Replaced => (Tone::Neutral, "A newer plan replaces it.".into()),
-        PlanEnd::Gone => (Tone::Neutral, "Somebody has deleted its autoscaler.".into()),
-        PlanEnd::Reverted => {
-            (Tone::Bad, format!("Something, such as Argo CD or Flux, keeps reverting its steps. {back}"))
-        }
-        PlanEnd::Shortage { minutes, previous_minutes } => (
-            Tone::Bad,
-            format!(
-                "The pods were short of CPU for {minutes} min, instead of {previous_minutes} min without the plan. {back}"
-            ),
-        ),
-        PlanEnd::WorseSignals(figures) => (Tone::Bad, format!("The service got worse: {figures}. {back}")),
-        PlanEnd::ForecastError { percent, limit_percent } => (
-            Tone::Bad,
-            format!("The forecast was off by {percent} %, and the limit is {limit_percent} %. {back}"),
-        ),
+        PlanEnd::TakenBack | PlanEnd::Replaced | PlanEnd::Gone => (Tone::Neutral, why),
+        PlanEnd::TimeIsOver => (Tone::Neutral, restored),
+        PlanEnd::Reverted
+        | PlanEnd::Shortage { .. }
+        | PlanEnd::WorseSignals(_)
+        | PlanEnd::ForecastError { .. } => (Tone::Bad, restored),
     }
 }
 
 pub(super) fn refused(request: &Request, plan: &StandingPlan) -> Card {
-    let end = format!("hpa rollback {}", plan.workload().command_arguments());
+    let end = standing::end_command(plan);
     let text = format!(
         "The cluster refuses to change the autoscaler, so it keeps its last settings. Petrel tries again every \
          3 minutes, and its log has the cause. To end the plan, type `{end}`."
     );
-    let buttons = vec![Button::command("end", "End the plan", end)];
+    let buttons = vec![standing::end_button(plan)];
     Card { text: Some(Shown::own(text)), buttons, ..about(request, plan, Tone::Urgent, "is stuck") }
 }
 
