@@ -58,6 +58,23 @@ where
         tokio::time::timeout(patience, values.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
     }
 
+    /// Like [`Cache::get`], but also waits for the read that replaces an old value.
+    pub async fn get_newest(
+        &self,
+        key: K,
+        fresh: Duration,
+        patience: Duration,
+        read: impl Future<Output = V> + Send + 'static,
+    ) -> Option<V> {
+        let (cell, is_due) = self.get_and_claim_refresh(&key, fresh);
+        let mut values = cell.subscribe();
+        if is_due {
+            tokio::spawn(async move { cell.send_replace(Some(read.await)) });
+            let _ = tokio::time::timeout(patience, values.changed()).await;
+        }
+        values.borrow().clone()
+    }
+
     /// Drops a value whose last read is older than `age`, so that `get` waits for a new one.
     pub fn expire(&self, key: &K, age: Duration) {
         let mut all = self.lock();

@@ -9,6 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::testing::eventually;
 use model::{LoadDay, LoadMeasure, LoadSummary, ObjectRef, PatchKind};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 pub(super) const MIB: f64 = 1_048_576.0;
 const POOL_LABEL: &str = "node.cluster.x-k8s.io/pool";
@@ -105,6 +106,35 @@ async fn add_pool(env: &Environment) {
             "template": {"metadata": {"labels": labels}, "spec": {"nodeSelector": pool, "containers": [container]}}}}));
     env.settled().await;
     env.answer("ann", "nodes forecast", &["render"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repaired_shortage_disappears_before_the_next_forecast() {
+    let env = environment("fleet_repaired", ROOM).await;
+    add_pool(&env).await;
+    let set_replicas = |api_version: &str, kind: &str, replicas: u32| {
+        let mut object = env.object(api_version, kind, "render");
+        object["spec"]["replicas"] = replicas.into();
+        object["metadata"].as_object_mut().unwrap().remove("resourceVersion");
+        env.apply(object);
+    };
+    set_replicas("apps/v1", "Deployment", 3);
+    let (cluster, ledger) = (env.app.clusters.get("prod-eu").unwrap(), &env.app.ledger);
+    let ahead = Duration::from_hours(24);
+    eventually("the pending pod", async || {
+        !capacity::nodes::pools_that_run_out(&cluster, Some(ledger), ahead, ledger.now())
+            .await
+            .unwrap()
+            .is_empty()
+    })
+    .await;
+    let shortages = async || {
+        let forecast = env.app.snapshots.capacity(&cluster, ledger, Duration::from_secs(30)).await.unwrap();
+        Vec::from_iter(forecast.shortages.iter().map(|one| one.what.clone()))
+    };
+    assert_eq!(shortages().await, ["room of node pool render"]);
+    set_replicas(MACHINES, "MachineDeployment", 2);
+    eventually("the repair", async || shortages().await.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,6 +9,6 @@ pub mod volume;
 
 pub(crate) use history::PoolHistory;
 pub(crate) use outlook::{NodeForecast, PoolOutlook};
-pub use outlook::{pools_that_run_out, removable};
+pub use outlook::{PoolShortage, pools_that_run_out, pools_that_still_run_out, removable};
 
 pub(crate) const MAX_SPARE_NODES: u32 = 100;

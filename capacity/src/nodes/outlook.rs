@@ -2,7 +2,7 @@
 
 use super::MAX_SPARE_NODES;
 use super::history::{PoolHistory, STEP};
-use actions::nodes::{End, Layout, Pool, PoolNeed, PoolTrend, Provider, Sources};
+use actions::nodes::{End, Layout, Pool, PoolNeed, PoolTrend, Provider, Sources, providers};
 use cluster::{Cluster, ClusterError};
 use forecast::capacity::nodes::{Growth, Surge, with_headroom};
 use jiff::{SignedDuration, Timestamp};
@@ -70,23 +70,70 @@ impl<'a> NodeForecast<'a> {
     }
 }
 
-/// Returns the pools that will probably run out within `ahead`, each with the resource and the days.
+/// A pool that will probably run out.
+#[derive(Clone, Debug)]
+pub struct PoolShortage {
+    pub pool: String,
+    pub resource: &'static str,
+    pub days: f64,
+    growth: [Option<Growth>; 2],
+}
+
+impl PoolShortage {
+    fn of(pool: &Pool<'_>, growth: [Option<Growth>; 2], end: End, ahead: Duration) -> Option<PoolShortage> {
+        let (resource, days) = match end {
+            End::Now => ("room", 0.0),
+            End::In { resource, likely: Some(days), .. } if days * DAY_S as f64 <= ahead.as_secs_f64() => {
+                (resource, days)
+            }
+            _ => return None,
+        };
+        Some(PoolShortage { pool: pool.name.clone(), resource, days, growth })
+    }
+}
+
 pub async fn pools_that_run_out(
     cluster: &Cluster,
     ledger: Option<&Ledger>,
     ahead: Duration,
     now: Timestamp,
-) -> Result<Vec<(String, &'static str, f64)>, ClusterError> {
+) -> Result<Vec<PoolShortage>, ClusterError> {
     let layout = Layout::read(cluster, ledger).await?;
     let forecast = NodeForecast::read(cluster, ledger, &layout, ahead, now).await?;
-    let runs_out = |outlook: PoolOutlook<'_>| match outlook.end {
-        End::Now => Some((outlook.pool.name, "room", 0.0)),
-        End::In { resource, likely: Some(days), .. } if days * DAY_S as f64 <= ahead.as_secs_f64() => {
-            Some((outlook.pool.name, resource, days))
-        }
-        _ => None,
+    Ok(forecast
+        .pools
+        .iter()
+        .filter_map(|one| PoolShortage::of(&one.pool, one.growth, one.end, ahead))
+        .collect())
+}
+
+/// Repeats [`pools_that_run_out`] with the present nodes, pods and limits, and with the growth of the
+/// pools that it has found `earlier`. Reads no history.
+pub async fn pools_that_still_run_out(
+    cluster: &Cluster,
+    ledger: Option<&Ledger>,
+    earlier: &[PoolShortage],
+    ahead: Duration,
+) -> Result<Vec<PoolShortage>, ClusterError> {
+    if earlier.is_empty() {
+        return Ok(Vec::new());
+    }
+    let layout = Layout::read(cluster, ledger).await?;
+    let (providers, pools) = (providers(cluster, &layout).await?, layout.pools());
+    let trend = |pool: &Pool<'_>| PoolTrend {
+        growth: earlier.iter().find(|one| one.pool == pool.name).map_or([None; 2], |one| one.growth),
+        limit: limit(&providers, pool),
     };
-    Ok(forecast.pools.into_iter().filter_map(runs_out).collect())
+    let trends: Vec<PoolTrend> = pools.iter().map(trend).collect();
+    let all = pools.iter().zip(&trends).zip(layout.needs(&pools, &trends, ahead));
+    Ok(all
+        .filter_map(|((pool, trend), need)| PoolShortage::of(pool, trend.growth, need.end, ahead))
+        .collect())
+}
+
+/// Returns the number of nodes up to which an autoscaler grows the pool.
+fn limit(providers: &BTreeMap<String, Provider>, pool: &Pool<'_>) -> Option<u32> {
+    providers.get(&pool.name).filter(|one| one.adds_nodes()).map(|one| one.max_nodes)
 }
 
 /// Returns the nodes without workloads that the forecast does not need. Leaves out autoscaled pools.
@@ -115,7 +162,7 @@ impl<'a> PoolOutlook<'a> {
         history.resize_with(pools.len(), PoolHistory::default);
         let trend = |(pool, history): (&Pool<'_>, &PoolHistory)| PoolTrend {
             growth: [&history.cpu, &history.memory].map(|used| Growth::of(used, STEP)),
-            limit: providers.get(&pool.name).filter(|one| one.adds_nodes()).map(|one| one.max_nodes),
+            limit: limit(&providers, pool),
         };
         let trends: Vec<PoolTrend> = pools.iter().zip(&history).map(trend).collect();
         let needs = layout.needs(&pools, &trends, ahead);

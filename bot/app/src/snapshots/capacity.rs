@@ -1,12 +1,13 @@
 //! Forecasts which node pools and volumes will soon be full.
 
-use capacity::nodes::{pools_that_run_out, volume};
+use capacity::nodes::{PoolShortage, pools_that_run_out, pools_that_still_run_out, volume};
 use cluster::Cluster;
 use jiff::Timestamp;
 use ledger::Ledger;
 use std::time::Duration;
 
 const DAYS: u64 = 30;
+const AHEAD: Duration = Duration::from_hours(24 * DAYS);
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExpectedShortage {
@@ -23,24 +24,44 @@ pub struct CapacityForecast {
     pub shortages: Vec<ExpectedShortage>,
     /// False if Prometheus or the cluster has failed, so that shortages may be missing.
     pub is_complete: bool,
+    pools: Vec<PoolShortage>,
 }
 
 /// Forecasts the capacity of a cluster. A cluster without a Prometheus has no shortages.
 pub async fn read(cluster: &Cluster, ledger: &Ledger) -> CapacityForecast {
     let now = ledger.now();
-    let (pools, volumes) = futures::join!(
-        pools_that_run_out(cluster, Some(ledger), Duration::from_secs(DAYS * 86_400), now),
-        volumes(cluster, now)
-    );
+    let (pools, volumes) =
+        futures::join!(pools_that_run_out(cluster, Some(ledger), AHEAD, now), volumes(cluster, now));
     let is_complete = pools.is_ok() && volumes.is_some();
-    let pools = pools.unwrap_or_default().into_iter().map(|(pool, resource, days)| ExpectedShortage {
-        namespace: None,
-        what: format!("{resource} of node pool {pool}"),
-        days,
-    });
-    let mut shortages: Vec<ExpectedShortage> = pools.chain(volumes.unwrap_or_default()).collect();
-    shortages.sort_by(|a, b| a.days.total_cmp(&b.days));
-    CapacityForecast { shortages, is_complete }
+    CapacityForecast::new(pools.unwrap_or_default(), volumes.unwrap_or_default(), is_complete)
+}
+
+/// Returns a forecast without the shortages that have been repaired since. Keeps those that it
+/// cannot check.
+pub async fn confirm(cluster: &Cluster, ledger: &Ledger, earlier: &CapacityForecast) -> CapacityForecast {
+    let mut full: Vec<_> = earlier.shortages.iter().filter(|one| one.namespace.is_some()).cloned().collect();
+    if !full.is_empty() {
+        full = volumes(cluster, cluster.now()).await.unwrap_or(full);
+    }
+    let pools = pools_that_still_run_out(cluster, Some(ledger), &earlier.pools, AHEAD).await;
+    CapacityForecast::new(pools.unwrap_or_else(|_| earlier.pools.clone()), full, earlier.is_complete)
+}
+
+impl CapacityForecast {
+    fn new(
+        pools: Vec<PoolShortage>,
+        mut shortages: Vec<ExpectedShortage>,
+        is_complete: bool,
+    ) -> CapacityForecast {
+        let of_pool = |PoolShortage { pool, resource, days, .. }: &PoolShortage| ExpectedShortage {
+            namespace: None,
+            what: format!("{resource} of node pool {pool}"),
+            days: *days,
+        };
+        shortages.splice(..0, pools.iter().map(of_pool));
+        shortages.sort_by(|a, b| a.days.total_cmp(&b.days));
+        CapacityForecast { shortages, is_complete, pools }
+    }
 }
 
 /// Returns the volumes that will soon be full, or `None` if Prometheus has failed.

@@ -20,6 +20,8 @@ const SCHEMAS_FRESH: Duration = Duration::from_secs(60);
 const MAX_SCHEMAS: usize = 12;
 /// Maximum age of capacity forecasts, which take seconds to read and change slowly.
 const CAPACITY_FRESH: Duration = Duration::from_secs(600);
+/// How long a page waits to learn whether a shortage is still there.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
 
 /// The key of a cache: a cluster, and the user whom Petrel impersonates there. Different users may
 /// see different objects.
@@ -33,6 +35,8 @@ pub struct Snapshots {
     /// Whether the user may list objects, by kind and namespace.
     rights: Cache<(SnapshotKey, String, Option<String>), bool>,
     capacity: Cache<SnapshotKey, Arc<CapacityForecast>>,
+    /// The forecast of `capacity`, without the shortages that have been repaired since.
+    shortages: Cache<SnapshotKey, Arc<CapacityForecast>>,
     releases: Cache<SnapshotKey, Result<Arc<Vec<Revision>>, String>>,
     api_versions: Cache<SnapshotKey, Option<Arc<Vec<String>>>>,
     /// The schemas of manifests, by API version.
@@ -69,12 +73,19 @@ impl Snapshots {
         ledger: &ledger::Ledger,
         patience: Duration,
     ) -> Option<Arc<CapacityForecast>> {
-        let (asked, ledger) = (cluster.clone(), ledger.clone());
-        let read = async move { Arc::new(capacity::read(&asked, &ledger).await) };
+        let (asked, database) = (cluster.clone(), ledger.clone());
+        let read = async move { Arc::new(capacity::read(&asked, &database).await) };
         if cluster.user().is_some() {
             self.capacity.expire(&key(cluster), CAPACITY_FRESH + RIGHTS_FRESH);
         }
-        self.capacity.get(key(cluster), CAPACITY_FRESH, patience, read).await
+        let forecast = self.capacity.get(key(cluster), CAPACITY_FRESH, patience, read).await?;
+        if forecast.shortages.is_empty() {
+            return Some(forecast);
+        }
+        let (asked, ledger, earlier) = (cluster.clone(), ledger.clone(), forecast.clone());
+        let confirm = async move { Arc::new(capacity::confirm(&asked, &ledger, &earlier).await) };
+        let confirmed = self.shortages.get_newest(key(cluster), FRESH, patience.max(CONFIRM_WITHIN), confirm);
+        confirmed.await.or(Some(forecast))
     }
 
     /// Returns the revisions of all Helm releases. The error is a text for people.
