@@ -331,6 +331,7 @@ fn start_cluster_workers(app: &App, tasks: &TaskTracker) {
     spawn_worker(app, tasks, clusters::report_unreachable);
     spawn_worker(app, tasks, inspect::work);
     spawn_worker(app, tasks, app::workers::load::work);
+    spawn_worker(app, tasks, app::workers::prices::work);
     spawn_worker(app, tasks, investigate::work);
 }
 

@@ -74,7 +74,22 @@ impl Sizing {
     /// Returns the monthly cost now, and after the advice.
     pub fn costs(&self, prices: &model::Prices) -> (f64, f64) {
         let monthly = |all: Resources| prices.compute(all.cores, all.bytes, self.size.gpus * self.pods());
-        (monthly(self.requested()), monthly(self.advised().unwrap_or_else(|| self.requested())))
+        let now = self.charged(&self.size, self.pods());
+        let after = |advice: &SizeAdvice| {
+            self.charged(&advice.applied_to(&self.size), self.pods() * advice.pods_factor)
+        };
+        (monthly(now), monthly(self.advice.as_ref().map_or(now, after)))
+    }
+
+    /// Returns the requests of all pods, but at least their usage of a resource that a container does
+    /// not request.
+    fn charged(&self, size: &WorkloadSize, pods: f64) -> Resources {
+        let requested = size.per_pod().times(pods);
+        let [cores, bytes] = Resource::ALL.map(|resource| {
+            let lacks = pods > 0.0 && size.containers.iter().any(|one| one.of(resource).request.is_none());
+            requested.of(resource).max(if lacks { self.load.mean.of(resource) } else { 0.0 })
+        });
+        Resources { cores, bytes }
     }
 }
 
@@ -283,6 +298,23 @@ mod tests {
         let pod = Pod::from(&json!({"spec": {"initContainers": [proxy]}, "status": status}));
         add_kills(&mut load, &pod, Timestamp::UNIX_EPOCH);
         assert_eq!(load.containers["proxy"].killed_at, Some(64.0));
+    }
+
+    #[test]
+    fn a_pod_without_requests_costs_what_it_uses() {
+        let cost = |request: Option<f64>| {
+            let app = ContainerSize { cpu: Allowance { request, limit: None }, ..ContainerSize::default() };
+            let size = WorkloadSize { replicas: 2, containers: vec![app], ..WorkloadSize::default() };
+            let load = LoadSummary {
+                hours: 5,
+                mean: Resources { cores: 3.0, bytes: 0.0 },
+                ..LoadSummary::default()
+            };
+            let web = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "web");
+            let prices = model::Prices { core_hour: 1.0, ..model::Prices::default() };
+            Sizing::new(web, BTreeMap::new(), size, load).costs(&prices).0 / 730.0
+        };
+        assert_eq!([None, Some(0.5)].map(cost), [3.0, 1.0]);
     }
 
     #[test]

@@ -193,3 +193,29 @@ async fn the_history_has_the_kills_and_the_requests_of_native_sidecars() {
     let requested = prometheus.instant(&query, now).await.expect("an answer").data[0].value;
     assert_eq!((summary.containers["proxy"].killed_at, requested), (Some(64.0 * MIB), 1.25));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prices_come_from_opencost_unless_they_are_configured() {
+    if !Prometheus::is_installed() {
+        return eprintln!("skipped: prometheus and promtool are not installed (./dev test installs them)");
+    }
+    cluster::install_tls();
+    let (mut past, now) = (String::new(), ledger::Clock::system().now().as_second());
+    for (resource, node, price) in
+        [("cpu", "a", 0.25), ("cpu", "b", 0.75), ("gpu", "a", 0.0), ("ram", "a", 0.125)]
+    {
+        let _ = writeln!(past, r#"node_{resource}_hourly_cost{{node="{node}"}} {price} {now}"#);
+    }
+    let prometheus = Prometheus::with_past(&past).await.expect("a prometheus");
+    for (is_configured, expected) in [(false, (0.5, 0.125, 1.0)), (true, (0.03, 0.004, 1.0))] {
+        let config =
+            serde_json::from_value(json!({"name": "measured", "prometheus": {"url": prometheus.url}}));
+        let clusters = cluster::Clusters::new(vec![config.expect("a configuration")]);
+        let prices = model::Prices { is_configured, ..Default::default() };
+        clusters.set_capacity(cluster::CapacitySettings { prices, ..Default::default() });
+        let cluster = clusters.get("measured").expect("the cluster");
+        cluster.renew_prices().await.expect("an answer");
+        let prices = cluster.capacity().prices.clone();
+        assert_eq!((prices.core_hour, prices.gib_hour, prices.gpu_hour), expected);
+    }
+}

@@ -131,6 +131,7 @@ pub(super) struct Inner {
     url: Option<String>,
     registry: Weak<ArcSwap<Vec<Cluster>>>,
     shared_limits: SharedLimits,
+    node_prices: RwLock<Option<model::Prices>>,
     clock: Clock,
     /// The Kubernetes client, created on first use.
     pub(super) client: Arc<tokio::sync::Mutex<Option<kube::Client>>>,
@@ -168,6 +169,7 @@ impl Cluster {
             node_turns: tokio::sync::Semaphore::new(NODE_CALLS_AT_ONCE),
             checks: tokio::sync::Semaphore::new(CHECKS_AT_ONCE),
             discovered: RwLock::default(),
+            node_prices: RwLock::default(),
             latency_ms: AtomicU64::new(u64::MAX),
         });
         Cluster(inner, None)
@@ -185,7 +187,21 @@ impl Cluster {
         self.0.clock.now()
     }
     pub fn capacity(&self) -> Arc<CapacitySettings> {
-        self.shared_limit()
+        let settings: Arc<CapacitySettings> = self.shared_limit();
+        match self.0.node_prices.read().unwrap_or_else(PoisonError::into_inner).clone() {
+            Some(prices) => Arc::new(CapacitySettings { prices, calendar: settings.calendar.clone() }),
+            None => settings,
+        }
+    }
+
+    /// Lets [`Cluster::capacity`] return the prices of OpenCost, unless people have configured theirs.
+    pub async fn renew_prices(&self) -> Result<(), MetricError> {
+        if let Some(prometheus) = self.prometheus().ok().filter(|_| !self.capacity().prices.is_configured)
+            && let Some(prices) = prometheus.node_prices(self.now()).await?
+        {
+            *self.0.node_prices.write().unwrap_or_else(PoisonError::into_inner) = Some(prices);
+        }
+        Ok(())
     }
     /// Returns true if both handles share one connection, and so have the same configuration.
     pub fn is_same(&self, other: &Cluster) -> bool {

@@ -13,6 +13,7 @@ mod error;
 mod history;
 mod load;
 mod look;
+mod prices;
 mod range;
 mod signal;
 mod template;

@@ -17,7 +17,7 @@ pub(super) async fn describe(app: &App, request: &Request, card: &mut Card) -> R
     let Some(plan) = plan.filter(|plan| plan.request == request.id && plan.state.ending.is_none()) else {
         return Ok(());
     };
-    if let Some(field) = saved_so_far(&plan, &app.config.prices) {
+    if let Some(field) = saved_so_far(&plan, &app.prices_in(&plan.cluster)) {
         card.fields.insert(0, field);
     }
     if let Some(undo) = card.buttons.iter_mut().find(|button| button.is(ButtonAction::Undo)) {

@@ -16,7 +16,7 @@ use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
 use jiff::Timestamp;
 use ledger::LedgerError;
-use model::{LoadSummary, Target};
+use model::{LoadSummary, Prices, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub struct Fleet {
@@ -28,6 +28,12 @@ pub struct Fleet {
 }
 
 impl App {
+    pub fn prices_in(&self, cluster: &str) -> Prices {
+        self.clusters
+            .get(cluster)
+            .map_or_else(|_| self.config.prices.clone(), |one| one.capacity().prices.clone())
+    }
+
     /// Returns the workloads that `who` may see. Reads only the database, unless a cluster has to say
     /// what `who` may list.
     pub async fn fleet_for(
@@ -82,7 +88,7 @@ impl App {
         for (namespace, kind) in groups.keys() {
             asked.push(self.may_get(who, cluster, kind, namespace.as_deref(), "", now).boxed());
         }
-        let are_visible = join_all(asked).await;
+        let (are_visible, prices) = (join_all(asked).await, self.prices_in(cluster));
         let (mut rows, mut needs, mut lacks_top) =
             (Vec::new(), BTreeSet::from([guard::cluster(cluster)]), false);
         for (((namespace, _), sizings), _) in groups.into_iter().zip(are_visible).filter(|(_, may)| *may) {
@@ -96,7 +102,7 @@ impl App {
             needs.insert(get);
             needs.extend(may_top.then_some(top));
             let shown = sizings.into_iter().map(|one| if may_top { one } else { without_usage(one) });
-            rows.extend(shown.map(|sizing| FleetRow::of(cluster, &sizing, &self.config.prices)));
+            rows.extend(shown.map(|sizing| FleetRow::of(cluster, &sizing, &prices)));
         }
         let recorded = self.ledger.inventory().load_period(cluster).await?;
         let is_loading = recorded.is_none_or(|period| period.end - period.start < LoadSummary::COVERS);

@@ -10,6 +10,7 @@ pub mod inspect;
 pub mod investigate;
 pub mod load;
 pub mod on_call;
+pub mod prices;
 pub mod prune;
 pub mod refused;
 pub mod requests;

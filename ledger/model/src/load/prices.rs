@@ -19,6 +19,13 @@ pub struct Prices {
     pub storage: BTreeMap<String, f64>,
     /// The price per GiB and month for all other storage classes.
     pub other_storage: f64,
+    /// False without the table `[cost]`. Then the prices of OpenCost count, where a cluster has them.
+    #[serde(skip, default = "configured")]
+    pub is_configured: bool,
+}
+
+fn configured() -> bool {
+    true
 }
 
 /// Typical list prices of large cloud providers.
@@ -31,6 +38,7 @@ impl Default for Prices {
             gpu_hour: 1.0,
             storage: BTreeMap::new(),
             other_storage: 0.1,
+            is_configured: false,
         }
     }
 }
@@ -82,6 +90,7 @@ mod tests {
         let read = |text: &str| serde_json::from_str::<Prices>(text).unwrap().check();
         let prices = read(r#"{"currency": "EUR", "storage": {"fast": 0.2}}"#).unwrap();
         assert_eq!(prices.words(prices.disk(Some("fast"), 100.0 * GIB)), "20 EUR");
+        assert!(prices.is_configured);
         assert_eq!(prices.words(prices.disk(None, GIB)), "0.10 EUR");
         assert_eq!(
             read(r#"{"core_hour": -1.0}"#).unwrap_err(),

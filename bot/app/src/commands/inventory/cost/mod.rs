@@ -75,6 +75,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         nodes,
         removable,
         prices: &app.config.prices,
+        prices_in: &|cluster| app.prices_in(cluster),
     };
     let by = GroupBy::from_option(command.text("by").unwrap_or_default());
     let index = objects.iter().map(|object| (object_key(object), object)).collect();

@@ -89,6 +89,8 @@ struct GroupSum {
     gpus: f64,
     disk_bytes: f64,
     cost: Cents,
+    /// The part of `cost` that is for disks.
+    disk_cost: Cents,
     /// What the advice saves, and the cost of the disks that nothing uses.
     saving: Cents,
 }
@@ -118,6 +120,7 @@ impl GroupSum {
     fn add_disk(&mut self, disk: &Volume<'_>) {
         self.disk_bytes += amount_of(&disk.object.details.capacity, "storage");
         self.cost += Cents::of(disk.cost);
+        self.disk_cost += Cents::of(disk.cost);
         if disk.is_unused {
             self.saving += Cents::of(disk.cost);
         }
@@ -175,7 +178,9 @@ pub(super) struct Costs<'a> {
     pub nodes: Vec<&'a KnownObject>,
     /// The empty nodes that the forecast does not need.
     pub removable: Vec<&'a KnownObject>,
+    /// The currency.
     pub prices: &'a Prices,
+    pub prices_in: &'a (dyn Fn(&str) -> Prices + Sync),
 }
 
 impl Costs<'_> {
@@ -186,6 +191,9 @@ impl Costs<'_> {
             GroupBy::Team => team_of(object, workload, index),
         });
         let mut groups: Vec<(String, GroupSum)> = sums.into_iter().collect();
+        let idle = self.idle_capacity();
+        let counted = if idle.is_empty() { "Workloads and disks" } else { "Workloads, idle nodes and disks" };
+        groups.extend(idle);
         groups.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.cost));
         let total_cost = groups.iter().map(|(_, sum)| sum.cost).sum::<Cents>().words(self.prices);
         let header =
@@ -202,7 +210,7 @@ impl Costs<'_> {
             buttons: buttons.collect(),
             table: Table::new(&header, rows, []),
             footer: InventoryNote::join(notes, " · "),
-            ..Card::titled(Tone::Neutral, format!("Workloads and disks cost {total_cost} per month"))
+            ..Card::titled(Tone::Neutral, format!("{counted} cost {total_cost} per month"))
         }
     }
 
@@ -220,13 +228,31 @@ impl Costs<'_> {
         for pod in self.pods.iter().copied() {
             let workload = WorkloadKey::of_pod(pod);
             if !counted.contains(&workload) {
-                sums.entry(group_of(Some(pod), &workload)).or_default().add_pod(pod, self.prices);
+                sums.entry(group_of(Some(pod), &workload))
+                    .or_default()
+                    .add_pod(pod, &(self.prices_in)(&pod.cluster));
             }
         }
         for disk in &self.disks {
             sums.entry(group_of(Some(disk.object), &WorkloadKey::of_disk(disk))).or_default().add_disk(disk);
         }
         sums
+    }
+
+    /// Returns for each cluster what its nodes cost beyond their pods.
+    fn idle_capacity(&self) -> Vec<(String, GroupSum)> {
+        let mut clusters: BTreeMap<&str, Cents> = BTreeMap::new();
+        for node in &self.nodes {
+            *clusters.entry(&node.cluster).or_default() +=
+                cost_of(&node.details.capacity, &(self.prices_in)(&node.cluster));
+        }
+        let charged = self.sum_by(|_, workload| workload.cluster.clone());
+        let idle = |(cluster, nodes): (&str, Cents)| {
+            let cost = nodes - charged.get(cluster).map_or(Cents::ZERO, |sum| sum.cost - sum.disk_cost);
+            cost.is_positive()
+                .then(|| (format!("{cluster}, idle nodes"), GroupSum { cost, ..GroupSum::default() }))
+        };
+        clusters.into_iter().filter_map(idle).collect()
     }
 
     /// Returns the savings that the card shows, largest first.
@@ -263,7 +289,7 @@ impl Costs<'_> {
         for node in &self.removable {
             let (names, cost) = clusters.entry(&node.cluster).or_default();
             names.push(&node.name);
-            *cost += cost_of(&node.details.capacity, self.prices);
+            *cost += cost_of(&node.details.capacity, &(self.prices_in)(&node.cluster));
         }
         let saving = |(cluster, (names, monthly_amount)): (&str, (Vec<&str>, Cents))| Saving {
             monthly_amount,
@@ -292,7 +318,7 @@ impl Costs<'_> {
             }
         }
         let saving = |(cluster, free): (&str, f64)| Saving {
-            monthly_amount: Cents::of(self.prices.compute(0.0, 0.0, free)),
+            monthly_amount: Cents::of((self.prices_in)(cluster).compute(0.0, 0.0, free)),
             description: format!("GPUs in {cluster} that no pod requests: {}", digits(free)),
             button_label: format!("Show nodes in {cluster}"),
             command: format!("nodes list -c {cluster}"),

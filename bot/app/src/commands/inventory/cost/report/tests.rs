@@ -20,6 +20,7 @@ fn card(by: GroupBy, workloads: &[FleetRow], objects: &[KnownObject], prices: &P
         nodes: objects.iter().filter(|one| one.kind == "Node").collect(),
         removable: objects.iter().filter(|one| one.name == "n2").collect(),
         prices,
+        prices_in: &|_| prices.clone(),
     };
     let index = objects.iter().map(|object| (object_key(object), object)).collect();
     costs.card(by, &index, &[])
@@ -57,10 +58,12 @@ fn savings_are_what_workloads_do_not_need_and_what_nothing_uses() {
     let prices =
         Prices { core_hour: hour, gib_hour: hour, gpu_hour, other_storage: 1.0, ..Prices::default() };
     let shown = card(GroupBy::Namespace, &workloads, &objects, &prices);
-    assert_eq!(shown.title, "Workloads and disks cost 69.00 USD per month");
+    assert_eq!(shown.title, "Workloads, idle nodes and disks cost 170.00 USD per month");
     let rows = &shown.table.as_ref().unwrap().rows;
+    // Three nodes cost 120, of which the pods take 19.
+    assert_eq!(rows[0][..2], ["prod-eu, idle nodes", "101.00 USD"]);
     assert_eq!(
-        rows[0],
+        rows[1],
         [
             "prod-eu/shop",
             "69.00 USD",
