@@ -6,7 +6,7 @@
 use crate::load::{LoadError, last_full_hour};
 use cluster::Cluster;
 use cluster::objects::WORKLOADS;
-use connect::metric::{MetricError, pod_group};
+use connect::metric::pod_group;
 use jiff::Timestamp;
 use ledger::Ledger;
 use model::{LoadDay, LoadSummary};
@@ -54,9 +54,9 @@ impl LoadRecorder {
                     recorded = recorded.start.min(slice.start)..recorded.end.max(slice.end);
                     inventory.store_load_period(name, recorded.clone()).await?;
                 }
-                Err(LoadError::Metric(
-                    MetricError::TooLarge { .. } | MetricError::Timeout { .. } | MetricError::Query { .. },
-                )) if slice.end - slice.start > HOUR => {
+                Err(LoadError::Metric(error))
+                    if error.may_be_too_much() && slice.end - slice.start > HOUR =>
+                {
                     self.span = (slice.end - slice.start) / HOUR / 2 * HOUR
                 }
                 Err(error) => failure = Some(error),

@@ -1,6 +1,7 @@
 //! The subcommands of `petrel`.
 
 mod audit;
+mod capacity;
 mod check;
 mod cluster;
 mod configured;
@@ -85,6 +86,8 @@ enum Command {
     /// Explain what the policy decides about a command
     #[command(subcommand)]
     Policy(explain::PolicyCommand),
+    /// Show what the workloads of a cluster could save; needs only a kubeconfig and Prometheus
+    Capacity(capacity::CapacityArgs),
     /// Forecast time series from a CSV file
     Forecast(forecast::ForecastArgs),
     /// Try Petrel's scaling decisions on a recorded load
@@ -217,6 +220,7 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Audit(audit) => audit.run().await,
         Command::Chart(chart) => chart.run().await,
         Command::Policy(policy) => policy.run().await,
+        Command::Capacity(capacity) => capacity.run().await.map(|()| ExitCode::SUCCESS),
         Command::Forecast(forecast) => forecast.run(),
         Command::Hpa(hpa) => hpa.run().map(|()| ExitCode::SUCCESS),
         Command::Nodes(nodes) => nodes.run().map(|()| ExitCode::SUCCESS),

@@ -6,9 +6,11 @@
 mod advice;
 mod sizing;
 mod source;
+mod survey;
 
 pub use advice::{
     SizeAdvice, SizeChange, SizeConstraint, SizeFinding, TargetChange, TooLittleHistory, advise,
 };
 pub use sizing::{Sizing, share_quotas, sizings};
 pub use source::{LoadError, LoadSource, last_full_hour};
+pub use survey::LoadSurvey;

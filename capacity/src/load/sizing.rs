@@ -35,11 +35,19 @@ impl Sizing {
         size: WorkloadSize,
         mut load: LoadSummary,
     ) -> Sizing {
-        // The pods of other kinds have their own work, such as a shard or a node.
-        if size.autoscaler.is_none() && matches!(workload.kind.as_str(), "Deployment" | "Rollout") {
+        if size.autoscaler.is_none() && shares_load(&workload) {
             load.share_among(size.replicas);
         }
         Sizing { advice: advise(&size, &load), workload, labels, size, load }
+    }
+
+    pub(crate) fn shares_load(&self) -> bool {
+        shares_load(&self.workload)
+    }
+
+    /// Returns false for a workload that is stopped until somebody starts it.
+    pub fn can_have_pods(&self) -> bool {
+        self.size.replicas > 0 || self.size.autoscaler.is_some()
     }
 
     /// Returns the mean number of pods of a workload with an autoscaler, within its present bounds, or
@@ -91,6 +99,11 @@ impl Sizing {
         });
         Resources { cores, bytes }
     }
+}
+
+/// Returns false if each pod has its own work, such as a shard or a node.
+fn shares_load(workload: &ObjectRef) -> bool {
+    WorkloadKind::of("", &workload.kind).is_some_and(WorkloadKind::has_replica_sets)
 }
 
 impl LoadSource<'_> {
@@ -206,10 +219,11 @@ pub async fn sizings(
     };
     let prefix = namespace.map(|namespace| format!("{namespace}/")).unwrap_or_default();
     let objects = ledger.inventory().list(&filter).await?;
-    Ok(stored_sizings(objects, &ledger.inventory().load_summaries(cluster, &prefix).await?))
+    Ok(sizings_of(objects, &ledger.inventory().load_summaries(cluster, &prefix).await?))
 }
 
-fn stored_sizings(objects: Vec<KnownObject>, summaries: &HashMap<String, LoadSummary>) -> Vec<Sizing> {
+/// `objects` are the workloads, their HPAs, and the LimitRanges and quotas of their namespaces.
+pub(super) fn sizings_of(objects: Vec<KnownObject>, summaries: &HashMap<String, LoadSummary>) -> Vec<Sizing> {
     let (mut scalings, mut workloads) = (HashMap::new(), BTreeMap::new());
     let (mut rules, mut quotas) = (HashMap::<_, Vec<_>>::new(), HashMap::<_, Vec<_>>::new());
     for object in objects {

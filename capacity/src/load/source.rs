@@ -122,10 +122,7 @@ impl LoadSource<'_> {
         if !missing.is_empty() {
             let mut measured = Box::pin(prometheus.load(Some(workload), missing)).await?;
             for day in measured.remove(&pod_group(workload)).unwrap_or_default() {
-                match days.binary_search_by_key(&day.start(), LoadDay::start) {
-                    Ok(place) => days[place].merge(&day),
-                    Err(place) => days.insert(place, day),
-                }
+                day.add_to(&mut days);
             }
         }
         let settings = self.cluster.capacity();

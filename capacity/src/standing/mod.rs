@@ -2,11 +2,13 @@
 //! `forecast::capacity::scaling` makes the decisions, as in `petrel hpa replay`. `plans`
 //! follows the plans that people have approved.
 
+mod advice;
 mod load;
 mod propose;
 mod review;
 mod shape;
 
+pub use advice::{advise_plan, plan_candidates};
 pub use load::{learned_load, planned_load};
 pub(crate) use propose::propose;
 pub use propose::replay_of;

@@ -1,7 +1,7 @@
 //! `hpa propose`: completes the terms of a standing plan from the load, and tries them on the last week.
 
 use super::load::{cpu, learned_load};
-use super::review::{HOURS_PER_MONTH, LEARNED, PlanReview, PlannedWorkload, compute};
+use super::review::{LEARNED, PlanReview, PlannedWorkload, compute};
 use crate::catalogue::{ProposalEvidence, ProposalSubject, scaling_in_words};
 use crate::load::LoadSource;
 use actions::catalogue::{PlanContext, PlanError};
@@ -22,9 +22,27 @@ const STALE: Duration = Duration::from_mins(15);
 /// Metrics are compared in this many of the latest minutes.
 const COMPARED: Duration = Duration::from_hours(7 * 24);
 
-/// Plans the request that starts a standing plan. Reads only metrics from before the request, so
-/// that planning again gives the same terms.
+/// The terms of a standing plan, with their replay.
+pub(super) struct Proposal {
+    subject: ProposalSubject,
+    terms: StandingTerms,
+    pub review: PlanReview,
+    /// See [`trial`].
+    alone: PodUsage,
+    start_up: Duration,
+}
+
+/// Plans the request that starts a standing plan.
 pub(crate) async fn propose(context: PlanContext<'_>) -> Result<Plan, PlanError> {
+    let Proposal { subject, terms, review, alone, start_up } = Box::pin(proposal(context)).await?;
+    let mut facts = facts(&context.cluster.capacity().prices, &terms, &review, alone);
+    facts.push(("Pod start-up".into(), show(start_up)));
+    let load_per_pod = review.cores_per_pod / terms.load.as_ref().map_or(1.0, |load| load.cores_per_unit);
+    subject.plan(context, terms, ProposalEvidence { facts, load_per_pod }).await
+}
+
+/// Reads only metrics from before the request, so that planning again gives the same terms.
+pub(super) async fn proposal(context: PlanContext<'_>) -> Result<Proposal, PlanError> {
     let (cluster, at) = (context.cluster, context.at - SETTLED);
     let source = LoadSource { cluster, ledger: context.ledger };
     let subject = ProposalSubject::read(&context).await?;
@@ -56,10 +74,7 @@ pub(crate) async fn propose(context: PlanContext<'_>) -> Result<Plan, PlanError>
     };
     let start_up = workload.pod.start_up;
     let (review, alone) = trial(cluster, &terms, workload, history).await?;
-    let mut facts = facts(&cluster.capacity().prices, &terms, &review, alone);
-    facts.push(("Pod start-up".into(), show(start_up)));
-    let load_per_pod = review.cores_per_pod / terms.load.as_ref().map_or(1.0, |load| load.cores_per_unit);
-    subject.plan(context, terms, ProposalEvidence { facts, load_per_pod }).await
+    Ok(Proposal { subject, terms, review, alone, start_up })
 }
 
 /// Repeats the replay behind a request that proposes one standing plan, for its picture.
@@ -166,8 +181,8 @@ fn facts(
         planned.short_minutes,
         previous.short_minutes
     );
-    let saved = review.saved(prices);
-    let monthly = prices.words(saved.abs() * 60.0 * HOURS_PER_MONTH / f64::from(planned.minutes.max(1)));
+    let saved = review.saved_per_month(prices);
+    let monthly = prices.words(saved.abs());
     let crash = match terms.targets {
         Some((_, high)) => format!(
             "its last minimum and a target of up to {high} %; in the replay, that is short of CPU for {} min",

@@ -14,7 +14,7 @@ use model::{ObjectRef, PlanSaving, Prices, Resources, StandingPlan};
 use std::ops::Range;
 use std::time::Duration;
 
-pub(super) const HOURS_PER_MONTH: f64 = 730.0;
+const HOURS_PER_MONTH: f64 = 730.0;
 /// The replay of the previous autoscaler begins this much earlier, so that it has settled.
 const LEAD_IN: Duration = Duration::from_hours(1);
 /// How much history the model of a report or a proposal learns from.
@@ -152,6 +152,10 @@ impl PlanReview {
     /// Returns how much less the plan's pods have cost than those of the previous autoscaler.
     pub fn saved(&self, prices: &Prices) -> f64 {
         prices.of_hours(self.saved_hours())
+    }
+
+    pub fn saved_per_month(&self, prices: &Prices) -> f64 {
+        self.saved(prices) * 60.0 * HOURS_PER_MONTH / f64::from(self.record.planned.minutes.max(1))
     }
 
     /// Adds this period, which ends at `until`, to what the plan had saved before it.

@@ -219,3 +219,82 @@ async fn prices_come_from_opencost_unless_they_are_configured() {
         assert_eq!((prices.core_hour, prices.gib_hour, prices.gpu_hour), expected);
     }
 }
+
+/// Returns four days in which `checkout` has 8 pods that use 1 to 3 cores together in a daily wave, and
+/// `mailer` one pod that uses 100m.
+fn past_with_wave(namespace: &str, now: i64) -> String {
+    let mut text = String::new();
+    let checkout = ["b", "c", "d", "f", "g", "h", "j", "k"]
+        .map(|end| (format!("checkout-7d9f8c5b4-x2k4{end}"), 0.25, 0.125));
+    let pods = [checkout.as_slice(), &[("mailer-6b7c8d9f5-b9w7z".into(), 0.1, 0.0)]].concat();
+    for name in ["container_cpu_usage_seconds_total", "container_memory_working_set_bytes"] {
+        for (pod, mean, swing) in &pods {
+            for seconds in (0..=96 * HOUR).step_by(STEP as usize) {
+                let per_radian = 86_400.0 / std::f64::consts::TAU;
+                let used = mean * seconds as f64 + swing * per_radian * (seconds as f64 / per_radian).sin();
+                let (value, at) =
+                    (if name.contains("cpu") { used } else { 100.0 * MIB }, now - 96 * HOUR + seconds);
+                let _ = writeln!(
+                    text,
+                    r#"{name}{{namespace="{namespace}",pod="{pod}",container="app"}} {value} {at}"#
+                );
+            }
+        }
+    }
+    text
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn petrel_capacity_shows_sizes_and_plans_with_only_a_kubeconfig() {
+    if !Prometheus::is_installed() {
+        return eprintln!("skipped: prometheus and promtool are not installed (./dev test installs them)");
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let cluster = tests::cluster::Cluster::practice("eu", folder.path(), 3).await.expect("a cluster");
+    for (name, replicas, cpu) in [("checkout", 8, "480m"), ("mailer", 1, "1")] {
+        let mut object = tests::cluster::deployment(name, replicas);
+        object["spec"]["template"]["spec"]["containers"][0]["resources"] =
+            json!({"requests": {"cpu": cpu, "memory": "128Mi"}});
+        cluster.create(object).await.expect("a deployment");
+        cluster.ready("Deployment", name, replicas).await;
+    }
+    let past = past_with_wave(&cluster.namespace, ledger::Clock::system().now().as_second());
+    let prometheus = Prometheus::with_past(&past).await.expect("a prometheus");
+    let run = async |out: &str, more: &[&str]| {
+        let mut command = tokio::process::Command::new(tests::process::program("petrel"));
+        command.args(["capacity", "--prometheus", &prometheus.url, "--out", out]).args(more);
+        let output = command
+            .current_dir(folder.path())
+            .env("KUBECONFIG", &cluster.kubeconfig)
+            .output()
+            .await
+            .expect("petrel");
+        let [printed, errors] =
+            [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
+        (printed, errors, std::fs::read_to_string(folder.path().join(out)).unwrap_or_default())
+    };
+
+    let (printed, errors, file) = run("all.json", &[]).await;
+    assert!(
+        printed.contains("cpu 1 → 120m") && printed.contains("Standing plans would save"),
+        "{printed}{errors}"
+    );
+    let rows: Vec<serde_json::Value> = serde_json::from_str(&file).expect("JSON");
+    let row = |name: &str| rows.iter().find(|row| row["name"] == name).expect("the workload");
+    assert_eq!(
+        (&row("checkout")["state"], &row("checkout")["saving"]),
+        (&json!("Right size"), &row("checkout")["plan_saving"])
+    );
+    // The pod requests 880m too much, at 0.03 USD for each of 730 hours.
+    assert_eq!((&row("mailer")["saving"], &row("mailer")["plan_saving"]), (&json!(19.27), &json!(null)));
+
+    let only = ["-n", cluster.namespace.as_str()];
+    let (_, errors, page) = run("shop.html", &only).await;
+    assert!(page.contains("a standing plan saves") && page.matches("<img").count() == 2, "{errors}");
+    let (_, errors, table) = run("shop.csv", &only).await;
+    assert!(
+        table.starts_with("cluster,namespace,kind,name,state,") && table.contains(",mailer,Too large,"),
+        "{table}{errors}"
+    );
+    assert!(run("shop.pdf", &only).await.1.contains("ends with .csv, .json or .html"));
+}

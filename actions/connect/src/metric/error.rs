@@ -50,3 +50,11 @@ pub enum MetricError {
     #[error("Prometheus for cluster {cluster} reported an error: {why}")]
     Unavailable { cluster: String, why: String },
 }
+
+impl MetricError {
+    /// Returns true if the same query can succeed for a shorter period. Prometheus reports its limit
+    /// of samples as an error of the query.
+    pub fn may_be_too_much(&self) -> bool {
+        matches!(self, MetricError::TooLarge { .. } | MetricError::Timeout { .. } | MetricError::Query { .. })
+    }
+}

@@ -150,10 +150,20 @@ impl Prometheus {
         only: Option<&ObjectRef>,
         period: std::ops::Range<i64>,
     ) -> Result<BTreeMap<String, Vec<LoadDay>>> {
+        self.measures(&LoadMeasure::ALL, only, period).await
+    }
+
+    /// Like [`Prometheus::load`], with one query for each of these measures. `only` can be a namespace.
+    pub async fn measures(
+        &self,
+        measures: &[LoadMeasure],
+        only: Option<&ObjectRef>,
+        period: std::ops::Range<i64>,
+    ) -> Result<BTreeMap<String, Vec<LoadDay>>> {
         let scope = only.map_or(MetricScope { kind: "", namespace: "", name: "" }, MetricScope::of);
         let end = Timestamp::from_second(period.end).unwrap_or_default();
         let mut groups: BTreeMap<String, BTreeMap<i64, LoadDay>> = BTreeMap::new();
-        for measure in LoadMeasure::ALL {
+        for &measure in measures {
             let seconds = |count: i64| Duration::from_secs(count.max(0).unsigned_abs());
             let step = seconds(measure.step());
             let range = Range::before(end, seconds(period.end - period.start - measure.step()), step);

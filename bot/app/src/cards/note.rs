@@ -32,6 +32,9 @@ pub enum InventoryNote {
     UsageHidden {
         cluster: String,
     },
+    PlansMissing {
+        cluster: String,
+    },
     TooManyObjects,
     FirstResults(u32),
     MostExpensiveVolumes(usize),
@@ -76,6 +79,12 @@ impl fmt::Display for InventoryNote {
             }
             Self::UsageHidden { cluster } => {
                 write!(f, "No usage data for {cluster} where you may not use `top`")
+            }
+            Self::PlansMissing { cluster } => {
+                write!(
+                    f,
+                    "Petrel has not replayed all standing plans for {cluster} yet, so the saving can be higher"
+                )
             }
             Self::TooManyObjects => {
                 write!(f, "Petrel read only {MAX_OBJECTS} objects; name a cluster with `-c`")

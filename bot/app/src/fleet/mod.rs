@@ -18,6 +18,7 @@ use jiff::Timestamp;
 use ledger::LedgerError;
 use model::{LoadSummary, Prices, Target};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 pub struct Fleet {
     pub rows: Vec<FleetRow>,
@@ -35,22 +36,42 @@ impl App {
     }
 
     /// Returns the workloads that `who` may see. Reads only the database, unless a cluster has to say
-    /// what `who` may list.
+    /// what `who` may list. Waits at most `patience` for the replays of standing plans.
     pub async fn fleet_for(
         &self,
         who: &Principal,
         cluster: Option<&str>,
         namespace: Option<&str>,
+        patience: Duration,
         now: Timestamp,
     ) -> Result<Fleet, LedgerError> {
         let mut clusters = self.clusters_for(who, now).listed;
         clusters.retain(|name| cluster.is_none_or(|named| named == name));
         let mut fleet = self.fleet_of(who, &clusters, namespace, now).await?;
         fleet.notes.extend(self.inventory_notes(&clusters, now).await?);
+        self.add_plans(&mut fleet, patience).await;
         Ok(fleet)
     }
 
-    /// Like [`App::fleet_for`], for clusters that `who` may know, and without notes on the inventory.
+    /// Adds the advice of a standing plan to the rows whose usage the reader may see.
+    async fn add_plans(&self, fleet: &mut Fleet, patience: Duration) {
+        let measured = fleet.rows.iter().filter(|row| row.finding.is_some());
+        let names: BTreeSet<&str> = measured.map(|row| row.target.cluster.as_str()).collect();
+        let clusters: Vec<_> = names.into_iter().filter_map(|name| self.clusters.get(name).ok()).collect();
+        let asked: Vec<_> =
+            clusters.iter().map(|one| self.snapshots.plans(one, &self.ledger, patience)).collect();
+        for (cluster, found) in clusters.iter().zip(join_all(asked).await) {
+            let found = found.unwrap_or_default();
+            for (workload, saving) in &found.advised {
+                FleetRow::add_plan(&mut fleet.rows, cluster.name(), workload, *saving);
+            }
+            if !found.is_complete {
+                fleet.notes.push(InventoryNote::PlansMissing { cluster: cluster.name().into() });
+            }
+        }
+    }
+
+    /// Like [`App::fleet_for`], for clusters that `who` may know, without plans and notes on the inventory.
     pub(crate) async fn fleet_of(
         &self,
         who: &Principal,
@@ -79,7 +100,7 @@ impl App {
         // Workloads of the same namespace and kind need the same permissions.
         let mut groups: BTreeMap<(Option<String>, String), Vec<Sizing>> = BTreeMap::new();
         for sizing in sizings(&self.ledger, cluster, namespace).await? {
-            if sizing.size.replicas > 0 || sizing.size.autoscaler.is_some() {
+            if sizing.can_have_pods() {
                 let key = (sizing.workload.namespace.clone(), sizing.workload.kind.clone());
                 groups.entry(key).or_default().push(sizing);
             }

@@ -19,9 +19,13 @@ impl Cents {
         self.0 > 0
     }
 
+    pub fn amount(self) -> f64 {
+        self.0 as f64 / 100.0
+    }
+
     /// Returns a text such as `12.40 USD`.
     pub fn words(self, prices: &Prices) -> String {
-        format!("{:.2} {}", self.0 as f64 / 100.0, prices.currency)
+        format!("{:.2} {}", self.amount(), prices.currency)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::Cents;
 use crate::cards::Tone;
 use capacity::load::{SizeFinding, Sizing};
-use model::{Prices, Resources, Target};
+use model::{ObjectRef, Prices, Resources, Target};
 
 /// The amounts are averages over time, for all pods together. Money is per month.
 #[derive(Clone, Debug, PartialEq)]
@@ -21,6 +21,10 @@ pub struct FleetRow {
     pub finding: Option<SizeFinding>,
     /// What `resize` would change, such as `cpu 500m → 200m`.
     pub advice: Vec<String>,
+    /// True if a standing plan scales the workload.
+    pub is_planned: bool,
+    /// What a new standing plan would save at the present size.
+    pub plan_saving: Option<Cents>,
 }
 
 impl FleetRow {
@@ -38,10 +42,31 @@ impl FleetRow {
             advised_cost: Cents::of(then),
             finding: advice.map(|advice| advice.finding),
             advice: advice.map(|advice| advice.words()).unwrap_or_default(),
+            is_planned: sizing.size.autoscaler.as_ref().is_some_and(|scaling| scaling.is_planned),
+            plan_saving: None,
         }
     }
 
+    /// Gives the row of a workload the monthly saving of a new plan, if it has advice and no plan.
+    pub fn add_plan(rows: &mut [FleetRow], cluster: &str, workload: &ObjectRef, saving: f64) {
+        let target = Target::new(cluster, workload.namespace.as_deref(), &workload.kind, &workload.name);
+        if let Some(row) =
+            rows.iter_mut().find(|row| row.target == target && row.finding.is_some() && !row.is_planned)
+        {
+            row.plan_saving = Some(Cents::of(saving).min(row.cost));
+        }
+    }
+
+    /// A new size and a plan take away the same idle cores, so only the larger saving counts.
     pub fn saving(&self) -> Cents {
+        self.size_saving().max(self.plan_saving.unwrap_or_default())
+    }
+
+    pub fn plan_in_words(&self, prices: &Prices) -> Option<String> {
+        Some(format!("a standing plan saves {}", self.plan_saving?.words(prices)))
+    }
+
+    pub fn size_saving(&self) -> Cents {
         (self.cost - self.advised_cost).max(Cents::ZERO)
     }
 
@@ -96,6 +121,8 @@ impl FleetRow {
             advised_cost: Cents::of(then),
             finding: Some(finding),
             advice: vec!["cpu 1 → 500m".into()],
+            is_planned: false,
+            plan_saving: None,
         }
     }
 }
@@ -146,6 +173,8 @@ pub struct Totals {
     pub unknown: usize,
     pub cost: Cents,
     pub saving: Cents,
+    /// The part of `saving` that new sizes alone would bring.
+    pub size_saving: Cents,
     /// The cost of the advice that raises requests.
     pub extra: Cents,
 }
@@ -158,6 +187,7 @@ impl Totals {
             unknown: rows.iter().filter(|row| row.finding.is_none()).count(),
             cost: rows.iter().map(|row| row.cost).sum(),
             saving: rows.iter().map(FleetRow::saving).sum(),
+            size_saving: rows.iter().map(FleetRow::size_saving).sum(),
             extra: rows.iter().map(FleetRow::extra).sum(),
         }
     }

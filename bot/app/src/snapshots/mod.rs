@@ -1,8 +1,10 @@
 //! Caches the last known state of clusters, so that console pages do not wait for clusters.
 
 mod capacity;
+mod plans;
 
 pub use capacity::{CapacityForecast, ExpectedShortage};
+pub use plans::PlanSavings;
 
 use crate::cache::Cache;
 use cluster::schema::{Schemas, SchemasByVersion, api_versions};
@@ -20,6 +22,7 @@ const SCHEMAS_FRESH: Duration = Duration::from_secs(60);
 const MAX_SCHEMAS: usize = 12;
 /// Maximum age of capacity forecasts, which take seconds to read and change slowly.
 const CAPACITY_FRESH: Duration = Duration::from_secs(600);
+const PLANS_FRESH: Duration = Duration::from_hours(1);
 /// How long a page waits to learn whether a shortage is still there.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
 
@@ -37,6 +40,7 @@ pub struct Snapshots {
     capacity: Cache<SnapshotKey, Arc<CapacityForecast>>,
     /// The forecast of `capacity`, without the shortages that have been repaired since.
     shortages: Cache<SnapshotKey, Arc<CapacityForecast>>,
+    plans: Cache<SnapshotKey, Arc<PlanSavings>>,
     releases: Cache<SnapshotKey, Result<Arc<Vec<Revision>>, String>>,
     api_versions: Cache<SnapshotKey, Option<Arc<Vec<String>>>>,
     /// The schemas of manifests, by API version.
@@ -86,6 +90,18 @@ impl Snapshots {
         let confirm = async move { Arc::new(capacity::confirm(&asked, &ledger, &earlier).await) };
         let confirmed = self.shortages.get_newest(key(cluster), FRESH, patience.max(CONFIRM_WITHIN), confirm);
         confirmed.await.or(Some(forecast))
+    }
+
+    /// Returns what standing plans would save. The caller checks who may see that.
+    pub async fn plans(
+        &self,
+        cluster: &Cluster,
+        ledger: &ledger::Ledger,
+        patience: Duration,
+    ) -> Option<Arc<PlanSavings>> {
+        let (asked, ledger) = (cluster.clone(), ledger.clone());
+        let read = async move { Arc::new(plans::read(&asked, &ledger).await) };
+        self.plans.get(key(cluster), PLANS_FRESH, patience, read).await
     }
 
     /// Returns the revisions of all Helm releases. The error is a text for people.

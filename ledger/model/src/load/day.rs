@@ -47,6 +47,11 @@ impl LoadMeasure {
         self > LoadMeasure::Pods
     }
 
+    /// Returns true for requests and limits. A summary needs only their last values.
+    pub fn is_declared(self) -> bool {
+        self >= LoadMeasure::CpuRequest
+    }
+
     /// Returns the seconds between two values.
     pub fn step(self) -> i64 {
         if self.is_of_container() { 3600 } else { 300 }
@@ -99,6 +104,14 @@ impl LoadDay {
             if let Some(slot) = usize::try_from(place).ok().and_then(|place| values.get_mut(place)) {
                 *slot = value as f32;
             }
+        }
+    }
+
+    /// Adds a day to others, which are in order.
+    pub fn add_to(self, days: &mut Vec<LoadDay>) {
+        match days.binary_search_by_key(&self.start, LoadDay::start) {
+            Ok(place) => days[place].merge(&self),
+            Err(place) => days.insert(place, self),
         }
     }
 

@@ -8,9 +8,12 @@ use crate::fleet::{Cents, FleetRow, Order, Selection, Totals};
 use crate::settings::Prices;
 use crate::shown::Shown;
 use crate::{App, address};
+use std::time::Duration;
 
 const MAX_ROWS: usize = 15;
 const MAX_BUTTONS: usize = 3;
+/// How long the answer waits for the replays of standing plans.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let (cluster, namespace) = (command.text(CLUSTER), command.text(NAMESPACE));
@@ -19,10 +22,10 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         let reason = format!("There is no cluster '{}'. `clusters` lists them.", name.escape_debug());
         return Err(model::Refusal::Invalid { reason }.into());
     }
-    let mut fleet = app.fleet_for(&caller.who, cluster, namespace, caller.now).await?;
+    let mut fleet = app.fleet_for(&caller.who, cluster, namespace, PATIENCE, caller.now).await?;
     let order = Order::named(command.text("by").unwrap_or_default());
     order.sort(&mut fleet.rows);
-    let card = card(&fleet.rows, &app.config.prices);
+    let card = card(&fleet.rows, MAX_ROWS, &app.config.prices);
     let filter = [("cluster", cluster), ("namespace", namespace), ("by", Some(order.name()))];
     let query = address::query(filter.map(|(name, value)| (name, value.unwrap_or_default())));
     let link = Some(format!("/capacity?{query}"));
@@ -30,16 +33,18 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     Ok(Reply::public(Card { guard: fleet.guard, footer, link, ..card }))
 }
 
-fn card(rows: &[FleetRow], prices: &Prices) -> Card {
+/// Draws the first `max_rows`, and sums up the others.
+pub fn card(rows: &[FleetRow], max_rows: usize, prices: &Prices) -> Card {
     if rows.is_empty() {
         return Card::titled(Tone::Neutral, "There are no workloads here");
     }
-    let (shown, rest) = rows.split_at(rows.len().min(MAX_ROWS));
+    let (shown, rest) = rows.split_at(rows.len().min(max_rows));
     let money = |amount: Cents| amount.words(prices);
     let cells = |row: &FleetRow| {
         let name = format!("{}/{} {}", row.target.cluster, row.namespace(), row.owner());
         let saving = if row.saving().is_positive() { money(row.saving()) } else { "-".into() };
-        vec![name, row.state().0.into(), money(row.cost), saving, row.advice.join("; ")]
+        let advice = Vec::from_iter(row.advice.iter().cloned().chain(row.plan_in_words(prices)));
+        vec![name, row.state().0.into(), money(row.cost), saving, advice.join("; ")]
     };
     let others = (!rest.is_empty()).then(|| Totals::of(rest)).map(|others| {
         let name = format!("{} more", others.workloads);
@@ -57,15 +62,20 @@ fn card(rows: &[FleetRow], prices: &Prices) -> Card {
     Card {
         text: Some(Shown::own(describe(totals, prices))),
         table: Table::new(&header, shown.iter().map(cells).chain(others), links),
-        buttons: resize_buttons(shown),
+        buttons: [resize_buttons(shown), plan_buttons(shown)].concat(),
         ..Card::titled(tone, format!("{subject} {} per month", money(totals.cost)))
     }
 }
 
 fn describe(totals: Totals, prices: &Prices) -> String {
     let mut sentences = Vec::new();
-    if totals.saving.is_positive() {
-        sentences.push(format!("Lower requests would save {} per month.", totals.saving.words(prices)));
+    let (by_sizes, by_plans) = (totals.size_saving, totals.saving - totals.size_saving);
+    if by_sizes.is_positive() {
+        sentences.push(format!("Lower requests would save {} per month.", by_sizes.words(prices)));
+    }
+    if by_plans.is_positive() {
+        let more = if by_sizes.is_positive() { "more" } else { "per month" };
+        sentences.push(format!("Standing plans would save {} {more}.", by_plans.words(prices)));
     }
     if totals.at_risk > 0 {
         let (count, extra) = (totals.at_risk, totals.extra.words(prices));
@@ -87,16 +97,38 @@ fn resize_buttons(rows: &[FleetRow]) -> Vec<Button> {
     selections.into_iter().take(MAX_BUTTONS).enumerate().map(button).collect()
 }
 
+fn plan_buttons(rows: &[FleetRow]) -> Vec<Button> {
+    let button = |(number, FleetRow { target, .. }): (usize, &FleetRow)| {
+        let line = format!("hpa propose {}", target.command_arguments());
+        Button::command(&format!("plan-{number}"), &format!("Plan for {}", target.name), line)
+    };
+    rows.iter().filter(|row| row.plan_saving.is_some()).take(MAX_BUTTONS).enumerate().map(button).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use capacity::load::SizeFinding;
 
     #[test]
+    fn a_size_and_a_plan_of_one_workload_are_not_counted_twice() {
+        let row = |name: &str, plan: f64| FleetRow {
+            plan_saving: Some(Cents::of(plan)),
+            ..FleetRow::example(name, SizeFinding::Oversized, 100.0, 70.0)
+        };
+        let shown = card(&[row("web", 50.0), row("cart", 10.0)], MAX_ROWS, &Prices::default());
+        assert_eq!(
+            shown.text.as_deref(),
+            Some("Lower requests would save 60.00 USD per month. Standing plans would save 20.00 USD more.")
+        );
+        assert_eq!(shown.buttons[1].line.as_deref(), Some("hpa propose deployment/web -n shop -c prod-eu"));
+    }
+
+    #[test]
     fn the_rows_and_the_row_of_the_others_add_up_to_the_totals() {
         let row =
             |number: u32| FleetRow::example(&format!("app-{number}"), SizeFinding::Oversized, 30.254, 10.0);
-        let shown = card(&(0..1000).map(row).collect::<Vec<_>>(), &Prices::default());
+        let shown = card(&(0..1000).map(row).collect::<Vec<_>>(), MAX_ROWS, &Prices::default());
         assert_eq!(shown.title, "1000 workloads cost 30250.00 USD per month");
         assert_eq!(shown.text.as_deref(), Some("Lower requests would save 20250.00 USD per month."));
         let rows = shown.table.unwrap().rows;

@@ -8,7 +8,9 @@ use app::address;
 use app::cards::visible;
 use app::fleet::{Fleet, FleetRow, Order, Totals};
 use app::settings::Prices;
-use maud::{Html, html};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use maud::{DOCTYPE, Html, html};
+use model::Target;
 
 /// The page sums up the workloads after these in one row.
 const MAX_ROWS: usize = 200;
@@ -28,14 +30,15 @@ pub struct CapacityPage<'a> {
 impl CapacityPage<'_> {
     pub fn draw(&self, viewer: &Viewer) -> Html {
         let rows = &self.fleet.rows;
+        let table = FleetTable { rows, prices: self.prices, is_page: true };
         let main = html! {
             h1 { "Capacity" }
             (self.filter())
             @for note in &self.fleet.notes { p.notice.tone-waiting.fleet-note { (visible::line(&note.to_string())) } }
             @if rows.is_empty() { p.empty { "There are no workloads here." } } @else {
-                (self.totals(Totals::of(rows)))
+                (table.totals())
                 form.fleet method="get" action="/capacity/resize" {
-                    (self.table())
+                    (table.table())
                     @if rows.iter().any(FleetRow::can_resize) {
                         div.buttons {
                             button.button.primary { "Resize selected…" }
@@ -71,8 +74,18 @@ impl CapacityPage<'_> {
             }
         }
     }
+}
 
-    fn totals(&self, totals: Totals) -> Html {
+struct FleetTable<'a> {
+    rows: &'a [FleetRow],
+    prices: &'a Prices,
+    /// False in a file, which has all rows and no links.
+    is_page: bool,
+}
+
+impl FleetTable<'_> {
+    fn totals(&self) -> Html {
+        let totals = Totals::of(self.rows);
         html! {
             dl.totals {
                 div { dt { "Cost per month" } dd { (totals.cost.words(self.prices)) } }
@@ -84,7 +97,8 @@ impl CapacityPage<'_> {
     }
 
     fn table(&self) -> Html {
-        let (shown, rest) = self.fleet.rows.split_at(self.fleet.rows.len().min(MAX_ROWS));
+        let (shown, rest) =
+            self.rows.split_at(self.rows.len().min(if self.is_page { MAX_ROWS } else { usize::MAX }));
         html! {
             div.scroll tabindex="0" role="group" aria-label="Workloads" {
                 table.rows {
@@ -116,11 +130,11 @@ impl CapacityPage<'_> {
         html! {
             tr {
                 td.pick {
-                    @if row.can_resize() {
+                    @if self.is_page && row.can_resize() {
                         input type="checkbox" name="pick" value=(target.key()) aria-label={ "Select " (visible::line(&target.name)) ", " (visible::line(&place)) };
                     }
                     div {
-                        a href=[address::target(target)] { (visible::line(&target.name)) }
+                        a href=[address::target(target).filter(|_| self.is_page)] { (visible::line(&target.name)) }
                         p.small { (visible::line(&place)) }
                     }
                 }
@@ -131,10 +145,47 @@ impl CapacityPage<'_> {
                 td.long {
                     @for line in &row.advice { p { (visible::line(line)) } }
                     @if row.extra().is_positive() { p.small { "Costs " (row.extra().words(self.prices)) " more." } }
+                    @if let Some(plan) = row.plan_in_words(self.prices) {
+                        p { (plan) @if self.is_page { " " a.button href=(plan_form(target)) { "Propose a plan…" } } }
+                    }
                 }
             }
         }
     }
+}
+
+fn plan_form(Target { cluster, namespace, kind, name, .. }: &Target) -> String {
+    let workload = format!("{}/{name}", kind.to_lowercase());
+    address::command("hpa", cluster, namespace.as_deref(), &workload, &[("do", "propose")])
+}
+
+/// Draws the rows and SVG charts as a standalone HTML file.
+pub fn file(cluster: &str, rows: &[FleetRow], prices: &Prices, charts: &[FleetChart]) -> Html {
+    let table = FleetTable { rows, prices, is_page: false };
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { "Capacity of " (visible::line(cluster)) }
+                style { (Html::from_already_escaped_const(include_str!("../assets/console.css"))) }
+            }
+            body { main {
+                h1 { "Capacity of " (visible::line(cluster)) }
+                (table.totals())
+                div.fleet { (table.table()) }
+                @for FleetChart { title, svg } in charts {
+                    p { img alt=(visible::line(title)) src={ "data:image/svg+xml;base64," (STANDARD.encode(svg)) }; }
+                }
+            } }
+        }
+    }
+}
+
+pub struct FleetChart {
+    pub title: String,
+    pub svg: String,
 }
 
 /// Draws the links to the forms for a selection that spans clusters.

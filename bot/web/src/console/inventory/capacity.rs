@@ -15,6 +15,10 @@ use futures::future::join_all;
 use maud::Html;
 use model::Target;
 use serde::Deserialize;
+use std::time::Duration;
+
+/// How long the page waits for the replays of standing plans.
+const PATIENCE: Duration = Duration::from_millis(200);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -38,7 +42,7 @@ pub(crate) async fn list(
     shown.retain(|one| cluster.is_none_or(|name| name == one.name()));
     let forecasts: Vec<_> = shown.iter().map(|one| runs_out(&app, &who, one, now)).collect();
     let (fleet, forecasts) =
-        futures::join!(app.fleet_for(&who, cluster, namespace, now), join_all(forecasts));
+        futures::join!(app.fleet_for(&who, cluster, namespace, PATIENCE, now), join_all(forecasts));
     let (mut fleet, order) = (fleet?, Order::named(&filter.by));
     order.sort(&mut fleet.rows);
     let mut full = Capacity::default();
