@@ -2,6 +2,7 @@
 //! advice, and the loop that follows standing plans.
 
 pub mod catalogue;
+mod lasting;
 pub mod load;
 pub mod nodes;
 pub mod plans;

@@ -14,14 +14,29 @@ const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
 impl Layout {
     pub async fn read(cluster: &Cluster, ledger: Option<&Ledger>) -> Result<Layout, ClusterError> {
-        if let Some(inventory) = current_inventory(cluster, ledger).await
-            && let Some(layout) = logged(Box::pin(stored(cluster.name(), inventory)).await)
+        Layout::read_adjusted(cluster, ledger, |_| ()).await
+    }
+
+    /// Like [`Layout::read`], with the pods that `adjust` leaves.
+    pub async fn read_adjusted(
+        cluster: &Cluster,
+        ledger: Option<&Ledger>,
+        adjust: impl FnOnce(&mut [AlikePods]),
+    ) -> Result<Layout, ClusterError> {
+        let (objects, mut pods) = if let Some(inventory) = current_inventory(cluster, ledger).await
+            && let Some(parts) = logged(Box::pin(stored(cluster.name(), inventory)).await)
         {
-            return Ok(layout);
-        }
-        Box::pin(live(cluster)).await
+            parts
+        } else {
+            Box::pin(live(cluster)).await?
+        };
+        adjust(&mut pods);
+        Ok(Layout::new(objects, pods))
     }
 }
+
+/// The nodes and PersistentVolumes, and the pods.
+type LayoutParts = (Vec<KnownObject>, Vec<AlikePods>);
 
 /// Returns the pods of a cluster that have not ended.
 pub(crate) async fn alike_pods(
@@ -49,7 +64,7 @@ fn logged<T>(read: Result<Option<T>, LedgerError>) -> Option<T> {
 }
 
 /// Returns `None` if the inventory is incomplete.
-async fn stored(cluster: &str, inventory: Inventory<'_>) -> Result<Option<Layout>, LedgerError> {
+async fn stored(cluster: &str, inventory: Inventory<'_>) -> Result<Option<LayoutParts>, LedgerError> {
     let filter = InventoryFilter {
         clusters: vec![cluster.into()],
         kinds: vec!["Node".into(), "PersistentVolume".into()],
@@ -58,10 +73,10 @@ async fn stored(cluster: &str, inventory: Inventory<'_>) -> Result<Option<Layout
     };
     let (objects, pods) = try_join(inventory.list(&filter), inventory.alike_pods(cluster)).await?;
     let is_whole = objects.iter().all(|one| one.kind != "Node" || one.details.node_state.is_some());
-    Ok(pods.filter(|_| is_whole).map(|pods| Layout::new(objects, pods)))
+    Ok(pods.filter(|_| is_whole).map(|pods| (objects, pods)))
 }
 
-async fn live(cluster: &Cluster) -> Result<Layout, ClusterError> {
+async fn live(cluster: &Cluster) -> Result<LayoutParts, ClusterError> {
     let (mut objects, pods) = try_join(list(cluster, "Node"), live_pods(cluster)).await?;
     if pods.iter().any(|pods| !pods.example.details.claims.is_empty()) {
         match list(cluster, "PersistentVolume").await {
@@ -69,7 +84,7 @@ async fn live(cluster: &Cluster) -> Result<Layout, ClusterError> {
             volumes => objects.extend(volumes?),
         }
     }
-    Ok(Layout::new(objects, pods))
+    Ok((objects, pods))
 }
 
 async fn live_pods(cluster: &Cluster) -> Result<Vec<AlikePods>, ClusterError> {

@@ -152,6 +152,13 @@ async fn prepare_raises_autoscalers_replicas_and_nodes_and_gives_them_back() {
             [(&hpa, "minReplicas"), (&hpa, "maxReplicas"), (&render, "replicas"), (&pool, "replicas")];
         fields.map(|(object, field)| object["spec"][field].as_u64().unwrap())
     };
+    let lasting = async || {
+        let [capacity, nodes] =
+            ["capacity -n shop", "nodes forecast"].map(|line| env.answer("ann", line, &[]));
+        let (capacity, nodes) = (capacity.await, nodes.await);
+        let needed = row(&nodes, "render")[6..].to_vec();
+        (["/frontend", "/render"].map(|name| row(&capacity, name).to_vec()), needed)
+    };
     let line = "prepare ns/shop --load 3x --for 1h --only frontend,render";
     // The inventory may not have the new node and pods yet.
     eventually("a plan with nodes", async || {
@@ -169,6 +176,7 @@ async fn prepare_raises_autoscalers_replicas_and_nodes_and_gives_them_back() {
     );
 
     store_load(&env, "frontend", 3.0, 0.4, 90.0 * MIB).await;
+    let before = lasting().await;
     env.post("bob", &format!("approve {}", request.id)).await;
     let has = async |wanted: [u64; 4]| {
         eventually("the sizes", async || Some(sizes()).filter(|now| *now == wanted).ok_or(sizes())).await
@@ -179,6 +187,12 @@ async fn prepare_raises_autoscalers_replicas_and_nodes_and_gives_them_back() {
         view.temporary.is_some_and(|change| change.in_effect_until().is_some())
     })
     .await;
+    eventually("the new pods in the inventory", async || {
+        let found = env.said("ann", "find deploy/render").await;
+        if found.contains("6/6 ready") { Ok(()) } else { Err(found) }
+    })
+    .await;
+    assert_eq!(lasting().await, before, "costs, advice and the needed nodes");
     let again = env.said("ann", "prepare ns/shop --load 3x --for 1h --only render --at \"in 24h\"").await;
     assert!(again.contains("has changed Deployment render temporarily"), "{again}");
     env.post("ann", &format!("end-early {}", request.id)).await;

@@ -10,7 +10,7 @@ use capacity::plans::PlanFollower;
 use jiff::{SignedDuration, Timestamp};
 use ledger::testing::eventually;
 use ledger::{Lease, RequestFilter};
-use model::{Request, RequestState};
+use model::{PreviousScaling, Request, RequestId, RequestState, StandingPlan};
 use serde_json::{Value, json};
 use simulator::Product;
 use std::collections::HashMap;
@@ -114,6 +114,27 @@ impl Planned {
         .await;
     }
 
+    /// Starts a `prepare` for three times the load of `checkout`.
+    async fn prepare(&self) -> RequestId {
+        let id = self.ask("prepare ns/shop --load 3x --for 4h --only checkout --no-nodes").await.id;
+        eventually("the preparation", async || {
+            let view = self.env.app.ledger.requests().view(id).await.unwrap().unwrap();
+            view.temporary.is_some_and(|change| change.in_effect_until().is_some())
+        })
+        .await;
+        id
+    }
+
+    async fn end_early(&self, id: RequestId) {
+        self.env.reply("ann", &format!("end-early {id}")).await;
+        eventually("its end", async || ledger::testing::state_of(&self.env.app.ledger, id).await.is_final())
+            .await;
+    }
+
+    async fn plan(&self) -> StandingPlan {
+        self.env.app.ledger.standing().active(None).await.unwrap().remove(0)
+    }
+
     /// Follows the plans at this time after the start.
     async fn look(&mut self, hours: i64, minutes: i64) {
         let now = self.begun + SignedDuration::from_mins(60 * hours + minutes);
@@ -168,8 +189,7 @@ async fn one_request_covers_every_step_the_report_and_the_way_back() {
     for words in ["So far", "End the plan", "The standing plan set the minimum from 3 to "] {
         assert!(page.contains(words), "{words}: {page}");
     }
-    let plan = shop.env.app.ledger.standing().active(None).await.unwrap().remove(0);
-    let saved = plan.state.saved.expect("a saving");
+    let saved = shop.plan().await.state.saved.expect("a saving");
     // The previous autoscaler has about 4 more pods of 250m in these hours.
     assert!(
         (1070..1080).contains(&saved.minutes) && (15.0..25.0).contains(&saved.request_hours.cores),
@@ -237,6 +257,52 @@ async fn a_plan_leaves_a_temporary_change_alone() {
     assert_eq!(shop.min(), own);
     shop.look(18, 0).await;
     assert_eq!(shop.min(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_from_the_time_of_a_prepare_keeps_its_pods_and_returns_to_the_lasting_replicas() {
+    let mut shop = Planned::new("plans_in_prepare").await;
+    let prepare = shop.prepare().await;
+    assert_eq!(shop.env.replicas(), 9);
+    shop.run("hpa propose deploy/checkout --hours 20").await;
+    assert_eq!(shop.plan().await.terms.previous, PreviousScaling::Fixed(3));
+    shop.look(0, 1).await;
+    assert_eq!((shop.min(), shop.plan().await.state.previous), (9, PreviousScaling::Fixed(3)));
+    shop.end_early(prepare).await;
+    shop.look(18, 0).await;
+    assert!(shop.min() <= 3, "{}", shop.spec());
+    shop.look(21, 0).await;
+    shop.has_ended("3 pods regardless of load").await;
+    assert_eq!(shop.env.replicas(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_from_the_time_of_a_temporary_minimum_returns_to_the_lasting_autoscaler() {
+    let mut shop = Planned::new("plans_in_temporary").await;
+    shop.env.apply(hpa());
+    let id = shop.ask("hpa set deploy/checkout --min 9 --for 2h").await.id;
+    eventually("the change", async || shop.min() == 9).await;
+    shop.run("hpa propose deploy/checkout --hours 20").await;
+    shop.look(0, 1).await;
+    assert_eq!(shop.min(), 9);
+    shop.end_early(id).await;
+    shop.look(18, 0).await;
+    assert_eq!(shop.min(), 3);
+    shop.look(21, 0).await;
+    shop.has_ended("3 to 20 pods").await;
+    assert_eq!(shop.spec(), hpa()["spec"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_is_not_charged_for_a_prepare() {
+    let mut shop = Planned::with_hpa("plans_uncharged", "").await;
+    shop.look(0, 1).await;
+    let prepare = shop.prepare().await;
+    shop.env.app.ledger.clock().advance(Duration::from_hours(2));
+    shop.end_early(prepare).await;
+    shop.look(3, 0).await;
+    let minutes = shop.plan().await.state.saved.expect("a saving").minutes;
+    assert!((40..=50).contains(&minutes), "the last hour, after the pods have gone: {minutes}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,12 +1,15 @@
 //! Puts the size, the load and the advice of workloads together.
 
 use super::{LoadError, LoadSource, SizeAdvice, TooLittleHistory, advise};
+use crate::lasting::Lasting;
 use actions::admission::limit_range::{rules, with_defaults};
 use actions::admission::quota::{QuotaUsage, scopes};
 use actions::size::{autoscaling, container_size, pod_size};
 use cluster::objects::WORKLOADS;
 use cluster::views::core::{Container, LimitRange, ResourceQuota};
-use cluster::views::{Hpa, Listing, OfKind, Pod, View, Workload, WorkloadKind, requests};
+use cluster::views::{
+    Hpa, Listing, OfKind, Pod, ReplicaOwner, Scaler, View, Workload, WorkloadKind, requests,
+};
 use connect::metric::pod_group;
 use jiff::Timestamp;
 use ledger::{InventoryFilter, Ledger, LedgerError};
@@ -23,6 +26,7 @@ const MAX_OBJECTS: u32 = 100_000;
 pub struct Sizing {
     pub workload: ObjectRef,
     pub labels: BTreeMap<String, String>,
+    /// Without temporary changes.
     pub size: WorkloadSize,
     pub load: LoadSummary,
     pub advice: Result<SizeAdvice, TooLittleHistory>,
@@ -137,6 +141,9 @@ impl LoadSource<'_> {
         in_scopes.extend(scopes(&workload.pod_spec));
         let rooms = |quota| QuotaUsage::of(quota).rooms(workload.kind, &size, &in_scopes);
         size.quotas = quotas.iter().flat_map(rooms).collect();
+        let lasting = Lasting::read(self.ledger, self.cluster.name(), workload.namespace()).await?;
+        let scaler = owners.into_iter().next().map(|hpa| ReplicaOwner::from(hpa).reference());
+        let size = lasting.size(&reference, scaler.as_ref(), size);
         Ok(Sizing::new(reference, workload.meta().labels.clone().unwrap_or_default(), size, load))
     }
 }
@@ -219,18 +226,31 @@ pub async fn sizings(
     };
     let prefix = namespace.map(|namespace| format!("{namespace}/")).unwrap_or_default();
     let objects = ledger.inventory().list(&filter).await?;
-    Ok(sizings_of(objects, &ledger.inventory().load_summaries(cluster, &prefix).await?))
+    let lasting = Lasting::read(Some(ledger), cluster, namespace).await?;
+    Ok(sizings_of(objects, &ledger.inventory().load_summaries(cluster, &prefix).await?, &lasting))
 }
 
 /// `objects` are the workloads, their HPAs, and the LimitRanges and quotas of their namespaces.
-pub(super) fn sizings_of(objects: Vec<KnownObject>, summaries: &HashMap<String, LoadSummary>) -> Vec<Sizing> {
+pub(super) fn sizings_of(
+    objects: Vec<KnownObject>,
+    summaries: &HashMap<String, LoadSummary>,
+    lasting: &Lasting,
+) -> Vec<Sizing> {
     let (mut scalings, mut workloads) = (HashMap::new(), BTreeMap::new());
     let (mut rules, mut quotas) = (HashMap::<_, Vec<_>>::new(), HashMap::<_, Vec<_>>::new());
     for object in objects {
         let namespace = object.namespace.clone();
         match object.kind.as_str() {
             HPA => {
-                scalings.extend(object.details.scaling.map(|one| ((namespace, one.workload.clone()), one)))
+                let scaler = match object.owner.as_deref().and_then(|owner| owner.split_once('/')) {
+                    Some((kind, name)) if Scaler::KINDS.contains(&kind) => {
+                        ObjectRef::new("", kind, namespace.as_deref(), name)
+                    }
+                    _ => ObjectRef::new("", HPA, namespace.as_deref(), &object.name),
+                };
+                scalings.extend(
+                    object.details.scaling.map(|one| ((namespace, one.workload.clone()), (scaler, one))),
+                )
             }
             LimitRange::KIND => rules.entry(namespace).or_default().extend(object.details.size_rules),
             ResourceQuota::KIND => quotas.entry(namespace).or_default().push(QuotaUsage::stored(object)),
@@ -248,17 +268,19 @@ pub(super) fn sizings_of(objects: Vec<KnownObject>, summaries: &HashMap<String, 
         let rules = rules.get(namespace).cloned().unwrap_or_default();
         let defaulted =
             |all: &[ContainerSize]| Vec::from_iter(all.iter().map(|one| with_defaults(one.clone(), &rules)));
+        let (scaler, autoscaler) = scalings.remove(key).unzip();
         let mut size = WorkloadSize {
             replicas: details.desired.unwrap_or(0),
             gpus: gpus(&template.requests),
             containers: as_admitted(defaulted(&template.containers), &load),
             init_containers: defaulted(&template.init_containers),
-            autoscaler: scalings.remove(key),
+            autoscaler,
             rules,
             quotas: Vec::new(),
         };
         let quotas = quotas.get(namespace).into_iter().flatten();
         size.quotas = quotas.flat_map(|quota| quota.rooms(kind, &size, &template.scopes)).collect();
+        let size = lasting.size(&workload, scaler.as_ref(), size);
         Some(Sizing::new(workload, labels.clone(), size, load))
     };
     workloads.iter().filter_map(sizing).collect()

@@ -2,6 +2,7 @@
 
 use super::sizing::sizings_of;
 use super::{LoadError, Sizing, last_full_hour};
+use crate::lasting::Lasting;
 use actions::watcher::inventory_entry;
 use cluster::objects::WORKLOADS;
 use cluster::views::core::{LimitRange, ResourceQuota};
@@ -37,7 +38,7 @@ impl LoadSurvey {
         let settings = cluster.capacity();
         let summary = |own: &[LoadDay]| LoadSummary::of(own, end, |at| settings.calendar.is_special(at));
         let summaries = days.iter().map(|(workload, own)| (workload.clone(), summary(own))).collect();
-        Ok(LoadSurvey { sizings: sizings_of(objects, &summaries), days })
+        Ok(LoadSurvey { sizings: sizings_of(objects, &summaries, &Lasting::default()), days })
     }
 
     /// Returns the cores that all pods of a workload have used, with their times.

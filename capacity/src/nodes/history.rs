@@ -1,10 +1,12 @@
 //! Reads from Prometheus how much the pods of each pool have requested.
 
+use crate::lasting::TemporaryTimes;
 use actions::nodes::{Layout, POOL_LABELS, Pool, SPARE_PREFIX, UNNAMED_POOL};
 use cluster::Cluster;
-use connect::metric::{LoadCalendar, Prometheus, Range, Sample, TimeSeries, declared_amounts};
+use connect::metric::{Prometheus, Range, Sample, TimeSeries, declared_amounts};
 use jiff::Timestamp;
 use ledger::Ledger;
+use model::{Request, action_name};
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -41,15 +43,19 @@ impl PoolHistory {
         let owners = Owners { layout, pools, deleted };
         let end = Timestamp::from_second(range.end()).unwrap_or(now);
         let both = owners.sums(&cpu?, range).into_iter().zip(owners.sums(&memory?, range));
-        let settings = cluster.capacity();
-        Ok(both.map(|(cpu, memory)| PoolHistory { cpu, memory, end }.ordinary(&settings.calendar)).collect())
+        let (settings, since) = (cluster.capacity(), Timestamp::from_second(range.start()).unwrap_or(now));
+        let is_prepare = |request: &Request| request.ask.action == action_name::PREPARE;
+        let prepared = TemporaryTimes::read(ledger, cluster.name(), since, is_prepare).await;
+        let prepared = prepared.map_err(|error| error.to_string())?;
+        let is_special = |at: i64| settings.calendar.is_special(at) || prepared.contain(at);
+        Ok(both.map(|(cpu, memory)| PoolHistory { cpu, memory, end }.ordinary(is_special)).collect())
     }
 
-    /// Turns the days that people have marked as special into gaps.
-    pub(super) fn ordinary(mut self, calendar: &LoadCalendar) -> PoolHistory {
+    /// Turns special hours into gaps.
+    pub(super) fn ordinary(mut self, is_special: impl Fn(i64) -> bool) -> PoolHistory {
         for values in [&mut self.cpu, &mut self.memory] {
             for (age, value) in (0_i64..).zip(values.iter_mut().rev()) {
-                if calendar.is_special(self.end.as_second() - age * STEP.as_secs() as i64) {
+                if is_special(self.end.as_second() - age * STEP.as_secs() as i64) {
                     *value = f64::NAN;
                 }
             }

@@ -2,6 +2,7 @@
 
 use super::MAX_SPARE_NODES;
 use super::history::{PoolHistory, STEP};
+use crate::lasting::Lasting;
 use actions::nodes::{End, Layout, Pool, PoolNeed, PoolTrend, Provider, Sources, providers};
 use cluster::{Cluster, ClusterError};
 use forecast::capacity::nodes::{Growth, Surge, with_headroom};
@@ -98,7 +99,7 @@ pub async fn pools_that_run_out(
     ahead: Duration,
     now: Timestamp,
 ) -> Result<Vec<PoolShortage>, ClusterError> {
-    let layout = Layout::read(cluster, ledger).await?;
+    let layout = Lasting::layout(cluster, ledger).await?;
     let forecast = NodeForecast::read(cluster, ledger, &layout, ahead, now).await?;
     Ok(forecast
         .pools
@@ -118,7 +119,7 @@ pub async fn pools_that_still_run_out(
     if earlier.is_empty() {
         return Ok(Vec::new());
     }
-    let layout = Layout::read(cluster, ledger).await?;
+    let layout = Lasting::layout(cluster, ledger).await?;
     let (providers, pools) = (providers(cluster, &layout).await?, layout.pools());
     let trend = |pool: &Pool<'_>| PoolTrend {
         growth: earlier.iter().find(|one| one.pool == pool.name).map_or([None; 2], |one| one.growth),

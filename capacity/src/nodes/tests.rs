@@ -87,7 +87,8 @@ fn an_autoscaled_pool_gets_spare_nodes_before_its_morning_rise_within_its_limit(
 fn a_special_day_is_a_gap_in_the_history_of_a_pool() {
     let calendar = LoadCalendar::new(None, &["2027-01-10".to_string()]).unwrap();
     let end = "2027-01-11T00:00:00Z".parse().unwrap();
-    let history = PoolHistory { cpu: vec![9.0, 9.0, 1.0], memory: Vec::new(), end }.ordinary(&calendar);
+    let history = PoolHistory { cpu: vec![9.0, 9.0, 1.0], memory: Vec::new(), end }
+        .ordinary(|at| calendar.is_special(at));
     assert_eq!(format!("{:?}", history.cpu), "[NaN, NaN, 1.0]");
 }
 

@@ -15,6 +15,8 @@ pub(super) enum ChangeAuthor {
     Request,
     /// `floor` or `undo`, which return fields to the plan.
     HandBack,
+    /// The end of the cap of a `scale`, which has lowered the minimum only as far as needed.
+    EndOfCap,
     /// A person with kubectl, or a tool that applies manifests.
     Other,
 }
@@ -37,17 +39,22 @@ pub(super) fn adopt(plan: &mut StandingPlan, live: ScalerSetting, author: Change
     let is_among = |all: [Option<ScalerSetting>; 2], field: Field| {
         all.iter().flatten().any(|one| field(one) == field(&live))
     };
-    let overrides =
-        |field: Field| !is_among(own, field) && (author != ChangeAuthor::Other || !is_among(old, field));
+    let overrides = |field: Field| {
+        !is_among(own, field)
+            && (!matches!(author, ChangeAuthor::Other | ChangeAuthor::EndOfCap) || !is_among(old, field))
+    };
     let is_reverted = |field: Field| !is_among(own, field) && !overrides(field);
     state.reverts = if [MIN, TARGET, WINDOW].into_iter().any(is_reverted) { state.reverts + 1 } else { 0 };
 
     let hands_back = author == ChangeAuthor::HandBack;
     // A lower maximum takes the minimum with it.
-    let is_pushed_down = live.min == live.max && live.min < state.written.min;
+    let is_pushed_down =
+        (live.min == live.max || author == ChangeAuthor::EndOfCap) && live.min < state.written.min;
     let follow = |kept: &mut ScalerSetting, approved: ScalerSetting| {
         let wanted = if hands_back { approved } else { live };
-        if overrides(MIN) && !is_pushed_down {
+        if overrides(MIN) && is_pushed_down {
+            kept.min = kept.min.min(live.min);
+        } else if overrides(MIN) {
             (kept.min, kept.max) = (wanted.min, kept.max.max(wanted.min));
         }
         if overrides(MAX) {
@@ -94,6 +101,11 @@ pub(super) fn within_bounds(plan: &StandingPlan, decision: HpaSettings) -> Scale
         },
         None => ScalerSetting { min, ..rest },
     }
+}
+
+/// Returns the setting with at least the replicas that a temporary change holds, within the plan's bounds.
+pub(super) fn at_least(plan: &StandingPlan, setting: ScalerSetting, held: u32) -> ScalerSetting {
+    ScalerSetting { min: setting.min.max(held.min(plan.terms.rest.max).min(setting.max)), ..setting }
 }
 
 /// An open request that changes the plan's autoscaler. Its approval is valid only for the setting
@@ -161,7 +173,7 @@ pub(super) fn make_way(plan: &StandingPlan, live: ScalerSetting, other: OtherReq
 
 #[cfg(test)]
 mod tests {
-    use super::ChangeAuthor::{HandBack, Other, Request as ByRequest};
+    use super::ChangeAuthor::{EndOfCap, HandBack, Other, Request as ByRequest};
     use super::*;
     use model::{RequestId, SafetyLevel, StandingTerms};
     use proptest::prelude::*;
@@ -180,6 +192,7 @@ mod tests {
             workload: ObjectRef::new("apps/v1", "Deployment", Some("shop"), "web"),
             scaler: ObjectRef::new("autoscaling/v2", "HorizontalPodAutoscaler", Some("shop"), "web"),
             rest: REST,
+            first_min: None,
             targets: Some((40, 90)),
             usual_percent: None,
             safety: SafetyLevel::Normal,
@@ -201,6 +214,7 @@ mod tests {
             ("kubectl raises the minimum", set(12, 40, 90, Some(60)), Other, set(12, 40, 60, None), true, 0),
             ("scale above the maximum", set(50, 50, 90, Some(60)), ByRequest, set(50, 50, 60, None), true, 0),
             ("scale below the minimum", set(4, 4, 90, Some(60)), ByRequest, set(2, 4, 60, None), true, 0),
+            ("the cap of that scale ends", set(4, 40, 90, Some(60)), EndOfCap, REST, true, 0),
             ("hpa set with the old target", set(7, 40, 60, Some(60)), ByRequest, REST, false, 0),
             ("kubectl sets a window", set(7, 40, 90, Some(900)), Other, set(2, 40, 60, Some(900)), false, 0),
         ] {
@@ -269,7 +283,7 @@ mod tests {
         fn the_approval_covers_every_decision_after_any_change(
             (min, more, target) in (0u32..60, 0u32..60, 1u32..200),
             decided in (0u32..200, 0u32..200),
-            author in prop::sample::select(vec![ByRequest, HandBack, Other]),
+            author in prop::sample::select(vec![ByRequest, EndOfCap, HandBack, Other]),
         ) {
             let mut plan = plan();
             adopt(&mut plan, set(min, min + more, target, None), author);

@@ -6,6 +6,7 @@
 use super::course::{self, ChangeAuthor, OtherRequest};
 use super::harm;
 use super::step::{self, ScalerStep};
+use crate::lasting::Lasting;
 use crate::load::LoadSource;
 use crate::standing::{PlanReview, PlanShape, PlannedWorkload, compute, learned_load, planned_load};
 use actions::catalogue::PlanError;
@@ -81,6 +82,7 @@ struct FollowerTurn<'a> {
     lease: &'a Lease,
     cluster: &'a Cluster,
     open: Vec<Request>,
+    lasting: Lasting,
     /// The requests that have an active plan.
     active: HashSet<RequestId>,
     /// True if Petrel stops, so that each plan must rest.
@@ -133,6 +135,7 @@ impl PlanFollower {
             lease: &self.lease,
             cluster,
             open: ledger.requests().list(&open_requests(cluster)).await?,
+            lasting: Lasting::read(Some(ledger), cluster.name(), None).await?,
             active: plans.iter().map(|plan| plan.request).collect(),
             rests,
             began: Instant::now(),
@@ -329,8 +332,10 @@ impl FollowerTurn<'_> {
                 _ => self.give_back(plan, None).await,
             };
         };
-        let wanted =
-            |plan: &StandingPlan| decision.map_or(plan.state.rest, |one| course::within_bounds(plan, one));
+        let wanted = |plan: &StandingPlan| {
+            let own = decision.map_or(plan.state.rest, |one| course::within_bounds(plan, one));
+            course::at_least(plan, own, self.lasting.held_replicas(&plan.terms.workload))
+        };
         let live = scaler.setting();
         let is_settled =
             own.is_some() && plan.state.ending.is_none() && [plan.state.written, wanted(plan)] == [live; 2];
@@ -362,9 +367,11 @@ impl FollowerTurn<'_> {
         let Some(id) = request_of_key(key).filter(|id| *id != plan.state.last_request) else {
             return Ok(ChangeAuthor::Other);
         };
-        let view = self.ledger.requests().view(id).await?.filter(|_| !is_undo_key(key));
+        let view = self.ledger.requests().view(id).await?;
         plan.state.last_request = id;
         Ok(match view.as_ref().map(|view| view.request.ask.action.as_str()) {
+            Some(action_name::SCALE) if is_undo_key(key) => ChangeAuthor::EndOfCap,
+            Some(_) if is_undo_key(key) => ChangeAuthor::Other,
             Some(action_name::FLOOR | action_name::UNDO) => ChangeAuthor::HandBack,
             Some(_) => ChangeAuthor::Request,
             None => ChangeAuthor::Other,
@@ -395,7 +402,9 @@ impl FollowerTurn<'_> {
         plan: &StandingPlan,
         scaler: Option<&WithJson<Scaler>>,
     ) -> Result<Renewal, PlanError> {
-        let steps = step::way_back(self.cluster, plan, scaler).await?;
+        let steps =
+            step::way_back(self.cluster, plan, scaler, self.lasting.held_replicas(&plan.terms.workload))
+                .await?;
         Ok(if steps.is_empty() || self.send(plan, &steps).await? { Renewal::Over } else { Renewal::Done })
     }
 

@@ -40,11 +40,13 @@ impl ScalerStep {
     }
 }
 
-/// Returns the steps that remain until the workload scales as it did before the plan.
+/// Returns the steps that remain until the workload scales as it did before the plan. It keeps
+/// the replicas that a temporary change has `held`.
 pub(super) async fn way_back(
     cluster: &Cluster,
     plan: &StandingPlan,
     scaler: Option<&WithJson<Scaler>>,
+    held: u32,
 ) -> Result<Vec<ScalerStep>, ClusterError> {
     match plan.state.previous {
         PreviousScaling::Autoscaler(previous) => {
@@ -64,6 +66,7 @@ pub(super) async fn way_back(
             Ok(resting.map(|scaler| ScalerStep::to(scaler, &plan.state.rest)).into_iter().collect())
         }
         PreviousScaling::Fixed(replicas) => {
+            let replicas = replicas.max(held);
             let mut steps = Vec::from_iter(scaler.map(|scaler| ScalerStep::Delete(scaler.reference())));
             let workload = &plan.terms.workload;
             let now = cluster.find(workload).await?.map_or(0, |live| Replicas::of(&live).or_default());

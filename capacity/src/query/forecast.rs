@@ -1,6 +1,7 @@
 //! `forecast` shows the expected load of a workload and its uncertainty.
 
 use super::volume_forecast;
+use crate::lasting::Lasting;
 use crate::load::LoadSource;
 use ::forecast::{Forecast, Series};
 use actions::catalogue::workload::pods;
@@ -9,7 +10,7 @@ use actions::query::question::{
     Answer, Plot, Query, QueryContext, QueryError, Result, option, place, reference, scope_of, target, typed,
 };
 use cluster::objects::accept;
-use cluster::views::{Bound, Hpa, Pod, Workload, millis, requests};
+use cluster::views::{Bound, Hpa, Pod, ReplicaOwner, ReplicaRange, View, Workload, millis, requests};
 use cluster::{
     AUTOSCALERS, Cluster, ClusterError, DAEMON_SETS, DEPLOYMENTS, NAMESPACES, PODS, Right, STATEFUL_SETS,
     Verb, may,
@@ -122,7 +123,10 @@ async fn answer_forecast(
     let target = reference(question.target, question.namespace)?;
     let total_resources = match workload {
         _ if !is_resource(metric) => TotalResources::default(),
-        Some(workload) => Box::pin(of_workload(cluster, &workload, metric)).await,
+        Some(workload) => {
+            let lasting = Lasting::read(source.ledger, cluster.name(), workload.namespace()).await?;
+            Box::pin(of_workload(cluster, &workload, &lasting, metric)).await
+        }
         None => Box::pin(of_namespace(cluster, &target.name, metric)).await,
     };
     let subject = ForecastSubject {
@@ -276,7 +280,12 @@ fn is_resource(metric: &str) -> bool {
     matches!(metric, "cpu" | "memory")
 }
 
-async fn of_workload(cluster: &Cluster, workload: &Workload, metric: &str) -> TotalResources {
+async fn of_workload(
+    cluster: &Cluster,
+    workload: &Workload,
+    lasting: &Lasting,
+    metric: &str,
+) -> TotalResources {
     // Without the pods, the answer only lacks the resources of injected sidecars.
     let pod = per_pod(workload, &workload.pods(cluster).await.unwrap_or_default().items, metric);
     let scalers = match workload.kind.has_replicas() {
@@ -284,12 +293,19 @@ async fn of_workload(cluster: &Cluster, workload: &Workload, metric: &str) -> To
         false => Ok(Vec::new()),
     };
     let reach = match scalers.as_deref() {
-        Ok([hpa]) => Reach::Autoscaled(hpa.max()),
+        Ok([hpa]) => {
+            let live = ReplicaRange { min: hpa.min(), max: hpa.max() };
+            Reach::Autoscaled(lasting.range(&ReplicaOwner::from(hpa.clone()).reference(), live).max)
+        }
         // Kubernetes ignores all HPAs of a workload that has several.
         Ok(_) => Reach::Fixed,
         Err(_) => Reach::Unknown,
     };
-    TotalResources::Workload { pod, replicas: workload.replicas(), reach }
+    TotalResources::Workload {
+        pod,
+        replicas: lasting.replicas(&workload.reference(), workload.replicas()),
+        reach,
+    }
 }
 
 async fn of_namespace(cluster: &Cluster, namespace: &str, metric: &str) -> TotalResources {

@@ -1,7 +1,8 @@
 //! `nodes forecast` shows how many nodes each pool will need, and when it will be full.
 
+use crate::lasting::Lasting;
 use crate::nodes::{NodeForecast, PoolOutlook};
-use actions::nodes::{Layout, PROVIDERS};
+use actions::nodes::PROVIDERS;
 use actions::policy::Scope;
 use actions::query::question::{Answer, Query, QueryContext, QueryError, Result, option};
 use cluster::{CONFIG_MAPS, NODES, PERSISTENT_VOLUMES, PODS, Right, Verb, may};
@@ -47,7 +48,7 @@ impl Query for NodesForecast {
         Box::pin(async move {
             let days = matches.get_one::<u32>("days").copied().unwrap_or(30);
             let (ahead, now) = (Duration::from_secs(u64::from(days) * 86_400), cluster.now());
-            let layout = Layout::read(cluster, ledger).await?;
+            let layout = Lasting::layout(cluster, ledger).await?;
             let forecast = NodeForecast::read(cluster, ledger, &layout, ahead, now).await?;
             if forecast.pools.is_empty() {
                 return Err(QueryError::Invalid("the cluster has no schedulable nodes".into()));

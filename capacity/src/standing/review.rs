@@ -2,6 +2,7 @@
 
 use super::load::{learned_load, planned_load};
 use super::shape::{self, PlanShape};
+use crate::lasting::{TemporaryTimes, changes_workload};
 use crate::load::LoadSource;
 use actions::catalogue::{PlanError, Result};
 use cluster::Cluster;
@@ -10,7 +11,7 @@ use forecast::capacity::Replica;
 use forecast::capacity::scaling::{LOOK_BACK, MinuteLoad, PodUsage, within_reach};
 use forecast::capacity::watch::{Bounds, WatchRecord};
 use jiff::Timestamp;
-use model::{ObjectRef, PlanSaving, Prices, Resources, StandingPlan};
+use model::{ObjectRef, PlanSaving, Prices, Request, Resources, StandingPlan};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -109,7 +110,8 @@ impl PlanReview {
         }
     }
 
-    /// Reads what has happened in a period.
+    /// Reads what has happened in a period. Leaves out the time of temporary changes, whose pods are
+    /// not the plan's.
     pub async fn measure(
         source: LoadSource<'_>,
         plan: &StandingPlan,
@@ -123,6 +125,12 @@ impl PlanReview {
         // kube-state-metrics does not count the ready pods of a Rollout.
         let metric = if plan.terms.workload.kind == "Rollout" { "replicas" } else { "ready" };
         let pods = source.minutes(&plan.terms.workload, metric, period.end, length).await?;
+        let is_own = |request: &Request| changes_workload(request, &plan.terms.workload);
+        let temporary = TemporaryTimes::read(source.ledger, &plan.cluster, period.start, is_own).await?;
+        let minutes = (pods.start() + 60..).step_by(60).zip(pods.values());
+        let own: Vec<f64> =
+            minutes.map(|(at, count)| if temporary.contain(at) { f64::NAN } else { *count }).collect();
+        let pods = MinuteLoad::new(pods.start(), own);
         let wanted = source.minutes(&plan.terms.workload, "replicas", period.end, length + LEAD_IN).await?;
         Ok(PlanReview::new(workload, &workload.shape(plan, source.cluster), bounds, &load, &pods, &wanted))
     }

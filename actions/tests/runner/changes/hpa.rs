@@ -173,11 +173,7 @@ async fn a_new_autoscaler_says_how_many_of_the_running_pods_it_removes() {
     env.practice.apply(scaled);
     let plan = env.planned("hpa propose deploy/checkout --load qps", |_| {}).await.plan;
     assert_eq!(plan.blast.facts[0].1, "60 pods regardless of load");
-    assert!(
-        plan.blast.notes.iter().any(|note| note.contains("of the 60 pods that run now")),
-        "{:?}",
-        plan.blast
-    );
+    assert!(plan.blast.notes.iter().any(|note| note.contains("of the 60 pods")), "{:?}", plan.blast);
 }
 
 #[tokio::test]

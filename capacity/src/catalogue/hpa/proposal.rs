@@ -2,6 +2,7 @@
 //! gives it the resting setting. No step depends on the present load, so an approval stays valid.
 
 use super::standing::{active_plan, find_scaler, marked_patch, scaling_in_words, way_back};
+use crate::lasting::Lasting;
 use actions::catalogue::effect::loss;
 use actions::catalogue::effect::{Diff, Effect, scaled};
 use actions::catalogue::prelude::*;
@@ -31,6 +32,7 @@ pub struct ProposalSubject {
     subject: LiveTarget,
     scaler: Option<WithJson<Scaler>>,
     earlier: Option<StandingPlan>,
+    lasting: Lasting,
     /// The fewest pods with which the disruption budgets allow an eviction.
     least_for_budgets: u32,
     /// True if Argo CD or Flux keep the autoscaler as its manifest has it, including its target.
@@ -82,7 +84,10 @@ impl ProposalSubject {
             is_synced = probe.reverted_in_s.is_some();
         }
         let least_for_budgets = least.unwrap_or(0);
-        Ok(ProposalSubject { options, pods, subject, scaler, earlier, least_for_budgets, is_synced })
+        let lasting =
+            Lasting::read(context.ledger, subject.cluster.name(), subject.reference.namespace.as_deref())
+                .await?;
+        Ok(ProposalSubject { options, pods, subject, scaler, earlier, lasting, least_for_budgets, is_synced })
     }
 
     pub fn workload(&self) -> &Workload {
@@ -92,14 +97,15 @@ impl ProposalSubject {
     /// Returns the terms, without those that come from the load. `new_max` is the maximum for a
     /// workload that has no autoscaler.
     pub fn terms(&self, new_max: u32) -> Result<StandingTerms> {
-        let ProposalSubject { options, subject, .. } = self;
+        let ProposalSubject { options, subject, lasting, .. } = self;
         let new = ScalerSetting { min: 1, max: new_max, target: Some(USUAL_TARGET), down_window_s: None };
-        let (live, previous) = match &self.scaler {
+        let (present, previous) = match &self.scaler {
             Some(scaler) => {
                 let previous = way_back(subject, scaler, self.earlier.as_ref());
-                (scaler.setting(), previous.unwrap_or(PreviousScaling::Autoscaler(scaler.setting())))
+                let setting = lasting.setting(scaler);
+                (setting, previous.unwrap_or(PreviousScaling::Autoscaler(setting)))
             }
-            None => (new, PreviousScaling::Fixed(subject.replicas())),
+            None => (new, PreviousScaling::Fixed(lasting.replicas(&subject.reference, subject.replicas()))),
         };
         let base = match previous {
             PreviousScaling::Autoscaler(setting) => setting,
@@ -111,13 +117,13 @@ impl ProposalSubject {
             0 => 0,
             min => min.max(self.least_for_budgets),
         };
-        let max = options.max.unwrap_or(live.max.max(min));
+        let max = options.max.unwrap_or(present.max.max(min));
         if max < min {
             return Err(PlanError::Invalid(format!(
                 "the lowest minimum is {min}, which is above --max {max}"
             )));
         }
-        let target = live.target.map(|live| base.target.unwrap_or(live));
+        let target = present.target.map(|present| base.target.unwrap_or(present));
         // A higher target shows that the pods normally use more than they request.
         let moves_target = !self.is_synced && target.is_some_and(|target| target <= HIGHEST_TARGET);
         let own = subject.reference.namespace.as_deref();
@@ -127,6 +133,8 @@ impl ProposalSubject {
             workload: ObjectRef { uid: None, ..subject.reference.clone() },
             scaler: ObjectRef { uid: None, ..scaler },
             rest: ScalerSetting { min, max, target, down_window_s: base.down_window_s },
+            first_min: Some(lasting.held_replicas(&subject.reference).min(max))
+                .filter(|held| self.scaler.is_none() && *held > min),
             targets: moves_target.then_some((LOWEST_TARGET, HIGHEST_TARGET)),
             usual_percent: None,
             safety: options.safety,
@@ -162,7 +170,7 @@ impl ProposalSubject {
             format!("scale {name} by its forecast, between {} and {}{lasts}", rest.min, pods(rest.max));
         let (mut plan, spec) = match &self.scaler {
             Some(scaler) => {
-                let spec = scaler.spec_with_forecast(&rest, forecast);
+                let spec = scaler.spec_with_forecast(&self.lasting.keeping_layers(scaler, rest), forecast);
                 let patch = marked_patch(scaler, &spec, Some(mark));
                 (ScalerChange { subject, scaler, patch, summary, blast, risk }.plan(context).await?, spec)
             }
@@ -182,7 +190,8 @@ impl ProposalSubject {
     }
 
     fn add_notes(&self, terms: &StandingTerms, blast: &mut BlastRadius) {
-        let (min, replicas) = (terms.rest.min, self.subject.replicas());
+        let (min, replicas) =
+            (terms.rest.min, self.lasting.replicas(&terms.workload, self.subject.replicas()));
         if min == self.least_for_budgets && min > 0 {
             let why = format!("{min}, so that its disruption budget always allows an eviction");
             blast.facts.push(("Lowest minimum".into(), why));
@@ -192,7 +201,7 @@ impl ProposalSubject {
         }
         match &self.scaler {
             None if min < replicas => blast.notes.push(format!(
-                "at low load, the HPA removes up to {} of the {replicas} pods that run now; --min keeps more",
+                "at low load, the HPA removes up to {} of the {replicas} pods; --min keeps more",
                 replicas - min
             )),
             Some(scaler) if terms.targets.is_some() && scaler.has_other_metrics() => {
@@ -305,7 +314,7 @@ fn new_hpa(terms: &StandingTerms, mark: PlanMark, forecast: Option<Value>) -> Va
         "metadata": {"name": scaler.name, "namespace": scaler.namespace, "annotations": {PlanMark::ANNOTATION: mark.text()}},
         "spec": {
             "scaleTargetRef": {"apiVersion": workload.api_version, "kind": workload.kind, "name": workload.name},
-            "minReplicas": rest.min,
+            "minReplicas": terms.first_min.unwrap_or(rest.min),
             "maxReplicas": rest.max,
             "metrics": metrics,
         },

@@ -1,6 +1,7 @@
 //! `hpa rollback` restores how a workload scaled before its standing plan, and so ends the plan.
 
 use super::standing::{active_plan, find_scaler, marked_patch, scaling_in_words, way_back};
+use crate::lasting::Lasting;
 use actions::catalogue::effect::{Diff, scaled};
 use actions::catalogue::prelude::*;
 use actions::catalogue::room::growth;
@@ -15,7 +16,18 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let standing = active_plan(&context, &subject, &scaler).await?;
     let previous = way_back(&subject, &scaler, standing.as_ref()).ok_or_else(nothing)?;
     let now = subject.replicas();
-    let then = match previous {
+    // A temporary change goes on. After its end, the plan gives back the rest.
+    let lasting =
+        Lasting::read(context.ledger, subject.cluster.name(), subject.reference.namespace.as_deref()).await?;
+    let written = match previous {
+        PreviousScaling::Autoscaler(setting) => {
+            PreviousScaling::Autoscaler(lasting.keeping_layers(&scaler, setting))
+        }
+        PreviousScaling::Fixed(replicas) => {
+            PreviousScaling::Fixed(replicas.max(lasting.held_replicas(&subject.reference)))
+        }
+    };
+    let then = match written {
         PreviousScaling::Autoscaler(setting) => now.min(setting.max).max(setting.min),
         PreviousScaling::Fixed(replicas) => replicas,
     };
@@ -24,7 +36,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let mut blast = scaled(now, then);
     let risk = growth::assess(&subject, &subject.pods().await?, then, &mut blast).await;
     let (title, name, words) = (scaler.title(), subject.kind_and_name(), scaling_in_words(&previous));
-    match previous {
+    match written {
         PreviousScaling::Autoscaler(setting) => {
             let patch = marked_patch(&scaler, &scaler.spec_with_forecast(&setting, None), None);
             let risk = if setting.max < scaler.range.max { risk.max(Risk::Medium) } else { risk };

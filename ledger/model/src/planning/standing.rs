@@ -53,6 +53,9 @@ pub struct StandingTerms {
     pub scaler: ObjectRef,
     /// The setting that is safe without Petrel. The minimum moves between its bounds.
     pub rest: ScalerSetting,
+    /// The minimum of a new HPA, if a temporary change holds more replicas than that of `rest`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_min: Option<u32>,
     /// The lowest and the highest CPU target. `None` if the plan moves only the minimum.
     pub targets: Option<(u32, u32)>,
     /// The CPU usage at which other metrics than CPU keep the pods, in percent of the requests.
@@ -164,7 +167,7 @@ impl StandingPlan {
             rest: terms.rest,
             previous: terms.previous,
             moves_target: terms.targets.is_some(),
-            written: terms.rest,
+            written: ScalerSetting { min: terms.first_min.unwrap_or(terms.rest.min), ..terms.rest },
             intended: None,
             forecast_min: terms.rest.min,
             last_request: request,
