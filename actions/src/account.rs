@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use cluster::views::core::{ConfigMap, Secret};
 use cluster::views::typed;
 use cluster::{
-    Cluster, ClusterConfig, ClusterError, Clusters, KubernetesUser, MergedKubeconfig, Result, WriteMode,
+    Cluster, ClusterConfig, ClusterError, Clusters, KubernetesUser, MergedKubeconfig, Permit, Result,
 };
 use kube::config::{AuthInfo, Context, Kubeconfig, NamedAuthInfo, NamedCluster, NamedContext};
 use model::{ObjectRef, PatchKind};
@@ -83,7 +83,7 @@ pub async fn create(admin: &ClusterConfig, roles: Roles, built_in: BuiltIn) -> R
     let is_wanted =
         |object: &&Value| !unwanted.iter().chain(kept).any(|role| ObjectRef::of(object).name == **role);
     for object in objects.iter().filter(is_wanted).chain([&token]) {
-        cluster.patch(&ObjectRef::of(object), PatchKind::Apply, object, WriteMode::Real).await?;
+        cluster.patch(&Permit::for_own_account(), &ObjectRef::of(object), PatchKind::Apply, object).await?;
     }
     let mut deleted_bindings = Vec::new();
     for role in unwanted {
@@ -126,7 +126,7 @@ pub async fn allow_port_forward(admin: &Cluster, namespace: &str) -> Result<()> 
         "subjects": [{"kind": "ServiceAccount", "name": NAME, "namespace": NAME}],
     });
     for object in [role, binding] {
-        admin.patch(&ObjectRef::of(&object), PatchKind::Apply, &object, WriteMode::Real).await?;
+        admin.patch(&Permit::for_own_account(), &ObjectRef::of(&object), PatchKind::Apply, &object).await?;
     }
     Ok(())
 }
@@ -158,7 +158,7 @@ async fn delete(cluster: &Cluster, mut object: ObjectRef) -> Result<bool> {
     match cluster.get(&object).await {
         Ok(found) => {
             object.uid = cluster::readiness::uid(&found).map(String::from);
-            cluster.delete(&object, None, WriteMode::Real).await.map(|()| true)
+            cluster.delete(&Permit::for_own_account(), &object, None).await.map(|()| true)
         }
         Err(ClusterError::NotFound { .. }) => Ok(false),
         Err(error) => Err(error),
@@ -178,9 +178,10 @@ pub async fn add_to_secret(
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": namespace}, "data": data});
     let object = ObjectRef::of(&secret);
     match patch_data(&cluster, &object, &secret["data"]).await {
-        Err(ClusterError::NotFound { .. }) => {
-            cluster.patch(&object, PatchKind::Apply, &secret, WriteMode::Real).await.map(drop)
-        }
+        Err(ClusterError::NotFound { .. }) => cluster
+            .patch(&Permit::for_own_object(&object), &object, PatchKind::Apply, &secret)
+            .await
+            .map(drop),
         patched => patched,
     }
 }
@@ -247,7 +248,10 @@ fn data_of(secret: &Value) -> BTreeMap<String, Vec<u8>> {
 }
 
 async fn patch_data(cluster: &Cluster, object: &ObjectRef, data: &Value) -> Result<()> {
-    cluster.patch(object, PatchKind::Merge, &json!({ "data": data }), WriteMode::Real).await.map(drop)
+    cluster
+        .patch(&Permit::for_own_object(object), object, PatchKind::Merge, &json!({ "data": data }))
+        .await
+        .map(drop)
 }
 
 /// Returns a self-contained kubeconfig with the administrator's cluster and Petrel's token.

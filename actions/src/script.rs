@@ -4,7 +4,7 @@
 //! The output itself is not logged, because it may contain secrets.
 
 use cluster::views::Pod;
-use cluster::{Cluster, ClusterError, host};
+use cluster::{Cluster, ClusterError, Permit, host};
 use connect::host::{ExecLimits, ExecOutput};
 use connect::outside::CallError;
 use ledger::{Ledger, LedgerError};
@@ -90,7 +90,7 @@ pub async fn run_in_pod(
         "container": container,
     });
     ledger.audit().record(STARTED, actor.as_str(), None, &body, now).await?;
-    let ran = place.cluster.exec(&pod, container, &words, BOUNDS).await;
+    let ran = place.cluster.exec(&Permit::for_command(), &pod, container, &words, BOUNDS).await;
     ledger.audit().record("script.ran", actor.as_str(), None, &with_result(body, &ran, began), now).await?;
     Ok(cluster::output_of(ran?)?)
 }
@@ -112,7 +112,7 @@ pub async fn run_on_host(
         // An alert can name any machine, and SSH may also reach those of other clusters.
         let machine = host::machine(cluster, &ObjectRef::new("v1", "Node", None, node)).await;
         machine.map_err(|error| CallError::NotSent(error.to_string()))?;
-        host::run(cluster, node, &words, BOUNDS, None).await
+        host::run(cluster, &Permit::for_command(), node, &words, BOUNDS, None).await
     };
     let ran = Box::pin(run).await;
     ledger.audit().record("script.ran", actor.as_str(), None, &with_result(body, &ran, began), now).await?;

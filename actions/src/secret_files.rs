@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use cluster::{Cluster, ClusterError, Clusters, Result, WriteMode};
+use cluster::{Cluster, ClusterError, Clusters, Permit, Result};
 use model::{ObjectRef, PatchKind};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -59,7 +59,11 @@ impl SecretFiles {
         });
         let mut secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data});
         if found.is_none() {
-            return self.cluster.create(&self.object, &secret, WriteMode::Real).await.map(|_| new);
+            return self
+                .cluster
+                .create(&Permit::for_own_object(&self.object), &self.object, &secret)
+                .await
+                .map(|_| new);
         }
         // Somebody may just have added one of the files.
         secret["metadata"]["resourceVersion"] = old["metadata"]["resourceVersion"].clone();
@@ -67,6 +71,9 @@ impl SecretFiles {
     }
 
     async fn patch(&self, patch: &Value) -> Result<()> {
-        self.cluster.patch(&self.object, PatchKind::Merge, patch, WriteMode::Real).await.map(drop)
+        self.cluster
+            .patch(&Permit::for_own_object(&self.object), &self.object, PatchKind::Merge, patch)
+            .await
+            .map(drop)
     }
 }

@@ -86,7 +86,7 @@ pub use requests::view::{Activity, CountSelection, RequestFilter, RequestView};
 pub use runs::pause::{DueRun, PolledConditions, RunWait};
 pub use runs::queue::QueueDepth;
 pub use runs::run::{Replan, ReplanOutcome};
-pub use runs::standing::{StandingEntry, StepPermit};
+pub use runs::standing::StandingEntry;
 pub use runs::step::StepEnding;
 pub use runs::temporary::{GIVE_BACK_WITHIN, LeftToSweep, SweepScope};
 pub use runs::waiting::Start;

@@ -155,7 +155,7 @@ pub async fn changed_since_lookup(cluster: &Cluster, chart: &Value) -> Result<Op
 async fn read(cluster: &Cluster, path: &str) -> Result<(Vec<u8>, Value), ClusterError> {
     let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
     let (parts, body) =
-        cluster.forward(DataConsent::NONE, Method::GET, path, &headers, Vec::new()).await?.into_parts();
+        cluster.forward(None, DataConsent::NONE, Method::GET, path, &headers, Vec::new()).await?.into_parts();
     if parts.status == StatusCode::NOT_FOUND {
         return Ok((Vec::new(), Value::Null));
     }

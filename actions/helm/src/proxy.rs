@@ -44,6 +44,8 @@ pub type RevisionFilter<'a> = &'a (dyn Fn(&Release) -> bool + Sync);
 pub struct ProxyRules<'a> {
     pub may: CallFilter<'a>,
     pub knows: RevisionFilter<'a>,
+    /// `None` if `helm` only reads.
+    pub permit: Option<&'a cluster::Permit>,
     pub consent: DataConsent<'a>,
     /// `None` unless `helm` changes a release that exists.
     pub base: Option<PlannedBase>,
@@ -58,6 +60,7 @@ impl ProxyRules<'_> {
     pub const OFFLINE: Self = ProxyRules {
         may: &|_, _, _| Err(StatusCode::FORBIDDEN),
         knows: &|_| false,
+        permit: None,
         consent: DataConsent::NONE,
         base: None,
         snapshots: None,
@@ -138,7 +141,7 @@ impl ApiProxy {
     async fn pass(
         &self,
         cluster: &Cluster,
-        ProxyRules { may, knows, consent, base, snapshots, lookups }: ProxyRules<'_>,
+        ProxyRules { may, knows, permit, consent, base, snapshots, lookups }: ProxyRules<'_>,
         request: Request<Incoming>,
     ) -> Result<Response<Body>, Infallible> {
         let (mut parts, body) = request.into_parts();
@@ -214,7 +217,7 @@ impl ApiProxy {
         let conditional = with_preconditions(&body, preconditions);
         let is_conditional = conditional.is_some();
         let body = escaped_if_yaml(conditional.unwrap_or(body.into()), &parts.headers);
-        let call = cluster.forward(consent, method, &forwarded, &parts.headers, body);
+        let call = cluster.forward(permit, consent, method, &forwarded, &parts.headers, body);
         let answer = match write {
             Some((snapshots, target)) => {
                 record_write(snapshots, target.content().filter(|_| !deletes), call).await

@@ -9,7 +9,7 @@ use super::room::budgets::budgets;
 use super::room::quota;
 use cluster::views::batch::Job;
 use cluster::views::{OwnerReference, Pod, View, Workload, WorkloadKind};
-use cluster::{Cluster, ClusterError, JOBS, QUOTAS, WriteMode};
+use cluster::{Cluster, ClusterError, JOBS, QUOTAS};
 
 /// Seconds until the new pod must be ready, without the grace period of the old one.
 const WITHIN_S: u32 = 300;
@@ -67,7 +67,7 @@ pub(super) async fn plan(context: PlanContext<'_>, force: bool) -> Result<Plan> 
             pod.node().unwrap_or_default()
         )));
     }
-    subject.cluster.delete(&subject.reference, None, WriteMode::DryRun).await?;
+    subject.cluster.try_delete(&subject.reference).await?;
     let grace = pod.grace_period_s().min(3600);
     let gone = Condition::Gone { object: subject.reference.clone() };
     // The notes name the pod, because a runbook shows the notes of all its steps in one list.

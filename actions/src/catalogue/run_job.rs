@@ -4,7 +4,7 @@ use super::effect::{Diff, Effect};
 use super::prelude::*;
 use cluster::objects::text;
 use cluster::views::{Workload, WorkloadKind};
-use cluster::{CRON_JOBS, ClusterError, JOBS, WriteMode};
+use cluster::{CRON_JOBS, ClusterError, JOBS};
 use model::RequestId;
 use serde_json::Map;
 
@@ -114,7 +114,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         Err(error) => return Err(error.into()),
     }
     super::room::quota::warn_of_pods_of(&subject.cluster, &object, [&Value::Null, &body], &mut blast).await;
-    let created = subject.cluster.create(&object, &body, WriteMode::DryRun).await?;
+    let created = subject.cluster.try_create(&object, &body).await?;
     let summary = format!("run {} as Job {name}", subject.kind_and_name());
     let secrets = crate::secrets::read(&subject.cluster, &[source]).await;
     Ok(Diff::hiding(&Effect::creation(&object, &without_generated(created)), &secrets).added_to(Plan {

@@ -9,8 +9,8 @@ use super::effect::{Diff, Effect, Impact, label};
 use super::prelude::*;
 use crate::policy::{Access, Scope};
 use cluster::footprint::{Comparison, Footprint, fit_undo, patched};
+use cluster::holds_data;
 use cluster::objects::configured;
-use cluster::{WriteMode, holds_data};
 use ledger::{Ledger, Relation, RequestFilter, RequestView};
 use model::{
     Flow, MaskedPlan, Phase, Request, RequestId, RequestState, StepRecord, StepState, UndoWhen,
@@ -294,7 +294,7 @@ async fn restoration(
 ) -> Result<Option<Restoration>> {
     let Some(live) = live else {
         let Some(Step::Create { body, .. }) = steps.last() else { return Ok(None) };
-        context.cluster.create(&object, body, WriteMode::DryRun).await?;
+        context.cluster.try_create(&object, body).await?;
         let redo = Some(Step::Delete { object: object.clone(), grace_period_seconds: None });
         let effect = Effect::creation(&object, body);
         return Ok(Some(Restoration { effect, step: Step::Create { object, body: body.clone() }, redo }));

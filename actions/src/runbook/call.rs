@@ -12,7 +12,7 @@ use crate::catalogue::effect::{Diff, Effect, workload_of_pod};
 use crate::catalogue::{Definition, Kind, LiveTarget, PlanContext, PlanError, Result};
 use cluster::objects::{can_adopt, would_adopt};
 use cluster::views::Pod;
-use cluster::{ClusterError, Verb, WriteMode, host};
+use cluster::{ClusterError, Verb, host};
 use model::{
     Condition, Formula, ObjectRef, Plan, Read, Step, Target, UndoWhen, action_name, has_placeholder, readable,
 };
@@ -226,7 +226,7 @@ impl Planner<'_> {
             body["metadata"]["namespace"] = namespace.as_str().into();
         }
         if self.can_dry_run && !has_placeholder(&body) {
-            match self.scope.context.cluster.create(&object, &body, WriteMode::DryRun).await {
+            match self.scope.context.cluster.try_create(&object, &body).await {
                 // A missing namespace is no error here, because an earlier step creates it.
                 Ok(_) | Err(ClusterError::NotFound { .. }) => {}
                 Err(error) => return Err(error.into()),

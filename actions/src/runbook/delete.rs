@@ -4,7 +4,6 @@ use super::plan::Planner;
 use super::planned::PlannedStep;
 use crate::catalogue::effect::{Diff, Effect};
 use crate::catalogue::{PlanError, Result, replacement_warnings};
-use cluster::WriteMode;
 use cluster::views::{Pod, View};
 use model::{EffectVerb, Formula, ObjectRef, Risk, Step};
 
@@ -19,7 +18,7 @@ impl Planner<'_> {
         // Skip the dry run if an earlier step may remove what protects the object.
         let key = ObjectRef { uid: None, ..object.clone() };
         if self.can_dry_run && !self.expected.contains_key(&key) {
-            cluster.delete(&object, None, WriteMode::DryRun).await?;
+            cluster.try_delete(&object).await?;
         }
         // An object that the runbook creates itself has been counted already.
         if !seen.is_null() && !is_new {

@@ -1,5 +1,6 @@
 use super::picture;
 use crate::environment::Environment;
+use cluster::Permit;
 use model::Risk;
 use serde_json::json;
 
@@ -159,7 +160,11 @@ async fn a_drain_and_a_rollout_without_surge_pods_warn_of_an_exceeded_quota() {
         "metadata": {"name": "full", "namespace": "shop"}, "spec": {"hard": {"pods": "1"}}}));
     let quota = model::ObjectRef::new("v1", "ResourceQuota", Some("shop"), "full");
     let status = json!({"status": {"hard": {"pods": "1"}, "used": {"pods": "7"}}});
-    environment.cluster.patch_subresource(&quota, "status", model::PatchKind::Merge, &status).await.unwrap();
+    environment
+        .cluster
+        .patch_subresource(Permit::FOR_TESTS, &quota, "status", model::PatchKind::Merge, &status)
+        .await
+        .unwrap();
     let blast = environment.plan("restart sts/db").await.unwrap().blast;
     assert!(blast.serious_warnings.concat().contains("quota full (pods) is exceeded"), "{blast:?}");
     let blast = environment.plan("drain node/node-1 --force").await.unwrap().blast;
@@ -176,7 +181,11 @@ async fn a_quota_with_scopes_counts_only_for_the_pods_in_them() {
         let quota = model::ObjectRef::new("v1", "ResourceQuota", Some("shop"), name.as_str());
         let status = json!({"status": {"hard": {"pods": "7"}, "used": {"pods": "7"}}});
         let kind = model::PatchKind::Merge;
-        environment.cluster.patch_subresource(&quota, "status", kind, &status).await.unwrap();
+        environment
+            .cluster
+            .patch_subresource(Permit::FOR_TESTS, &quota, "status", kind, &status)
+            .await
+            .unwrap();
     }
     let mut notes = environment.plan("scale deploy/checkout 4").await.unwrap().blast.notes;
     notes.retain(|note| note.contains("quota"));

@@ -1,5 +1,5 @@
 use crate::environment::Environment;
-use cluster::WriteMode;
+use cluster::Permit;
 use model::examples::test_keys;
 use model::{PatchKind, Step};
 use serde_json::{Value, json};
@@ -143,8 +143,8 @@ async fn the_step_makes_the_change_that_the_dry_run_showed() {
         let environment = Environment::shop().await;
         let plan = environment.plan(line).await.unwrap();
         let Step::Patch { object, kind, body } = &plan.steps[0] else { panic!("{line}") };
-        let shown = environment.cluster.patch(object, *kind, body, WriteMode::DryRun).await.unwrap();
-        let done = environment.cluster.patch(object, *kind, body, WriteMode::Real).await.unwrap();
+        let shown = environment.cluster.try_patch(object, *kind, body).await.unwrap();
+        let done = environment.cluster.patch(Permit::FOR_TESTS, object, *kind, body).await.unwrap();
         assert_eq!(shown["spec"], done["spec"], "{line}");
     }
 }

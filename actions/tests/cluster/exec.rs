@@ -1,7 +1,7 @@
 //! Tests commands in containers of a practice cluster.
 
 use crate::environment::Environment;
-use cluster::{Cluster, ClusterError};
+use cluster::{Cluster, ClusterError, Permit};
 use connect::host::{ExecLimits, ExecOutput};
 use model::ObjectRef;
 use std::time::Duration;
@@ -14,7 +14,7 @@ fn pod(name: &str) -> ObjectRef {
 
 async fn run(cluster: &Cluster, name: &str, words: &[&str]) -> Result<ExecOutput, ClusterError> {
     let words: Vec<String> = words.iter().map(|word| (*word).to_string()).collect();
-    cluster.exec(&pod(name), Some("app"), &words, BOUNDS).await
+    cluster.exec(Permit::FOR_TESTS, &pod(name), Some("app"), &words, BOUNDS).await
 }
 
 #[tokio::test]

@@ -5,9 +5,9 @@ mod watch;
 
 use crate::environment::{Environment, config};
 use crate::runner::environment::broken_webhook;
-use cluster::{Cluster, ClusterError, Clusters, WriteMode};
+use cluster::{Cluster, ClusterError, Clusters, DataConsent, Permit, WriteCondition};
 use ledger::testing::eventually;
-use model::{ObjectRef, PatchKind};
+use model::{ObjectRef, PatchKind, Step};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -29,11 +29,10 @@ fn config_map(name: &str) -> (ObjectRef, Value) {
 async fn patches_have_our_field_manager_and_dry_runs_write_nothing() {
     let environment = Environment::shop().await;
     let body = json!({"metadata": {"labels": {"tier": "front"}}});
-    let shown =
-        environment.cluster.patch(&checkout(), PatchKind::Merge, &body, WriteMode::DryRun).await.unwrap();
+    let shown = environment.cluster.try_patch(&checkout(), PatchKind::Merge, &body).await.unwrap();
     assert_eq!(shown["metadata"]["labels"]["tier"], "front");
     assert_eq!(environment.object("Deployment", "checkout")["metadata"]["labels"]["tier"], Value::Null);
-    environment.cluster.patch(&checkout(), PatchKind::Merge, &body, WriteMode::Real).await.unwrap();
+    environment.cluster.patch(Permit::FOR_TESTS, &checkout(), PatchKind::Merge, &body).await.unwrap();
     assert_eq!(environment.object("Deployment", "checkout")["metadata"]["labels"]["tier"], "front");
     let calls = environment.practice.audit();
     let found = calls.iter().map(|call| (call.dry_run, call.field_manager.as_str())).collect::<Vec<_>>();
@@ -44,9 +43,9 @@ async fn patches_have_our_field_manager_and_dry_runs_write_nothing() {
 async fn the_patch_of_managed_fields_requires_the_version_that_was_read() {
     let environment = Environment::shop().await;
     let body = json!({"metadata": {"labels": {"tier": "front"}}});
-    environment.cluster.patch(&checkout(), PatchKind::Merge, &body, WriteMode::Real).await.unwrap();
+    environment.cluster.patch(Permit::FOR_TESTS, &checkout(), PatchKind::Merge, &body).await.unwrap();
     environment.practice.settled().await;
-    environment.cluster.disown(&checkout(), false).await.unwrap();
+    environment.cluster.disown(Permit::FOR_TESTS, &checkout(), false).await.unwrap();
     let patch = environment.practice.audit().pop().unwrap();
     let metadata = &patch.body["metadata"];
     assert!(metadata["managedFields"].is_array(), "{metadata}");
@@ -59,25 +58,28 @@ async fn errors_of_the_api_server_are_distinguished() {
     let cluster = &environment.cluster;
     let version = json!({"metadata": {"resourceVersion": "1", "labels": {"a": "b"}}});
     assert!(matches!(
-        cluster.patch(&checkout(), PatchKind::Merge, &version, WriteMode::Real).await,
+        cluster.patch(Permit::FOR_TESTS, &checkout(), PatchKind::Merge, &version).await,
         Err(ClusterError::Conflict { is_outdated: true, .. })
     ));
     let other = ObjectRef { uid: Some("00000000-0000-4000-8000-000000000000".into()), ..checkout() };
     assert!(matches!(
-        cluster.patch(&other, PatchKind::Merge, &json!({"spec": {"replicas": 1}}), WriteMode::Real).await,
+        cluster.patch(Permit::FOR_TESTS, &other, PatchKind::Merge, &json!({"spec": {"replicas": 1}})).await,
         Err(ClusterError::Conflict { .. } | ClusterError::Invalid { .. })
     ));
     assert!(matches!(
-        cluster.delete(&other, None, WriteMode::Real).await,
+        cluster.delete(Permit::FOR_TESTS, &other, None).await,
         Err(ClusterError::Conflict { .. })
     ));
     assert!(
-        matches!(cluster.delete(&checkout(), None, WriteMode::Real).await, Err(ClusterError::Invalid { .. })),
+        matches!(
+            cluster.delete(Permit::FOR_TESTS, &checkout(), None).await,
+            Err(ClusterError::Invalid { .. })
+        ),
         "a delete without a uid is not sent"
     );
     assert!(matches!(
         cluster
-            .patch(&checkout(), PatchKind::Merge, &json!({"spec": {"replicas": "three"}}), WriteMode::Real)
+            .patch(Permit::FOR_TESTS, &checkout(), PatchKind::Merge, &json!({"spec": {"replicas": "three"}}))
             .await,
         Err(ClusterError::Invalid { .. })
     ));
@@ -85,9 +87,9 @@ async fn errors_of_the_api_server_are_distinguished() {
     let found = cluster.get(&missing).await.unwrap_err().to_string();
     assert_eq!(found, "Deployment shop/nothing does not exist");
     let (object, body) = config_map("one");
-    cluster.create(&object, &body, WriteMode::Real).await.unwrap();
+    cluster.create(Permit::FOR_TESTS, &object, &body).await.unwrap();
     assert!(matches!(
-        cluster.create(&object, &body, WriteMode::Real).await,
+        cluster.create(Permit::FOR_TESTS, &object, &body).await,
         Err(ClusterError::Conflict { is_outdated: false, .. })
     ));
     assert!(
@@ -101,7 +103,7 @@ async fn a_token_without_permission_is_forbidden() {
     let limited = environment.also(&environment.practice.limited_kubeconfig(&[("deployments", &["get"])]), 5);
     limited.get(&checkout()).await.unwrap();
     let change = json!({"spec": {"replicas": 1}});
-    let error = limited.patch(&checkout(), PatchKind::Merge, &change, WriteMode::Real).await.unwrap_err();
+    let error = limited.patch(Permit::FOR_TESTS, &checkout(), PatchKind::Merge, &change).await.unwrap_err();
     assert!(matches!(error, ClusterError::Forbidden { .. }), "{error}");
 }
 
@@ -110,8 +112,11 @@ async fn a_write_without_an_answer_has_an_unknown_outcome() {
     let environment = Environment::shop().await;
     environment.practice.faults().drop_answers(1);
     let change = json!({"spec": {"replicas": 5}});
-    let error =
-        environment.cluster.patch(&checkout(), PatchKind::Merge, &change, WriteMode::Real).await.unwrap_err();
+    let error = environment
+        .cluster
+        .patch(Permit::FOR_TESTS, &checkout(), PatchKind::Merge, &change)
+        .await
+        .unwrap_err();
     assert!(matches!(error, ClusterError::Unreachable { .. }), "{error}");
     assert!(error.to_string().contains(": the connection was lost. Check the API server"), "{error}");
     assert_eq!(environment.object("Deployment", "checkout")["spec"]["replicas"], 5);
@@ -129,7 +134,7 @@ async fn after_a_server_error_the_outcome_of_a_write_is_unknown() {
         environment.practice.faults().fail_next(1, code);
         let change = json!({"spec": {"replicas": 5}});
         let patched =
-            environment.cluster.patch(&checkout(), PatchKind::Merge, &change, WriteMode::Real).await;
+            environment.cluster.patch(Permit::FOR_TESTS, &checkout(), PatchKind::Merge, &change).await;
         let error = patched.unwrap_err();
         assert!(matches!(error, ClusterError::Unreachable { .. }), "{code}: {error}");
         environment.practice.faults().fail_next(1, code);
@@ -172,7 +177,7 @@ async fn writes_that_wait_for_a_webhook_do_not_block_other_calls() {
     environment.practice.apply(webhook);
     let impatient = environment.also(&environment.practice.kubeconfig(), 3);
     let (object, patch) = (checkout(), json!({"spec": {"replicas": 1}}));
-    let write = || impatient.patch(&object, PatchKind::Merge, &patch, WriteMode::Real);
+    let write = || impatient.patch(Permit::FOR_TESTS, &object, PatchKind::Merge, &patch);
     let (first, ..) = tokio::join!(write(), write(), write());
     assert!(matches!(first, Err(ClusterError::Unreachable { .. })), "{first:?}");
     let read = impatient.get(&object).await;
@@ -187,7 +192,7 @@ async fn commands_that_wait_for_a_dead_node_do_not_block_other_calls() {
     impatient.get(&checkout()).await.unwrap();
     environment.practice.faults().latency(Duration::from_secs(30));
     let limits = || connect::host::ExecLimits { takes: Duration::from_secs(1), prints: 1 };
-    let exec = || impatient.exec(&pod, None, &command, limits());
+    let exec = || impatient.exec(Permit::FOR_TESTS, &pod, None, &command, limits());
     let calls = environment.practice.faults().calls();
     let commands = futures::future::join_all((0..40).map(|_| exec()));
     let read_meanwhile = async {
@@ -346,7 +351,7 @@ async fn invalid_names_are_refused_before_anything_is_sent() {
     let bad = ObjectRef { name: "../secrets/db-login".into(), ..checkout() };
     for result in [
         environment.cluster.get(&bad).await.map(drop),
-        environment.cluster.patch(&bad, PatchKind::Merge, &json!({}), WriteMode::Real).await.map(drop),
+        environment.cluster.patch(Permit::FOR_TESTS, &bad, PatchKind::Merge, &json!({})).await.map(drop),
         environment.cluster.logs("shop", "a/b", None, false, 1, 1).await.map(drop),
     ] {
         assert!(matches!(result, Err(ClusterError::Invalid { .. })), "{result:?}");
@@ -387,12 +392,12 @@ async fn rotated_credentials_are_reloaded_and_no_write_happens_twice() {
     environment.practice.revoke(&old);
     std::fs::write(&file, &new).unwrap();
     let replicas = |count: u32| json!({"spec": {"replicas": count}});
-    cluster.patch(&checkout(), PatchKind::Merge, &replicas(5), WriteMode::Real).await.unwrap();
+    cluster.patch(Permit::FOR_TESTS, &checkout(), PatchKind::Merge, &replicas(5)).await.unwrap();
     let effects = environment.practice.audit().iter().filter(|call| call.took_effect()).count();
     assert_eq!(effects, 1);
     environment.practice.revoke(&new);
     let error =
-        cluster.patch(&checkout(), PatchKind::Merge, &replicas(6), WriteMode::Real).await.unwrap_err();
+        cluster.patch(Permit::FOR_TESTS, &checkout(), PatchKind::Merge, &replicas(6)).await.unwrap_err();
     assert!(error.to_string().contains("wrong or have expired"), "{error}");
 }
 
@@ -521,4 +526,37 @@ async fn a_huge_object_is_not_parsed() {
     let config = serde_json::from_value(json!({"name": "prod", "server": server.url})).unwrap();
     let error = Clusters::new(vec![config]).get("prod").unwrap().get(&checkout()).await.unwrap_err();
     assert!(error.to_string().contains("checkout is too large") && !error.is_unavailable(), "{error}");
+}
+
+#[tokio::test]
+async fn a_permit_for_bookkeeping_writes_nothing_else() {
+    let environment = Environment::shop().await;
+    let (cluster, body) = (&environment.cluster, json!({"spec": {"replicas": 9}}));
+    let own = ObjectRef::new("v1", "Secret", Some("shop"), "checkout");
+    for permit in [Permit::for_own_object(&own), Permit::for_own_account(), Permit::for_command()] {
+        let refused = cluster.patch(&permit, &checkout(), PatchKind::Merge, &body).await;
+        assert!(matches!(refused, Err(ClusterError::Invalid { .. })), "{permit:?}");
+    }
+    let (path, headers) = (cluster.path_of(&checkout()).await.unwrap(), http::HeaderMap::new());
+    let forwarded =
+        cluster.forward(None, DataConsent::NONE, http::Method::DELETE, &path, &headers, Vec::new());
+    assert!(forwarded.await.is_err(), "only a read needs no permit");
+    assert_ne!(environment.object("Deployment", "checkout")["spec"]["replicas"], 9);
+    cluster.patch(&Permit::for_own_object(&checkout()), &checkout(), PatchKind::Merge, &body).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_step_for_an_unchanged_object_fails_after_a_change() {
+    let environment = Environment::shop().await;
+    let (cluster, permit) = (&environment.cluster, Permit::FOR_TESTS);
+    let seen = cluster.get(&checkout()).await.unwrap();
+    cluster.patch(permit, &checkout(), PatchKind::Merge, &json!({"spec": {"replicas": 9}})).await.unwrap();
+    for step in [
+        Step::Patch { object: checkout(), kind: PatchKind::Merge, body: json!({"spec": {"replicas": 2}}) },
+        Step::Delete { object: checkout(), grace_period_seconds: None },
+    ] {
+        let sent = cluster.send(permit, DataConsent::NONE, &step, WriteCondition::unchanged(&seen)).await;
+        assert!(matches!(sent, Err(ClusterError::Conflict { .. })), "{step:?}: {sent:?}");
+    }
+    assert_eq!(environment.object("Deployment", "checkout")["spec"]["replicas"], 9);
 }

@@ -3,7 +3,7 @@
 use actions::catalogue::{Action, Catalogue, PlanContext, PlanError};
 use actions::query::{Answer, QueryContext, QueryError};
 use actions::rights::NeededRights;
-use cluster::{Cluster, ClusterConfig, Clusters, Right, WriteMode, install_tls};
+use cluster::{Cluster, ClusterConfig, Clusters, Permit, Right, install_tls};
 use connect::host::ExecLimits;
 use model::{Person, Plan, RequestId, Step, Target};
 use serde_json::{Value, json};
@@ -129,20 +129,24 @@ impl Environment {
                 Step::Patch { object, kind: kind @ model::PatchKind::Json, body } => {
                     let body =
                         cluster::footprint::with_missing_maps(body, &self.cluster.get(object).await.unwrap());
-                    drop(self.cluster.patch(object, *kind, &body, WriteMode::Real).await.unwrap())
+                    drop(self.cluster.patch(Permit::FOR_TESTS, object, *kind, &body).await.unwrap())
                 }
                 Step::Patch { object, kind, body } => {
-                    drop(self.cluster.patch(object, *kind, body, WriteMode::Real).await.unwrap())
+                    drop(self.cluster.patch(Permit::FOR_TESTS, object, *kind, body).await.unwrap())
                 }
                 Step::Create { object, body } => {
-                    drop(self.cluster.create(object, body, WriteMode::Real).await.unwrap())
+                    drop(self.cluster.create(Permit::FOR_TESTS, object, body).await.unwrap())
                 }
                 Step::Delete { object, grace_period_seconds } => {
-                    self.cluster.delete(object, *grace_period_seconds, WriteMode::Real).await.unwrap()
+                    self.cluster.delete(Permit::FOR_TESTS, object, *grace_period_seconds).await.unwrap()
                 }
                 Step::Exec { object, container, command } => {
                     let bounds = ExecLimits { takes: Duration::from_secs(20), prints: 1 << 20 };
-                    let done = self.cluster.exec(object, Some(container), command, bounds).await.unwrap();
+                    let done = self
+                        .cluster
+                        .exec(Permit::FOR_TESTS, object, Some(container), command, bounds)
+                        .await
+                        .unwrap();
                     drop(cluster::output_of(done).unwrap())
                 }
                 Step::Unblock { .. } | Step::Wait { .. } => {}

@@ -7,7 +7,7 @@ use crate::{
     runner::environment::{Environment, eventually},
 };
 use cluster::host::run;
-use cluster::{Cluster, Clusters};
+use cluster::{Cluster, Clusters, Permit};
 use connect::host::{ExecLimits, ExecOutput, HostConfig};
 use connect::outside::CallError;
 use russh::server;
@@ -112,7 +112,7 @@ impl Machine {
         bounds: ExecLimits,
     ) -> Result<ExecOutput, CallError> {
         let command: Vec<String> = command.iter().map(ToString::to_string).collect();
-        run(&cluster(host), node, &command, bounds, None).await
+        run(&cluster(host), Permit::FOR_TESTS, node, &command, bounds, None).await
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::environment::Environment;
 use actions::policy::Scope;
 use actions::query::Answer;
+use cluster::Permit;
 use serde_json::json;
 
 fn rows(answer: &Answer, columns: &[&str]) -> Vec<String> {
@@ -241,7 +242,11 @@ async fn logs_since_a_time_omit_older_lines() {
     }));
     let pod = model::ObjectRef::new("v1", "Pod", Some("shop"), "report");
     let status = json!({"status": {"containerStatuses": [{"name": "app", "state": state}]}});
-    environment.cluster.patch_subresource(&pod, "status", model::PatchKind::Merge, &status).await.unwrap();
+    environment
+        .cluster
+        .patch_subresource(Permit::FOR_TESTS, &pod, "status", model::PatchKind::Merge, &status)
+        .await
+        .unwrap();
     let none = environment.ask("logs pod/report --since=5m", Some("shop")).await.unwrap();
     assert_eq!(none.text.as_deref(), Some("the container has written nothing in this period"));
     let some = environment.ask("logs pod/report --since 90m --tail 3", Some("shop")).await.unwrap();

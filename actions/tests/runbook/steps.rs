@@ -2,7 +2,7 @@ use super::{plan, refused, write::*};
 use crate::environment::Environment;
 use actions::catalogue;
 use actions::runbook::{Precondition, Runbook, Statement};
-use cluster::WriteMode;
+use cluster::Permit;
 use model::FormulaOperation::*;
 use model::examples::test_keys;
 use model::{Formula, LiveValues, PatchKind, Risk, Step, UndoWhen, fill_placeholders};
@@ -70,7 +70,7 @@ async fn a_field_in_a_list_is_changed_only_while_the_list_is_as_planned() {
         environment.object("Deployment", "checkout")["spec"]["template"]["spec"]["containers"].clone();
     containers.as_array_mut().unwrap().swap(0, 1);
     environment.set("Deployment", "checkout", "/spec/template/spec/containers", containers);
-    assert!(environment.cluster.patch(object, PatchKind::Json, body, WriteMode::Real).await.is_err());
+    assert!(environment.cluster.patch(Permit::FOR_TESTS, object, PatchKind::Json, body).await.is_err());
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use axum::{
     http::{Request, StatusCode},
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
-use cluster::WriteMode;
+use cluster::Permit;
 use engine::gate::Ballot;
 use futures::FutureExt;
 use heal::rules::standard_catalogue;
@@ -117,16 +117,24 @@ impl Cluster {
         object["metadata"]["labels"] = json!({"petrel.dev/ended": "true"});
         self.0.apply(object);
         let (prod, merge) = (self.0.app.clusters.get("prod-eu").unwrap(), model::PatchKind::Merge);
-        prod.patch_subresource(&reference(name), "status", merge, &json!({"status": status})).await.unwrap();
+        prod.patch_subresource(
+            Permit::FOR_TESTS,
+            &reference(name),
+            "status",
+            merge,
+            &json!({"status": status}),
+        )
+        .await
+        .unwrap();
         let no_label = json!({"metadata": {"labels": null}});
-        prod.patch(&reference(name), merge, &no_label, WriteMode::Real).await.unwrap();
+        prod.patch(Permit::FOR_TESTS, &reference(name), merge, &no_label).await.unwrap();
     }
 
     async fn delete(&self, name: &str) {
         let uid = self.0.object(API, "Operation", name)["metadata"]["uid"].as_str().map(String::from);
         let (prod, object) =
             (self.0.app.clusters.get("prod-eu").unwrap(), ObjectRef { uid, ..reference(name) });
-        prod.delete(&object, None, WriteMode::Real).await.unwrap();
+        prod.delete(Permit::FOR_TESTS, &object, None).await.unwrap();
     }
 
     async fn reaches(&self, name: &str, state: &str) -> Value {

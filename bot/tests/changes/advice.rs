@@ -2,6 +2,7 @@
 
 use super::fleet::{MIB, environment, store_load};
 use crate::environment::{Environment, ROOM};
+use cluster::Permit;
 use ledger::testing::eventually;
 use model::{ObjectRef, PatchKind};
 use serde_json::{Value, json};
@@ -79,7 +80,10 @@ async fn workloads_grow_only_into_the_room_of_the_quotas_that_count_them() {
         let quota = ObjectRef::new("v1", "ResourceQuota", Some("shop"), class);
         let status = json!({"status": {"hard": {"requests.cpu": hard}, "used": {"requests.cpu": "200m"}}});
         let cluster = env.app.clusters.get("prod-eu").unwrap();
-        cluster.patch_subresource(&quota, "status", PatchKind::Merge, &status).await.unwrap();
+        cluster
+            .patch_subresource(Permit::FOR_TESTS, &quota, "status", PatchKind::Merge, &status)
+            .await
+            .unwrap();
     }
     // The pod and the extra pod of a rollout share the core that the other workload leaves.
     let said = assert_advice(&env, "mailer", "cpu 100m → 500m").await;

@@ -5,6 +5,7 @@ use app::cards::{Card, draw};
 use app::commands::reply::Reply;
 use axum::Router;
 use capacity::load::last_full_hour;
+use cluster::Permit;
 use jiff::{SignedDuration, Timestamp};
 use ledger::testing::eventually;
 use model::{LoadDay, LoadMeasure, LoadSummary, ObjectRef, PatchKind};
@@ -209,7 +210,7 @@ async fn a_planned_preparation_starts_before_the_load_and_warns_of_quotas() {
     let quota = ObjectRef::new("v1", "ResourceQuota", Some("shop"), "shop");
     let status = json!({"status": {"hard": {"pods": "20"}, "used": {"pods": "10"}}});
     let cluster = env.app.clusters.get("prod-eu").unwrap();
-    cluster.patch_subresource(&quota, "status", PatchKind::Merge, &status).await.unwrap();
+    cluster.patch_subresource(Permit::FOR_TESTS, &quota, "status", PatchKind::Merge, &status).await.unwrap();
     let at = Timestamp::from_second(Timestamp::now().as_second() + 86_400).unwrap();
     let reply = env.reply("ann", &format!("prepare ns/shop --load 3x --for 4h --at {at}")).await;
     let Reply::Request(request) = reply else { panic!("{reply:#?}") };

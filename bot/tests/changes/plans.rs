@@ -371,8 +371,16 @@ async fn the_way_back_restores_fixed_replicas() {
     shop.run("hpa propose deploy/checkout --hours 7").await;
     shop.look(6, 0).await;
     eventually("more pods", async || shop.env.replicas() >= 7).await;
+    let earlier_calls = shop.env.shop.practice.audit().len();
     shop.look(8, 0).await;
     shop.has_ended("regardless of load").await;
+    // The plan overwrites nothing that it has not seen (G7).
+    let mut writes = shop.env.shop.practice.audit().split_off(earlier_calls);
+    writes.retain(|call| call.took_effect() && call.name == "checkout" && call.subresource.is_empty());
+    let has_version = |body: &Value| {
+        ["metadata", "preconditions"].iter().any(|key| body[key]["resourceVersion"].is_string())
+    };
+    assert!(writes.len() >= 2 && writes.iter().all(|call| has_version(&call.body)), "{writes:?}");
     assert_eq!(shop.env.shop.practice.get(HPA.0, HPA.1, Some("shop"), "checkout"), None);
     assert_eq!(shop.env.replicas(), before);
 }

@@ -1,5 +1,6 @@
 //! Decides what a standing plan writes next, and what it leaves to others (G3, G7). Does no I/O.
 
+use cluster::footprint::FieldState;
 use forecast::capacity::scaling::HpaSettings;
 use jiff::{SignedDuration, Timestamp};
 use model::{ObjectRef, PlannedFrom, PreviousScaling, Request, ScalerSetting, StandingPlan};
@@ -36,14 +37,12 @@ pub(super) fn adopt(plan: &mut StandingPlan, live: ScalerSetting, author: Change
         PreviousScaling::Fixed(_) => None,
     };
     let (own, old) = ([Some(state.written), state.intended], [Some(state.rest), setting(state.previous)]);
-    let is_among = |all: [Option<ScalerSetting>; 2], field: Field| {
-        all.iter().flatten().any(|one| field(one) == field(&live))
+    let state_of = |field: Field| {
+        let [own, old] = [own, old].map(|all| Vec::from_iter(all.iter().flatten().map(field)));
+        FieldState::of(&field(&live), &own, &old)
     };
-    let overrides = |field: Field| {
-        !is_among(own, field)
-            && (!matches!(author, ChangeAuthor::Other | ChangeAuthor::EndOfCap) || !is_among(old, field))
-    };
-    let is_reverted = |field: Field| !is_among(own, field) && !overrides(field);
+    let is_reverted = |field: Field| state_of(field) == FieldState::Old && author == ChangeAuthor::Other;
+    let overrides = |field: Field| state_of(field) != FieldState::Written && !is_reverted(field);
     state.reverts = if [MIN, TARGET, WINDOW].into_iter().any(is_reverted) { state.reverts + 1 } else { 0 };
 
     let hands_back = author == ChangeAuthor::HandBack;

@@ -411,7 +411,9 @@ impl FollowerTurn<'_> {
     /// Returns false if the plan has got no permit.
     async fn send(&self, plan: &StandingPlan, steps: &[ScalerStep]) -> Result<bool, PlanError> {
         let plans = self.ledger.standing();
-        let Some(permit) = plans.permit_step(self.lease, plan, self.now).await? else { return Ok(false) };
+        let Some(permit) = step::permit(self.ledger, self.lease, plan, self.now).await? else {
+            return Ok(false);
+        };
         for step in steps {
             if let Err(error) = step.send(&permit, self.cluster).await {
                 let is_unknown = matches!(error, ClusterError::Unreachable { .. });

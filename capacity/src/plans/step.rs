@@ -2,42 +2,55 @@
 
 use crate::catalogue::marked_patch;
 use actions::catalogue::change::merge_patch;
-use cluster::objects::require_version;
-use cluster::views::{PlanMark, Replicas, Scaler, View, WithJson};
-use cluster::{Cluster, ClusterError, WriteMode};
-use ledger::StepPermit;
-use model::{ObjectRef, PatchKind, PreviousScaling, ScalerSetting, StandingPlan};
+use cluster::views::{PlanMark, Replicas, Scaler, WithJson};
+use cluster::{Cluster, ClusterError, DataConsent, Permit, WriteCondition};
+use jiff::Timestamp;
+use ledger::{Lease, Ledger, LedgerError};
+use model::{ObjectRef, PatchKind, PreviousScaling, ScalerSetting, StandingPlan, Step};
 use serde_json::{Value, json};
 
-pub(super) enum ScalerStep {
-    Patch(ObjectRef, Value),
-    Delete(ObjectRef),
+/// A step, and the version of its object on which it is based.
+pub(super) struct ScalerStep {
+    step: Step,
+    seen: Value,
 }
 
 impl ScalerStep {
     pub fn to(scaler: &WithJson<Scaler>, setting: &ScalerSetting) -> ScalerStep {
         let spec = merge_patch(scaler.spec(), &scaler.spec_with(setting));
-        ScalerStep::patch(scaler, json!({"spec": spec}))
+        ScalerStep::patch(&scaler.json, json!({"spec": spec}))
     }
 
-    fn patch(scaler: &Scaler, mut body: Value) -> ScalerStep {
-        require_version(&mut body, scaler.meta().resource_version.as_deref());
-        ScalerStep::Patch(scaler.reference(), body)
+    fn patch(seen: &Value, body: Value) -> ScalerStep {
+        let step = Step::Patch { object: ObjectRef::of(seen), kind: PatchKind::Merge, body };
+        ScalerStep { step, seen: seen.clone() }
     }
 
-    pub async fn send(&self, _: &StepPermit, cluster: &Cluster) -> Result<(), ClusterError> {
-        match self {
-            ScalerStep::Delete(object) => cluster.delete(object, None, WriteMode::Real).await,
-            ScalerStep::Patch(object, body) => {
-                cluster.patch(object, PatchKind::Merge, body, WriteMode::Real).await?;
-                // Otherwise the next server-side apply, for example by Helm, would meet a conflict.
-                if let Err(error) = cluster.disown(object, false).await {
-                    tracing::debug!(%error, object.name, "cannot remove Petrel from the object's managedFields");
-                }
-                Ok(())
-            }
+    fn delete(seen: &Value) -> ScalerStep {
+        let step = Step::Delete { object: ObjectRef::of(seen), grace_period_seconds: None };
+        ScalerStep { step, seen: seen.clone() }
+    }
+
+    pub async fn send(&self, permit: &Permit, cluster: &Cluster) -> Result<(), ClusterError> {
+        cluster.send(permit, DataConsent::NONE, &self.step, WriteCondition::unchanged(&self.seen)).await?;
+        // Otherwise the next server-side apply, for example by Helm, would meet a conflict.
+        if let Step::Patch { object, .. } = &self.step
+            && let Err(error) = cluster.disown(permit, object, false).await
+        {
+            tracing::debug!(%error, object.name, "cannot remove Petrel from the object's managedFields");
         }
+        Ok(())
     }
+}
+
+/// Stores the intent of the plan's next step. Returns `None` if it must not be sent.
+pub(super) async fn permit(
+    ledger: &Ledger,
+    lease: &Lease,
+    plan: &StandingPlan,
+    now: Timestamp,
+) -> Result<Option<Permit>, LedgerError> {
+    Ok(ledger.standing().intend_step(lease, plan, now).await?.then(Permit::for_approved_step))
 }
 
 /// Returns the steps that remain until the workload scales as it did before the plan. It keeps
@@ -56,7 +69,7 @@ pub(super) async fn way_back(
                     None => scaler.spec_with(&previous),
                 };
                 let is_done = spec == *scaler.spec() && PlanMark::of(scaler).is_none();
-                (!is_done).then(|| ScalerStep::patch(scaler, marked_patch(scaler, &spec, None)))
+                (!is_done).then(|| ScalerStep::patch(&scaler.json, marked_patch(scaler, &spec, None)))
             };
             Ok(scaler.and_then(restore).into_iter().collect())
         }
@@ -67,13 +80,11 @@ pub(super) async fn way_back(
         }
         PreviousScaling::Fixed(replicas) => {
             let replicas = replicas.max(held);
-            let mut steps = Vec::from_iter(scaler.map(|scaler| ScalerStep::Delete(scaler.reference())));
-            let workload = &plan.terms.workload;
-            let now = cluster.find(workload).await?.map_or(0, |live| Replicas::of(&live).or_default());
+            let mut steps = Vec::from_iter(scaler.map(|scaler| ScalerStep::delete(&scaler.json)));
             // A workload that somebody has stopped stays stopped.
-            if now != 0 && now != replicas {
-                steps.push(ScalerStep::Patch(workload.clone(), Replicas::patch(replicas)));
-            }
+            let differs = |live: &Value| ![0, replicas].contains(&Replicas::of(live).or_default());
+            let workload = cluster.find(&plan.terms.workload).await?.filter(differs);
+            steps.extend(workload.map(|live| ScalerStep::patch(&live, Replicas::patch(replicas))));
             Ok(steps)
         }
     }

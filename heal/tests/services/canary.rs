@@ -1,6 +1,7 @@
 //! Tests the runbooks for Argo Rollouts. The tests write the status instead of its controller.
 
 use super::{Environment, practice};
+use cluster::Permit;
 use model::{ObjectRef, PatchKind, RequestState};
 use serde_json::{Value, json};
 use simulator::Product;
@@ -22,7 +23,10 @@ async fn an_abort_waits_for_argo_rollouts_even_if_the_rollout_is_already_degrade
     let rollout = ObjectRef::new("argoproj.io/v1alpha1", "Rollout", Some("default"), "shop");
     let status = json!({"status": {"phase": "Degraded", "stableRS": "old", "currentPodHash": "new"}});
     let cluster = env.gate.clusters.get("prod").unwrap();
-    cluster.patch_subresource(&rollout, "status", PatchKind::Merge, &status).await.unwrap();
+    cluster
+        .patch_subresource(Permit::FOR_TESTS, &rollout, "status", PatchKind::Merge, &status)
+        .await
+        .unwrap();
 
     let id = env.ask("canary-abort rollout/shop").await.unwrap();
     let view = env
@@ -65,7 +69,10 @@ async fn a_canary_measures_only_its_service_and_has_no_next_step_if_it_is_blue_g
     let rollout = ObjectRef::new("argoproj.io/v1alpha1", "Rollout", Some("default"), "shop");
     let (cluster, status) =
         (env.gate.clusters.get("prod").unwrap(), json!({"status": {"currentPodHash": "new"}}));
-    cluster.patch_subresource(&rollout, "status", PatchKind::Merge, &status).await.unwrap();
+    cluster
+        .patch_subresource(Permit::FOR_TESTS, &rollout, "status", PatchKind::Merge, &status)
+        .await
+        .unwrap();
     assert!(env.ask("canary-next rollout/shop").await.unwrap_err().contains("blue-green"));
 }
 

@@ -60,11 +60,6 @@ impl StandingColumns {
     }
 }
 
-/// Proves that a standing plan may send one step now: the approval covers the step, this replica has
-/// the lease, Petrel is not on hold, and the audit log has the step (G3, G5, G10).
-#[derive(Debug)]
-pub struct StepPermit(());
-
 /// What the audit log says about a change of a standing plan.
 #[derive(Clone, Debug)]
 pub struct StandingEntry {
@@ -113,15 +108,10 @@ impl StandingPlans<'_> {
         self.write_as_holder(lease, plan, None, entry, now).await
     }
 
-    /// Stores the intent of a step, and returns the permit to send it. The step is `intended`, or the
-    /// way back of a plan that ends. Returns `None` if the approval does not cover the step, and
-    /// during a hold.
-    pub async fn permit_step(
-        self,
-        lease: &Lease,
-        plan: &StandingPlan,
-        now: Timestamp,
-    ) -> Result<Option<StepPermit>> {
+    /// Stores the intent of a step in the audit log, if this replica has the lease (G5, G10). The step
+    /// is `intended`, or the way back of a plan that ends. Returns false if the approval does not
+    /// cover the step (G3), and during a hold.
+    pub async fn intend_step(self, lease: &Lease, plan: &StandingPlan, now: Timestamp) -> Result<bool> {
         let state = &plan.state;
         let entry = match (state.intended, &state.ending) {
             (Some(wanted), None) if plan.covers(&wanted) => {
@@ -130,12 +120,12 @@ impl StandingPlans<'_> {
             (_, Some(why)) => {
                 StandingEntry { kind: "plan.giving_back", body: json!({"why": why, "to": state.previous}) }
             }
-            (_, None) => return Ok(None),
+            (_, None) => return Ok(false),
         };
         if self.replicas().hold().await?.is_some() {
-            return Ok(None);
+            return Ok(false);
         }
-        self.write_as_holder(lease, plan, None, Some(entry), now).await.map(|()| Some(StepPermit(())))
+        self.write_as_holder(lease, plan, None, Some(entry), now).await.map(|()| true)
     }
 
     /// Ends a plan that has nothing more to give back.

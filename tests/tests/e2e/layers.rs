@@ -85,3 +85,29 @@ fn the_forecast_crate_is_arithmetic_only() {
         assert!(found.is_empty(), "{word}:: in forecast: {found:?}");
     }
 }
+
+/// Only the checks of runs and of standing plans make a permit for approved changes (G2, G3). The
+/// other files write Petrel's own objects, run commands that are no steps, or fill a practice cluster.
+#[test]
+fn only_a_few_files_make_permits() {
+    let mut found = ["actions", "bot", "capacity", "heal"]
+        .map(|folder| files_with(&root().join(folder), "Permit"))
+        .concat();
+    found.retain(|file| !file.split("/../").last().is_some_and(|path| path.contains("/tests/")));
+    let allowed = [
+        "actions/engine/src/runner/permit/permits.rs",
+        "capacity/src/plans/step.rs",
+        "actions/cluster/src/host/pod.rs",
+        "actions/src/account.rs",
+        "actions/src/secret_files.rs",
+        "bot/web/src/operations/worker.rs",
+        "actions/src/catalogue/rotate_logs/mod.rs",
+        "actions/src/script.rs",
+        "bot/src/cli/heal/heal_test/cluster.rs",
+    ];
+    assert!(
+        found.len() == allowed.len()
+            && allowed.iter().all(|end| found.iter().any(|file| file.ends_with(end))),
+        "{found:#?}"
+    );
+}

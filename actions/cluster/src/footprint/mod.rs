@@ -96,10 +96,24 @@ pub struct ForeignField {
 
 /// Whose value a field has now.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum FieldState {
+pub enum FieldState {
     Written,
     Old,
     Foreign,
+}
+
+impl FieldState {
+    /// Compares plain values, for a standing plan, which writes one field again and again. It has
+    /// several `written` values while a step may or may not have arrived.
+    pub fn of<T: PartialEq>(live: &T, written: &[T], old: &[T]) -> FieldState {
+        if written.contains(live) {
+            FieldState::Written
+        } else if old.contains(live) {
+            FieldState::Old
+        } else {
+            FieldState::Foreign
+        }
+    }
 }
 
 impl Footprint {

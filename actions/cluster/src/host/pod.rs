@@ -4,7 +4,7 @@
 
 use crate::Verb::{Create, Delete, Get, List};
 use crate::objects::{text, warnings_about};
-use crate::{Cluster, ClusterError, EVENTS, JOBS, NODES, POD_EXEC, PODS, Right, WriteMode, may};
+use crate::{Cluster, ClusterError, EVENTS, JOBS, NODES, POD_EXEC, PODS, Permit, Right, may};
 use connect::host::{ExecLimits, ExecOutput, PodConfig};
 use connect::outside::CallError;
 use model::ObjectRef;
@@ -34,20 +34,25 @@ fn name_of(step: &str) -> String {
 }
 
 /// Deletes the Job that a crashed worker has left for a step, together with its pod.
-pub async fn clean_up(cluster: &Cluster, config: &PodConfig, step: &str) -> Result<(), ClusterError> {
+pub async fn clean_up(
+    cluster: &Cluster,
+    permit: &Permit,
+    config: &PodConfig,
+    step: &str,
+) -> Result<(), ClusterError> {
     let cluster = cluster.as_petrel();
     let job = ObjectRef::new("batch/v1", "Job", Some(&config.namespace), name_of(step));
     let Some(found) = cluster.find(&job).await? else { return Ok(()) };
     let uid = found["metadata"]["uid"].as_str().map(String::from);
-    cluster.delete(&ObjectRef { uid, ..job }, None, WriteMode::Real).await
+    cluster.delete(permit, &ObjectRef { uid, ..job }, None).await
 }
 
 /// Runs a command in a new pod on the node. Fails if the node does not exist.
 /// `step` gives the pod its name, see [`name_of`].
 pub async fn run(
     cluster: &Cluster,
-    config: &PodConfig,
-    user: &str,
+    permit: &Permit,
+    (config, user): (&PodConfig, &str),
     node: &str,
     command: &[String],
     bounds: ExecLimits,
@@ -73,7 +78,8 @@ pub async fn run(
     // Create the Job in a separate task, which finishes even if the caller stops waiting.
     // Otherwise, the Job could exist without a `Temporary` that deletes it.
     let create = async move {
-        let uid = cluster.create(&object, &job, WriteMode::Real).await?["metadata"]["uid"].take();
+        let uid =
+            cluster.create(&Permit::for_own_object(&object), &object, &job).await?["metadata"]["uid"].take();
         let job = ObjectRef { uid: uid.as_str().map(String::from), ..object };
         Ok::<_, ClusterError>(Temporary { job, cluster })
     };
@@ -83,7 +89,7 @@ pub async fn run(
     // Only `chroot` runs as root. It drops all privileges before it starts the program.
     let enter = ["chroot".to_string(), format!("--userspec={user}"), FILES.to_string()];
     let command = [&enter[..], command].concat();
-    job.cluster.exec(&pod, None, &command, bounds).await.map_err(|error| match error {
+    job.cluster.exec(permit, &pod, None, &command, bounds).await.map_err(|error| match error {
         ClusterError::Unreachable { why, .. } => CallError::Lost(why),
         error => CallError::Failed(error.to_string()),
     })
@@ -99,7 +105,7 @@ impl Drop for Temporary {
     fn drop(&mut self) {
         let (cluster, job) = (self.cluster.clone(), self.job.clone());
         tokio::spawn(async move {
-            if let Err(error) = cluster.delete(&job, None, WriteMode::Real).await {
+            if let Err(error) = cluster.delete(&Permit::for_own_object(&job), &job, None).await {
                 tracing::warn!(%error, job = job.name, "cannot delete a Job; the cluster deletes it later");
             }
         });

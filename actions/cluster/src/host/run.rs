@@ -1,7 +1,7 @@
 //! Runs programs on machines, if the configuration allows them.
 
 use super::{pod, rotation};
-use crate::{Cluster, ClusterError, is_dns_subdomain};
+use crate::{Cluster, ClusterError, Permit, is_dns_subdomain};
 use connect::host::{ExecLimits, ExecOutput, HostConfig, HostTransport, ssh};
 use connect::outside::CallError;
 use model::ObjectRef;
@@ -43,11 +43,13 @@ pub fn log_folders<'a>(cluster: &'a Cluster, node: &str) -> Result<&'a [String],
 )]
 pub async fn run(
     cluster: &Cluster,
+    permit: &Permit,
     node: &str,
     command: &[String],
     bounds: ExecLimits,
     step: Option<&str>,
 ) -> Result<ExecOutput, CallError> {
+    permit.check_command().map_err(|error| CallError::Failed(error.to_string()))?;
     let host = host(cluster, node)?;
     // The scripts of `rotate-logs` may run in the allowed log folders without being in `programs`.
     let rotates = rotation::folder_of(command);
@@ -56,15 +58,17 @@ pub async fn run(
     }
     let ran = match host.way().map_err(CallError::Failed)? {
         HostTransport::Ssh(ssh) => ssh::run(&ssh, &host.user, node, command, bounds).await,
-        HostTransport::Pod(pod) => pod::run(cluster, pod, &host.user, node, command, bounds, step).await,
+        HostTransport::Pod(pod) => {
+            pod::run(cluster, permit, (pod, &host.user), node, command, bounds, step).await
+        }
     };
     ran.map_err(|error| error.of(node))
 }
 
 /// Stops the command that a crashed worker has started for a step, if the command runs in a pod.
-pub async fn clean_up(cluster: &Cluster, node: &str, step: &str) {
+pub async fn clean_up(cluster: &Cluster, permit: &Permit, node: &str, step: &str) {
     let Ok(Ok(HostTransport::Pod(pod))) = host(cluster, node).map(HostConfig::way) else { return };
-    if let Err(error) = pod::clean_up(cluster, pod, step).await {
+    if let Err(error) = pod::clean_up(cluster, permit, pod, step).await {
         tracing::warn!(%error, node, "cannot delete the Job of a crashed worker; the cluster deletes it later");
     }
 }

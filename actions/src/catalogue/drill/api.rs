@@ -6,9 +6,9 @@ use super::fault::repair_condition;
 use super::staged::NOTE;
 use crate::catalogue::action::{PlanContext, PlanError};
 use crate::catalogue::effect::{Diff, Effect};
+use cluster::ClusterError;
 use cluster::views::core::Namespace;
 use cluster::views::{Listing, Pod};
-use cluster::{ClusterError, WriteMode};
 use model::{BlastRadius, ObjectRef, Plan, Step, Target, Verify};
 use serde_json::{Value, json};
 
@@ -97,7 +97,7 @@ pub(in crate::catalogue) async fn plan(
     let object =
         ObjectRef { api_version: API_VERSION.into(), kind: KIND.into(), namespace: None, name, uid: None };
     let body = fault.configuration(&object.name, &target.name);
-    let created = match cluster.create(&object, &body, WriteMode::DryRun).await {
+    let created = match cluster.try_create(&object, &body).await {
         Err(ClusterError::Conflict { .. }) => {
             let why = format!("a drill of the API is already running in Namespace {}", target.name);
             return Err(PlanError::Invalid(why));

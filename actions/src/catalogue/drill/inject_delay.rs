@@ -12,7 +12,7 @@ use crate::catalogue::parameter::check_name;
 use crate::catalogue::prelude::*;
 use cluster::objects::{Selector, text};
 use cluster::views::{Listing, core::Service};
-use cluster::{ClusterError, SERVICES, VIRTUAL_SERVICES, WriteMode};
+use cluster::{ClusterError, SERVICES, VIRTUAL_SERVICES};
 use std::time::Duration;
 use text::json::items;
 
@@ -259,7 +259,7 @@ async fn make(subject: &LiveTarget, namespace: &str, service: &str, fault: &Valu
         "apiVersion": ISTIO, "kind": KIND, "metadata": {"name": name, "namespace": namespace},
         "spec": {"hosts": [service], "http": [{"fault": fault, "route": [route]}]},
     });
-    let created = subject.cluster.create(&object, &body, WriteMode::DryRun).await?;
+    let created = subject.cluster.try_create(&object, &body).await?;
     Ok(DelayChange {
         step: Step::Create { object: object.clone(), body },
         undo: Step::Delete { object: object.clone(), grace_period_seconds: None },

@@ -10,8 +10,7 @@ use crate::policy::{Access, Scope};
 use cluster::objects::{can_adopt, configured, listed, text, would_adopt};
 use cluster::views::{ReplicaOwner, Workload, WorkloadKind};
 use cluster::{
-    CONFIG_MAPS, CRON_JOBS, ClusterError, FIELD_MANAGER, JOBS, RbacResource, SERVICES, WriteMode,
-    normalize_target,
+    CONFIG_MAPS, CRON_JOBS, ClusterError, FIELD_MANAGER, JOBS, RbacResource, SERVICES, normalize_target,
 };
 use futures::future::try_join_all;
 use model::{Flow, Target, UndoWhen};
@@ -347,7 +346,7 @@ async fn dry_run(
                 "somebody else has deleted {kind} {name}; omit --edit-of to create it again"
             )));
         }
-        match context.cluster.create(&object, &body, WriteMode::DryRun).await {
+        match context.cluster.try_create(&object, &body).await {
             Err(ClusterError::NotFound { .. }) => {
                 if let Some(name) = object
                     .namespace

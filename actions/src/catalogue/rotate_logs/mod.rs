@@ -15,7 +15,7 @@ use super::{parameter::check_name, prelude::*};
 use choose::{FileJob, Glob};
 use cluster::host::rotation::{CHECK, LIST, ROTATE, command, is_in};
 use cluster::views::{OfKind, Pod};
-use cluster::{Cluster, ClusterError, NODES, POD_EXEC, by_word, host};
+use cluster::{Cluster, ClusterError, NODES, POD_EXEC, Permit, by_word, host};
 use connect::host::{ExecLimits, ExecOutput};
 use connect::outside::CallError;
 use model::EffectVerb;
@@ -218,7 +218,8 @@ impl LogLocation {
 
     async fn run(&self, cluster: &Cluster, command: &[String]) -> Result<ExecOutput, ClusterError> {
         let Some(container) = &self.container else {
-            let done = host::run(cluster, &self.object.name, command, LISTING, None).await;
+            let done =
+                host::run(cluster, &Permit::for_command(), &self.object.name, command, LISTING, None).await;
             return done.map_err(|error| match error {
                 CallError::Failed(message) => ClusterError::Command { message },
                 // The connection failed, so a later attempt can succeed.
@@ -227,7 +228,7 @@ impl LogLocation {
                 }
             });
         };
-        cluster.exec(&self.object, Some(container), command, LISTING).await
+        cluster.exec(&Permit::for_command(), &self.object, Some(container), command, LISTING).await
     }
 
     fn step(&self, command: Vec<String>) -> Step {

@@ -3,6 +3,7 @@
 use crate::metric::standin::StandIn;
 use crate::runner::changes::apply::applied;
 use crate::runner::environment::{Environment, NAMESPACE, deployment};
+use cluster::Permit;
 use jiff::{SignedDuration, Timestamp};
 use model::RequestState::{RolledBack, Succeeded};
 use model::{ObjectRef, PatchKind};
@@ -165,7 +166,10 @@ async fn a_rollback_returns_to_the_stable_revision_without_what_the_controller_h
     env.ends(env.ask("set-image rollout/web app=shop/app:2").await, Succeeded).await;
     let reference = ObjectRef::new(VERSION, "Rollout", Some(NAMESPACE), "web");
     let promote = json!({"status": {"promoteFull": true}});
-    env.admin().patch_subresource(&reference, "status", PatchKind::Merge, &promote).await.unwrap();
+    env.admin()
+        .patch_subresource(Permit::FOR_TESTS, &reference, "status", PatchKind::Merge, &promote)
+        .await
+        .unwrap();
     env.practice.settled().await;
     let stable = rollout()["spec"]["template"].clone();
     env.ends(env.ask("set-image rollout/web app=shop/app:3").await, Succeeded).await;

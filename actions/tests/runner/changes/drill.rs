@@ -1,7 +1,7 @@
 //! Drills always repair what they broke, and do not block people who repair it first.
 
 use crate::runner::environment::{Environment, NAMESPACE, eventually};
-use cluster::WriteMode;
+use cluster::Permit;
 use model::{ObjectRef, RequestId, RequestState};
 use serde_json::{Value, json};
 
@@ -249,7 +249,7 @@ async fn an_api_fault_affects_one_namespace_and_is_removed() {
     assert!(refused.contains("failed calling webhook"), "{refused}");
     let object = ObjectRef::new("v1", "ConfigMap", Some("default"), "elsewhere");
     let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "elsewhere"}});
-    env.admin().create(&object, &body, WriteMode::Real).await.expect("a change elsewhere");
+    env.admin().create(Permit::FOR_TESTS, &object, &body).await.expect("a change elsewhere");
     // The worker that caused the fault crashes, and the next worker removes it.
     drop(first);
     let _second = env.runner("w2").await;

@@ -5,7 +5,7 @@ use crate::runbook::write::*;
 use crate::runner::environment::{Environment, NAMESPACE};
 use crate::runner::releases::release::{Helm, LEVEL, WORKLOAD};
 use actions::runbook::{Runbook, Statement};
-use cluster::WriteMode;
+use cluster::Permit;
 use engine::gate::SubmitOutcome;
 use jiff::Timestamp;
 use ledger::RequestOrigin;
@@ -155,7 +155,7 @@ async fn only_a_plan_that_a_person_has_approved_deletes_a_claim() {
     let live = env.practice.get("v1", CLAIM, Some(NAMESPACE), "data").expect("the claim");
     let uid = live["metadata"]["uid"].as_str().map(String::from);
     let object = ObjectRef { uid, ..ObjectRef::new("v1", CLAIM, Some(NAMESPACE), "data") };
-    assert!(env.cluster().delete(&object, None, WriteMode::Real).await.is_err(), "a call outside of a run");
+    assert!(env.cluster().delete(Permit::FOR_TESTS, &object, None).await.is_err(), "a call outside of a run");
 
     // The policy allows everything without approval.
     let outcome = format!("{:?}", submit(&env, "data-delete deploy/web").await);

@@ -3,6 +3,7 @@
 
 use crate::runner::course::act::cron_job;
 use crate::runner::environment::{Environment, NAMESPACE, RunnerTask, broken_webhook, eventually};
+use cluster::Permit;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
@@ -139,7 +140,7 @@ async fn a_drill_removes_a_fault_that_arrives_after_petrel_has_given_up() {
         panic!("the fault is a patch")
     };
     body["metadata"]["annotations"][crate::runner::environment::STEP] = view.steps[0].intent["key"].clone();
-    env.admin().patch(&object, kind, &body, cluster::WriteMode::Real).await.expect("the late patch");
+    env.admin().patch(Permit::FOR_TESTS, &object, kind, &body).await.expect("the late patch");
     assert_ne!(body["spec"]["template"]["spec"]["containers"][0]["image"], "shop/app:1");
     env.ends(id, RequestState::RolledBack).await;
     assert_eq!(env.image("checkout"), "shop/app:1");

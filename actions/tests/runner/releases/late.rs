@@ -2,7 +2,7 @@
 
 use crate::runner::environment::{NAMESPACE, eventually};
 use crate::runner::releases::release::{HOOK, Helm, LEVEL, WORKLOAD};
-use cluster::WriteMode;
+use cluster::Permit;
 use model::{PatchKind, RequestState};
 use serde_json::json;
 use std::time::Duration;
@@ -52,7 +52,7 @@ async fn a_late_write_of_an_upgrade_does_not_overwrite_a_fix() {
 async fn change_image(helm: &Helm, image: &str) {
     let patch = json!([{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": image}]);
     let (cluster, web) = (helm.env.admin(), crate::runner::plans::object("web"));
-    cluster.patch(&web, PatchKind::Json, &patch, WriteMode::Real).await.expect("a fix");
+    cluster.patch(Permit::FOR_TESTS, &web, PatchKind::Json, &patch).await.expect("a fix");
 }
 
 #[tokio::test]

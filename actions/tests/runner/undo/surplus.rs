@@ -3,7 +3,7 @@
 use crate::runner::changes::apply::apply;
 use crate::runner::environment::{Environment, NAMESPACE, deployment, eventually};
 use crate::runner::plans::{environment, paused};
-use cluster::WriteMode;
+use cluster::Permit;
 use engine::gate::SubmitOutcome;
 use model::{Condition, ObjectRef, Plan, RequestId, RequestState, Step};
 use serde_json::{Value, json};
@@ -173,7 +173,7 @@ async fn delete_pod(env: &Environment, name: &str) {
     let pod = env.practice.get("v1", "Pod", Some(NAMESPACE), name).expect("the pod");
     let uid = pod["metadata"]["uid"].as_str().map(String::from);
     let pod = ObjectRef { uid, ..ObjectRef::new("v1", "Pod", Some(NAMESPACE), name) };
-    env.admin().delete(&pod, None, WriteMode::Real).await.expect("a deletion");
+    env.admin().delete(Permit::FOR_TESTS, &pod, None).await.expect("a deletion");
 }
 
 fn refuse_new_pods(env: &Environment) {

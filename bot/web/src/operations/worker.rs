@@ -8,7 +8,7 @@ use app::cards::request;
 use app::commands::answer::{IncomingCommand, answer_command};
 use app::commands::reply::Reply;
 use cluster::views::{OfKind, View, typed};
-use cluster::{Cluster, ClusterError, WriteMode};
+use cluster::{Cluster, ClusterError, Permit};
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Outage, Ticker};
@@ -203,6 +203,7 @@ async fn handle(
 ) -> Result<()> {
     let mut seen: OperationView = typed(object);
     let reference = seen.reference();
+    let permit = Permit::for_own_object(&reference);
     let operation = Operation::read(&app.catalogue, object, cluster.name(), app.ledger.keys());
     let status = match &operation {
         // Never change a final status. A refused object may have no stored request, and Petrel must
@@ -219,7 +220,8 @@ async fn handle(
     if object["status"] != status {
         // Send the version, so that a patch that arrives late cannot replace a newer status.
         let body = json!({"metadata": {"resourceVersion": seen.metadata.resource_version}, "status": status});
-        seen = typed(&cluster.patch_subresource(&reference, "status", PatchKind::Merge, &body).await?);
+        seen =
+            typed(&cluster.patch_subresource(&permit, &reference, "status", PatchKind::Merge, &body).await?);
     }
     if seen.has_ended() {
         if let Ok(operation) = &operation {
@@ -230,7 +232,7 @@ async fn handle(
             "resourceVersion": seen.metadata.resource_version, "labels": {ENDED: "true"},
             "finalizers": others.collect::<Vec<_>>(),
         }});
-        cluster.patch(&reference, PatchKind::Merge, &body, WriteMode::Real).await?;
+        cluster.patch(&permit, &reference, PatchKind::Merge, &body).await?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use actions::catalogue::prelude::*;
 use actions::catalogue::room::growth;
 use actions::catalogue::workload::bounds::{ScalerChange, why_not_zero};
 use cluster::views::{Budget, Hpa, Listing, OfKind, PlanMark, Pod, Scaler, WithJson, Workload};
-use cluster::{ClusterError, WriteMode, gitops};
+use cluster::{ClusterError, gitops};
 use forecast::capacity::scaling::{HIGHEST_TARGET, LOWEST_TARGET, USUAL_TARGET};
 use model::{PreviousScaling, SafetyLevel, ScalerSetting, StandingPlan, StandingTerms};
 
@@ -220,7 +220,7 @@ impl ProposalSubject {
     /// Completes a plan that creates an HPA. Its undo deletes the HPA.
     async fn create(&self, mut plan: Plan, object: &ObjectRef, body: Value) -> Result<Plan> {
         let subject = &self.subject;
-        let created = subject.cluster.create(object, &body, WriteMode::DryRun).await?;
+        let created = subject.cluster.try_create(object, &body).await?;
         if let Some(warning) = loss::record_autoscaler_loss(&subject.object, &mut plan.blast) {
             loss::demand_approval(warning, &mut plan.blast);
             plan.risk = Risk::High;

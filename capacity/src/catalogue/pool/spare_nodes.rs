@@ -6,7 +6,7 @@ use crate::nodes::MAX_SPARE_NODES;
 use actions::catalogue::effect::{self, Diff, Effect};
 use actions::catalogue::{POOL, prelude::*};
 use actions::nodes::{ClusterNode, Layout, PROVIDERS, SPARE_PREFIX, providers};
-use cluster::{CONFIG_MAPS, NODES, PERSISTENT_VOLUMES, PRIORITY_CLASSES, WriteMode, is_dns_label};
+use cluster::{CONFIG_MAPS, NODES, PERSISTENT_VOLUMES, PRIORITY_CLASSES, is_dns_label};
 use model::{Flow, Quantity};
 
 const PRIORITY_CLASS: &str = "petrel-spare";
@@ -110,7 +110,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     let (mut diff, mut steps) = (Diff::default(), Vec::new());
     for (object, body) in new {
-        let created = cluster.create(&object, &body, WriteMode::DryRun).await?;
+        let created = cluster.try_create(&object, &body).await?;
         diff.append(Diff::of(&Effect::creation(&object, &created)));
         steps.push(Step::Create { object, body });
     }

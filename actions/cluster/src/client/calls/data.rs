@@ -1,7 +1,7 @@
 //! Guards the objects whose deletion loses data: claims, volumes, namespaces and
 //! CustomResourceDefinitions (G7).
 //!
-//! Petrel sends deletions only through [`Cluster::delete_with`](crate::Cluster::delete_with) and,
+//! Petrel sends deletions only through `Cluster::delete_with` and,
 //! for `helm`, through `Cluster::forward`. Both check the call against a [`DataConsent`].
 
 use crate::client::error::{ClusterError, Result};

@@ -1,6 +1,7 @@
 //! Runs commands in containers, through the exec API over a WebSocket.
 //! The first byte of each message is the number of its channel (KEP-4006).
 
+use super::permit::Permit;
 use crate::client::error::{ClusterError, Result};
 use crate::client::kinds::path;
 use crate::client::registry::Cluster;
@@ -41,11 +42,13 @@ impl Cluster {
     )]
     pub async fn exec(
         &self,
+        permit: &Permit,
         pod: &ObjectRef,
         container: Option<&str>,
         command: &[String],
         bounds: ExecLimits,
     ) -> Result<ExecOutput> {
+        permit.check_command()?;
         let mut pairs: Vec<(&str, String)> = command.iter().map(|word| ("command", word.clone())).collect();
         pairs.extend(container.map(|name| ("container", name.to_string())));
         pairs.extend(["stdout", "stderr"].map(|stream| (stream, "true".to_string())));

@@ -1,6 +1,7 @@
 //! Forwards API calls of another program, such as `helm`.
 
 use super::data::DataConsent;
+use super::permit::{Permit, refusal};
 use crate::client::error::{ClusterError, Result};
 use crate::client::registry::Cluster;
 use crate::client::transport::connect;
@@ -9,16 +10,20 @@ use http::{HeaderMap, Method, Request, Response, StatusCode};
 use kube::client::Body;
 
 impl Cluster {
-    /// Forwards a call to the API server with Petrel's credentials.
+    /// Forwards a call to the API server with Petrel's credentials. Only a `GET` needs no permit.
     /// Streams the body of the response, because the call can be a watch.
     pub async fn forward(
         &self,
+        permit: Option<&Permit>,
         consent: DataConsent<'_>,
         method: Method,
         path: &str,
         headers: &HeaderMap,
         body: Vec<u8>,
     ) -> Result<Response<Body>> {
+        if method != Method::GET {
+            permit.ok_or_else(|| refusal("this call"))?.check_any_call()?;
+        }
         if method == Method::DELETE {
             consent.check(path)?;
         }

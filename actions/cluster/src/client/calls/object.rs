@@ -1,6 +1,7 @@
 //! Calls for single objects of any kind, as JSON: get, patch, create, delete, logs.
 
 use super::data::DataConsent;
+use super::permit::Permit;
 use crate::client::error::{ClusterError, Missing, Result};
 use crate::client::kinds::kind::KindLocation;
 use crate::client::kinds::{kind, path};
@@ -20,10 +21,20 @@ const LOGS_TAKE: Duration = Duration::from_secs(20);
 pub const FIELD_MANAGER: &str = "petrel";
 
 /// Whether the API server stores a change or only checks it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WriteMode {
-    Real,
+#[derive(Clone, Copy)]
+enum WriteMode<'a> {
+    Real(&'a Permit),
     DryRun,
+}
+
+impl WriteMode<'_> {
+    /// Returns whether the call writes. Fails if its permit does not cover the object.
+    fn writes(self, object: &ObjectRef) -> Result<bool> {
+        match self {
+            WriteMode::Real(permit) => permit.check_object(object).map(|()| true),
+            WriteMode::DryRun => Ok(false),
+        }
+    }
 }
 
 /// What a run knows about an object that it has changed. Saves calls in [`Cluster::disown_known`].
@@ -66,10 +77,20 @@ impl Cluster {
     /// If `object` has a uid, the patch fails for another object with the same name.
     pub async fn patch(
         &self,
+        permit: &Permit,
         object: &ObjectRef,
         kind: PatchKind,
         body: &Value,
-        mode: WriteMode,
+    ) -> Result<Value> {
+        self.patch_in(object, kind, body, WriteMode::Real(permit)).await
+    }
+
+    async fn patch_in(
+        &self,
+        object: &ObjectRef,
+        kind: PatchKind,
+        body: &Value,
+        mode: WriteMode<'_>,
     ) -> Result<Value> {
         let is_add_on = kind::by_kind(&object.api_version, &object.kind).is_some_and(|one| one.is_add_on());
         if kind == PatchKind::Strategic && is_add_on {
@@ -82,7 +103,7 @@ impl Cluster {
 
     /// Sends a patch as a dry run, and returns the version that it would create.
     pub async fn try_patch(&self, object: &ObjectRef, kind: PatchKind, body: &Value) -> Result<Value> {
-        self.patch(object, kind, body, WriteMode::DryRun).await
+        self.patch_in(object, kind, body, WriteMode::DryRun).await
     }
 
     /// Sends a merge patch as a dry run. Ignores unknown fields, as Helm does.
@@ -102,6 +123,7 @@ impl Cluster {
     /// Patches a subresource of an object, such as `status`, or `resize` of a pod.
     pub async fn patch_subresource(
         &self,
+        permit: &Permit,
         object: &ObjectRef,
         name: &str,
         kind: PatchKind,
@@ -110,7 +132,7 @@ impl Cluster {
         if !path::is_dns_label(name) {
             return Err(ClusterError::Invalid { message: format!("'{name}' is not a subresource") });
         }
-        self.patch_at(object, &format!("/{name}"), kind, body, WriteMode::Real).await
+        self.patch_at(object, &format!("/{name}"), kind, body, WriteMode::Real(permit)).await
     }
 
     async fn patch_at(
@@ -119,7 +141,7 @@ impl Cluster {
         below: &str,
         kind: PatchKind,
         body: &Value,
-        mode: WriteMode,
+        mode: WriteMode<'_>,
     ) -> Result<Value> {
         let content_type = match kind {
             PatchKind::Merge => "application/merge-patch+json",
@@ -149,7 +171,7 @@ impl Cluster {
         // Overwriting is correct, because people have approved these changes.
         let force = if kind == PatchKind::Apply { "&force=true" } else { "" };
         let path = format!("{}{below}{}{force}", self.path_of(object).await?, write_query(mode));
-        let (name, writes) = (what(object), mode == WriteMode::Real);
+        let (name, writes) = (what(object), mode.writes(object)?);
         let call = ApiCall {
             method: Method::PATCH,
             body: Some((content_type, &body)),
@@ -172,23 +194,30 @@ impl Cluster {
     /// apply the object without a conflict. Fields from a server-side apply stay Petrel's, so that
     /// the next `apply` can remove them. Set `created` if Petrel created the object. Fails with
     /// `Conflict` if the object changes at the same time. Never starts a rollout.
-    pub async fn disown(&self, object: &ObjectRef, created: bool) -> Result<()> {
-        self.disown_known(object, created, &KnownObject::default()).await
+    pub async fn disown(&self, permit: &Permit, object: &ObjectRef, created: bool) -> Result<()> {
+        self.disown_known(permit, object, created, &KnownObject::default()).await
     }
 
     /// Like [`Cluster::disown`]. Reads the object only if `known` is out of date.
-    pub async fn disown_known(&self, object: &ObjectRef, created: bool, known: &KnownObject) -> Result<()> {
+    pub async fn disown_known(
+        &self,
+        permit: &Permit,
+        object: &ObjectRef,
+        created: bool,
+        known: &KnownObject,
+    ) -> Result<()> {
         if let Some(seen) = &known.seen {
-            match self.write_managers(object, created, seen, known).await {
+            match self.write_managers(permit, object, created, seen, known).await {
                 Err(ClusterError::Conflict { .. }) => {}
                 result => return result,
             }
         }
-        self.write_managers(object, created, &self.get(object).await?, known).await
+        self.write_managers(permit, object, created, &self.get(object).await?, known).await
     }
 
     async fn write_managers(
         &self,
+        permit: &Permit,
         object: &ObjectRef,
         created: bool,
         seen: &Value,
@@ -199,23 +228,32 @@ impl Cluster {
         let body = json!({"metadata": {"resourceVersion": version, "managedFields": managers}});
         // A webhook can change the pod template at every write, for example with a timestamp.
         if let Some(template) = seen.pointer("/spec/template").filter(|_| !known.keeps_template) {
-            let result = self.patch(object, PatchKind::Merge, &body, WriteMode::DryRun).await?;
+            let result = self.try_patch(object, PatchKind::Merge, &body).await?;
             if result["spec"]["template"] != *template {
                 let message = "a webhook would change the pod template, and so start another rollout".into();
                 return Err(ClusterError::Invalid { message });
             }
         }
-        self.patch(object, PatchKind::Merge, &body, WriteMode::Real).await.map(drop)
+        self.patch(permit, object, PatchKind::Merge, &body).await.map(drop)
     }
 
-    pub async fn create(&self, object: &ObjectRef, body: &Value, mode: WriteMode) -> Result<Value> {
+    pub async fn create(&self, permit: &Permit, object: &ObjectRef, body: &Value) -> Result<Value> {
+        self.create_in(object, body, WriteMode::Real(permit)).await
+    }
+
+    /// Sends a creation as a dry run, and returns the object that it would create.
+    pub async fn try_create(&self, object: &ObjectRef, body: &Value) -> Result<Value> {
+        self.create_in(object, body, WriteMode::DryRun).await
+    }
+
+    async fn create_in(&self, object: &ObjectRef, body: &Value, mode: WriteMode<'_>) -> Result<Value> {
         let served = self.locate_kind(&object.api_version, &object.kind).await?;
         let collection = path::path(&served, object.namespace.as_deref(), None)?;
         // Call `path_of` only to check the name.
         // The request has the name in its body, not in its path.
         self.path_of(object).await?;
         let path = format!("{collection}{}", write_query(mode));
-        let (name, writes) = (what(object), mode == WriteMode::Real);
+        let (name, writes) = (what(object), mode.writes(object)?);
         let call = ApiCall {
             method: Method::POST,
             body: Some(("application/json", body)),
@@ -237,22 +275,40 @@ impl Cluster {
     /// Deletes an object if it still has the same uid. Refuses objects that hold data.
     pub async fn delete(
         &self,
+        permit: &Permit,
         object: &ObjectRef,
         grace_period_seconds: Option<u32>,
-        mode: WriteMode,
     ) -> Result<()> {
-        self.delete_with(DataConsent::NONE, object, grace_period_seconds, mode).await
+        self.delete_with(permit, DataConsent::NONE, object, grace_period_seconds, None).await
     }
 
-    /// Like [`Cluster::delete`], but also deletes the data that `consent` covers.
-    pub async fn delete_with(
+    /// Sends a deletion as a dry run.
+    pub async fn try_delete(&self, object: &ObjectRef) -> Result<()> {
+        self.delete_in(DataConsent::NONE, object, None, None, WriteMode::DryRun).await
+    }
+
+    /// Like [`Cluster::delete`], but also deletes the data that `consent` covers. With a `version`,
+    /// fails with `Conflict` if the object has another one.
+    pub(super) async fn delete_with(
+        &self,
+        permit: &Permit,
+        consent: DataConsent<'_>,
+        object: &ObjectRef,
+        grace_period_seconds: Option<u32>,
+        version: Option<&str>,
+    ) -> Result<()> {
+        self.delete_in(consent, object, grace_period_seconds, version, WriteMode::Real(permit)).await
+    }
+
+    async fn delete_in(
         &self,
         consent: DataConsent<'_>,
         object: &ObjectRef,
         grace_period_seconds: Option<u32>,
-        mode: WriteMode,
+        version: Option<&str>,
+        mode: WriteMode<'_>,
     ) -> Result<()> {
-        let what = what(object);
+        let (what, writes) = (what(object), mode.writes(object)?);
         let Some(uid) = &object.uid else {
             return Err(ClusterError::Invalid { message: format!("deleting {what} needs its uid") });
         };
@@ -260,14 +316,17 @@ impl Cluster {
         if let Some(seconds) = grace_period_seconds {
             options["gracePeriodSeconds"] = seconds.into();
         }
+        if let Some(version) = version {
+            options["preconditions"]["resourceVersion"] = version.into();
+        }
         let path = self.path_of(object).await?;
         match mode {
             WriteMode::DryRun => options["dryRun"] = json!(["All"]),
-            WriteMode::Real => consent.check(&path)?,
+            WriteMode::Real(_) => consent.check(&path)?,
         }
         let (method, body) = (Method::DELETE, Some(("application/json", &options)));
         let call = self.reading(path, &what);
-        self.call(ApiCall { method, body, writes: mode == WriteMode::Real, ..call }).await.map(drop)
+        self.call(ApiCall { method, body, writes, ..call }).await.map(drop)
     }
 
     /// Returns the last `lines` of a container's log, up to `limit_bytes`.
@@ -420,9 +479,9 @@ impl Cluster {
     }
 }
 
-fn write_query(mode: WriteMode) -> String {
+fn write_query(mode: WriteMode<'_>) -> String {
     let mut pairs = vec![("fieldManager", FIELD_MANAGER.to_string()), ("fieldValidation", "Strict".into())];
-    if mode == WriteMode::DryRun {
+    if matches!(mode, WriteMode::DryRun) {
         pairs.push(("dryRun", "All".into()));
     }
     path::query(&pairs)

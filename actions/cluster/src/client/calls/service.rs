@@ -1,5 +1,6 @@
 //! Calls the services in `[[cluster.endpoint]]`, with credentials from files or from Secrets.
 
+use super::permit::Permit;
 use crate::client::error::ClusterError;
 use crate::client::registry::Cluster;
 use base64::Engine;
@@ -35,6 +36,18 @@ impl Cluster {
     /// Calls a service, always with Petrel's own credentials. If `body` is null, sends no body.
     pub async fn call_service(
         &self,
+        permit: &Permit,
+        method: Method,
+        address: &str,
+        body: &Value,
+        in_body: &Secrets,
+    ) -> Result<EndpointResponse, CallError> {
+        permit.check_any_call().map_err(|error| CallError::Failed(error.to_string()))?;
+        self.ask_service(method, address, body, in_body).await
+    }
+
+    async fn ask_service(
+        &self,
         method: Method,
         address: &str,
         body: &Value,
@@ -50,7 +63,7 @@ impl Cluster {
 
     /// Sends a GET request to a service, and returns the body of its answer.
     pub async fn read_service(&self, address: &str) -> Result<Value, CallError> {
-        Ok(self.call_service(Method::GET, address, &Value::Null, &Secrets::default()).await?.body)
+        Ok(self.ask_service(Method::GET, address, &Value::Null, &Secrets::default()).await?.body)
     }
 
     async fn secret(&self, SecretKey { namespace, name, key }: &SecretKey) -> Result<String, CallError> {

@@ -4,7 +4,7 @@
 use crate::runner::access::client::ClusterAccess;
 use crate::runner::access::retry::{Retry, Setback};
 use crate::runner::lease::Result;
-use crate::runner::permit::permits::{Permit, cleanup_permit};
+use crate::runner::permit::permits::cleanup_permit;
 use crate::runner::records::footprints::applied_before;
 use crate::runner::records::history::History;
 use actions::watcher;
@@ -56,7 +56,7 @@ async fn disown_one(
         if hub.is_none() { access.with_known(object, std::mem::take) } else { KnownObject::default() };
     known.applied = applied_before(history, object);
     loop {
-        match send(&cleanup_permit(access.lease)?, &cluster, object, created, &known).await {
+        match cluster.disown_known(&cleanup_permit(access.lease)?, object, created, &known).await {
             Ok(()) | Err(ClusterError::NotFound { .. }) => return Ok(()),
             Err(error) if access.outages.is_part_of_outage(&error) && !retry.is_over() => {
                 known.seen = None;
@@ -71,16 +71,6 @@ async fn disown_one(
             }
         }
     }
-}
-
-async fn send(
-    _: &Permit,
-    cluster: &Cluster,
-    object: &ObjectRef,
-    created: bool,
-    known: &KnownObject,
-) -> Result<(), ClusterError> {
-    cluster.disown_known(object, created, known).await
 }
 
 /// Returns each changed object once, whether `apply` has created it, and its cluster if that is not

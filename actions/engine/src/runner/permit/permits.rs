@@ -1,5 +1,5 @@
 //! The one check of cancellation, expiry, freezes, the policy and the approvers (G2, G3, G4).
-//! Every function that sends a change takes a [`Permit`], and only this module can make one.
+//! Every function that sends a change takes a [`Permit`], which a run gets only here, anew for each try.
 
 use super::{approvers, overtaken};
 use crate::gate;
@@ -9,7 +9,7 @@ use crate::runner::records::history::History;
 use crate::runner::records::result::StepResult;
 use crate::runner::temporary;
 use crate::runner::worker::Runner;
-use cluster::DataConsent;
+use cluster::{DataConsent, Permit};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ConcurrencyLimit, Start};
 use model::outcome::Veto;
@@ -19,10 +19,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// How long after the approval has expired a worker still completes a first change that has begun.
 const GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
-
-/// Proves that the run may send a change now. Get a new one for each try.
-#[derive(Debug)]
-pub(crate) struct Permit(());
 
 /// What a run is about to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +92,7 @@ impl<'a> Permits<'a> {
         }
         let veto = if phase == Phase::Act { Box::pin(self.veto(history, sending)).await? } else { None };
         self.lease.ensure_held()?;
-        Ok(veto.map_or(Ok(Permit(())), Err))
+        Ok(veto.map_or_else(|| Ok(Permit::for_approved_step()), Err))
     }
 
     async fn veto(&self, history: History<'_>, sending: Sending) -> Result<Option<Veto>> {
@@ -204,5 +200,5 @@ impl<'a> Permits<'a> {
 
 /// Returns the permit to remove what the run itself has left behind. That needs only the lease.
 pub(crate) fn cleanup_permit(lease: &RunLease) -> Result<Permit> {
-    lease.ensure_held().map(|()| Permit(()))
+    lease.ensure_held().map(|()| Permit::for_approved_step())
 }

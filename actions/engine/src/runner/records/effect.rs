@@ -9,6 +9,7 @@
 //! The runner keeps a created object as long as another copy of its creation can arrive.
 
 use super::interference::Interference;
+use cluster::WriteCondition;
 use cluster::footprint::{Footprint, changed_by};
 use cluster::objects::spec::{time_to_live_s, unversioned_spec};
 use cluster::objects::{
@@ -17,9 +18,9 @@ use cluster::objects::{
 };
 use cluster::readiness::{deadline_exceeded_at, generation, is_terminating, uid};
 use jiff::Timestamp;
-use model::{PatchKind, Step, StepRecord};
+use model::{Step, StepRecord};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::ops::Not;
@@ -74,6 +75,18 @@ impl Intent {
             lacks_annotations: seen.is_some_and(lacks_annotations),
             footprint: None,
             machines: None,
+        }
+    }
+
+    /// Returns what a step requires of its object, which was read with this `version`.
+    pub fn precondition<'a>(&'a self, step: &Step, version: Option<&'a str>) -> WriteCondition<'a> {
+        // People have approved the deletion of an object, whatever its status is by now.
+        let version = version.filter(|_| !matches!(step, Step::Delete { .. }));
+        WriteCondition {
+            uid: self.uid.as_deref(),
+            version,
+            key: Some(&self.key),
+            lacks_annotations: self.lacks_annotations,
         }
     }
 
@@ -245,73 +258,6 @@ fn assumed_lifetime_s(manifest: &Value) -> i64 {
     let has_cron_job = matches!(controlled_by(manifest), Some(("CronJob", _)));
     let lifetime_s = if has_cron_job { SCHEDULED_JOB_LIFETIME_S } else { ASSUMED_LIFETIME_S };
     time_to_live_s(manifest).map_or(lifetime_s, |ttl_s| ttl_s.min(lifetime_s))
-}
-
-/// Returns the body to send: the body from the plan with the key, and for a patch the precondition.
-pub(crate) fn request_body(step: &Step, intent: &Intent, required_version: Option<&str>) -> Value {
-    // Add no step key to the change of a subresource, which cannot store that annotation.
-    let (body, key) = match step {
-        Step::Patch { body, .. } | Step::Create { body, .. } => (body, Some(intent.key.as_str())),
-        Step::Subresource { body, .. } => (body, None),
-        _ => return Value::Null,
-    };
-    if let Step::Patch { kind: PatchKind::Json, .. } | Step::Subresource { kind: PatchKind::Json, .. } = step
-    {
-        return json_patch_body(body, intent, key, required_version);
-    }
-    let mut body = body.clone();
-    let metadata = object_field(&mut body, "metadata");
-    if let Some(key) = key {
-        object_field(metadata, "annotations")[STEP_ANNOTATION] = json!(key);
-    }
-    if !matches!(step, Step::Create { .. }) {
-        if let Some(version) = required_version {
-            metadata["resourceVersion"] = json!(version);
-        }
-        if let Some(uid) = &intent.uid {
-            metadata["uid"] = json!(uid);
-        }
-    }
-    body
-}
-
-/// Like [`request_body`], but for a list of JSON patch operations.
-/// An outdated resourceVersion leads to a conflict, as with other patches.
-fn json_patch_body(
-    body: &Value,
-    intent: &Intent,
-    key: Option<&str>,
-    required_version: Option<&str>,
-) -> Value {
-    let mut operations = body.as_array().cloned().unwrap_or_default();
-    if let Some(uid) = &intent.uid {
-        operations.insert(0, json!({"op": "test", "path": "/metadata/uid", "value": uid}));
-    }
-    if let Some(version) = required_version {
-        operations.push(json!({"op": "replace", "path": "/metadata/resourceVersion", "value": version}));
-    }
-    if let Some(key) = key {
-        if intent.lacks_annotations {
-            // Add the map first, so that it does not replace annotations that the patch adds.
-            operations.insert(0, json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
-        }
-        let path = format!("/metadata/annotations/{}", STEP_ANNOTATION.replace('/', "~1"));
-        operations.push(json!({"op": "add", "path": path, "value": key}));
-    }
-    operations.into()
-}
-
-/// Returns the field `name` of `parent`. First replaces each of the two with `{}` unless it is a
-/// JSON object, so that assigning to an index cannot panic.
-fn object_field<'a>(parent: &'a mut Value, name: &str) -> &'a mut Value {
-    if !parent.is_object() {
-        *parent = json!({});
-    }
-    let field = &mut parent[name];
-    if !field.is_object() {
-        *field = json!({});
-    }
-    field
 }
 
 /// Returns true if the step with this key was the last one to change the object.

@@ -1,10 +1,15 @@
 use super::*;
+use serde_json::json;
 
-use model::ObjectRef;
+use model::{ObjectRef, PatchKind};
 use proptest::prelude::*;
 
 fn object() -> ObjectRef {
     ObjectRef { uid: Some("u1".into()), ..ObjectRef::new("apps/v1", "Deployment", Some("shop"), "checkout") }
+}
+
+fn request_body(step: &Step, intent: &Intent, version: Option<&str>) -> Value {
+    intent.precondition(step, version).body(step)
 }
 
 fn patch() -> Step {

@@ -18,7 +18,7 @@ use crate::runner::access::read::{ReadOutcome, read_with_retries, retry_deadline
 use crate::runner::attempt::Attempt;
 use crate::runner::halt::{Halt, OrHalt};
 use crate::runner::lease::Result;
-use crate::runner::permit::permits::{Permit, Permits, Sending};
+use crate::runner::permit::permits::{Permits, Sending};
 use crate::runner::records::effect::StepOutcome;
 use crate::runner::records::failure::Failure;
 use crate::runner::records::footprints::Footprints;
@@ -27,7 +27,7 @@ use crate::runner::records::journal::Journal;
 use crate::runner::records::result::StepResult;
 use crate::runner::start::recheck;
 use cluster::objects::step_key;
-use cluster::{Cluster, ClusterError, holds_data};
+use cluster::{Cluster, ClusterError, Permit, holds_data};
 use helm::names::{CLIENT_SIDE, DEPLOYED, NO_HOOKS, UNINSTALLED, UNINSTALLING};
 use helm::{PlannedBase, ProxyRules, Release, ReleaseSnapshots, RunningStep, UpgradedRevision};
 use http::{Method, StatusCode};
@@ -315,7 +315,7 @@ fn unreadable_result(
 /// Runs `helm`. It can make only approved changes, and only while this worker holds the lease.
 async fn run_helm(
     attempt: &Attempt<'_>,
-    _: &Permit,
+    permit: &Permit,
     as_requester: &Cluster,
     step: &HelmStep<'_>,
     snapshots: &ReleaseSnapshots,
@@ -335,6 +335,7 @@ async fn run_helm(
     let rules = ProxyRules {
         may: &authorize,
         knows: &accepts,
+        permit: Some(permit),
         consent: attempt.permits.data_consent(step.phase),
         base,
         snapshots: Some(snapshots),

@@ -6,10 +6,9 @@ use crate::runner::access::client::ClusterAccess;
 use crate::runner::access::read::{ReadOutcome, read_with_retries, retry_deadline};
 use crate::runner::access::retry::backoff;
 use crate::runner::lease::Result;
-use crate::runner::permit::permits::Permit;
 use crate::runner::records::effect::has_key;
 use crate::runner::records::footprints::Footprints;
-use cluster::{Cluster, ClusterError, WriteMode};
+use cluster::{Cluster, ClusterError, Permit};
 use helm::{HookRun, Resumption, Revision};
 use jiff::SignedDuration;
 use model::{ObjectRef, Phase};
@@ -90,11 +89,11 @@ async fn observe(
 
 impl Remainder {
     /// Deletes the approved leftovers of hooks. The next command could not create them again.
-    pub async fn delete_leftovers(&self, _: &Permit, cluster: &Cluster, step: &HelmStep<'_>) {
+    pub async fn delete_leftovers(&self, permit: &Permit, cluster: &Cluster, step: &HelmStep<'_>) {
         for object in
             self.leftovers.iter().filter(|one| step.deletes.iter().any(|approved| approved.is_same(one)))
         {
-            match cluster.delete(object, None, WriteMode::Real).await {
+            match cluster.delete(permit, object, None).await {
                 Ok(()) | Err(ClusterError::NotFound { .. }) => {}
                 Err(error) => {
                     tracing::warn!(%error, object.kind, object.name, "cannot delete the object of a finished hook")

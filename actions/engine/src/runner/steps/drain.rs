@@ -3,14 +3,14 @@
 use crate::runner::access::retry::yield_to_better_connection;
 use crate::runner::attempt::Attempt;
 use crate::runner::lease::{Backoff, Result};
-use crate::runner::permit::permits::{Permit, Sending};
+use crate::runner::permit::permits::Sending;
 use crate::runner::records::effect::{Evictions, has_evicted};
 use crate::runner::records::failure::Failure;
 use crate::runner::records::history::History;
 use crate::runner::records::result::StepResult;
 use actions::catalogue::lost_in_drain;
 use cluster::views::{Listing, Node, OfKind, Pod, View};
-use cluster::{Cluster, ClusterError, ListMemory};
+use cluster::{Cluster, ClusterError, ListMemory, Permit};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use model::{ObjectRef, Phase, Step, StepState};
@@ -247,7 +247,7 @@ async fn evict(
     let pods: Vec<ObjectRef> = pods.iter().map(Pod::reference).collect();
     let evictions = stream::iter(pods).map(|pod| async move {
         match permit.filter(|_| !must_stop()) {
-            Some(permit) => (Some(evict_pod(permit, cluster, &pod).await), pod),
+            Some(permit) => (Some(cluster.evict(permit, &pod).await), pod),
             None => (None, pod),
         }
     });
@@ -274,10 +274,6 @@ async fn evict(
         }
     }
     Ok(trouble.map_or(Round::Evicted { left, refused }, Round::Delayed))
-}
-
-async fn evict_pod(_: &Permit, cluster: &Cluster, pod: &ObjectRef) -> Result<(), ClusterError> {
-    cluster.evict(pod).await
 }
 
 /// Returns the error of an eviction without the name and the namespace of its pod (G13).

@@ -1,10 +1,9 @@
 //! Runs commands on hosts. If a command gets no answer, its result is unknown.
 
-use super::object::EXEC_LIMITS;
 use crate::runner::attempt::Attempt;
 use crate::runner::halt::{Halt, OrHalt};
 use crate::runner::lease::Result;
-use crate::runner::permit::permits::{Permit, Sending, cleanup_permit};
+use crate::runner::permit::permits::{Sending, cleanup_permit};
 use crate::runner::records::effect::StepOutcome;
 use crate::runner::records::failure::Failure;
 use crate::runner::records::for_each::{item_failed, may_fail};
@@ -12,7 +11,7 @@ use crate::runner::records::journal::Journal;
 use crate::runner::records::result::StepResult;
 use crate::runner::records::summary;
 use cluster::objects::step_key;
-use cluster::{Cluster, host, readiness};
+use cluster::{Cluster, EXEC_LIMITS, Permit, host, readiness};
 use connect::outside::CallError;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
@@ -117,16 +116,12 @@ async fn end_left_over(cluster: &Cluster, journal: &mut Journal<'_>) -> Result<(
             continue;
         }
         let key = step_key(&journal.claim.request, Phase::Act, index);
-        remove_host_pod(&cleanup_permit(journal.lease)?, cluster, node, &key).await;
+        host::clean_up(cluster, &cleanup_permit(journal.lease)?, &node.name, &key).await;
         journal
             .finish(Phase::Act, index, StepState::Unknown, &StepOutcome::because(Failure::Interrupted))
             .await?;
     }
     Ok(())
-}
-
-async fn remove_host_pod(_: &Permit, cluster: &Cluster, node: &ObjectRef, step: &str) {
-    host::clean_up(cluster, &node.name, step).await;
 }
 
 /// Returns the command of this step, and those of the next steps that may run at the same time.
@@ -150,7 +145,7 @@ fn commands<'a>(journal: &Journal<'a>, index: u32, at_once: u32) -> Vec<NodeComm
 }
 
 async fn run_on_host(
-    _: &Permit,
+    permit: &Permit,
     cluster: &Cluster,
     node: &ObjectRef,
     command: &[String],
@@ -166,7 +161,7 @@ async fn run_on_host(
             node.name
         )));
     }
-    let executed = host::run(cluster, &node.name, command, EXEC_LIMITS, Some(step)).await?;
+    let executed = host::run(cluster, permit, &node.name, command, EXEC_LIMITS, Some(step)).await?;
     cluster::output_of(executed).map_err(|error| CallError::Failed(error.to_string()).of(&node.name))
 }
 

@@ -9,7 +9,7 @@ use crate::runner::formulas::answers::writes_plain_data;
 use crate::runner::formulas::fill::{self, FillError};
 use crate::runner::formulas::requirement;
 use crate::runner::lease::Result;
-use crate::runner::permit::permits::{Permit, Sending};
+use crate::runner::permit::permits::Sending;
 use crate::runner::records::effect::{self, ChangeEvidence, Intent, StepOutcome};
 use crate::runner::records::failure::{Failure, Sent};
 use crate::runner::records::footprints::{Footprints, object_name};
@@ -19,18 +19,13 @@ use cluster::footprint::{Comparison, changed_by, fit_undo, patched, with_missing
 use cluster::objects::spec::has_same_spec;
 use cluster::objects::{WORKLOADS, lacks_annotations, resource_version, step_key, template};
 use cluster::views::{Pod, Replicas};
-use cluster::{Cluster, ClusterError, DataConsent, KnownObject, WriteMode};
-use connect::host::ExecLimits;
+use cluster::{ClusterError, KnownObject, Permit};
 use jiff::Timestamp;
 use model::{ObjectRef, PatchKind, Phase, Plan, Step, has_placeholder};
 use serde::Deserialize;
 use serde_json::Value;
 use std::borrow::Cow;
-use std::time::Duration;
 use tokio::time::Instant;
-
-/// Limits for a command in a container or on a host. Compressing a large file takes time.
-pub(crate) const EXEC_LIMITS: ExecLimits = ExecLimits { takes: Duration::from_secs(300), prints: 64 << 10 };
 
 /// The state of a step between its calls of the cluster.
 struct StepContext<'a> {
@@ -316,9 +311,10 @@ async fn send_change(
         phase == Phase::Act && step.respects_budgets() && before.is_some_and(|pod| Pod::from(pod).is_ready());
     let sent = async {
         if evicts {
-            return cluster?.evict(context.object).await.map(|()| None);
+            return cluster?.evict(permit, context.object).await.map(|()| None);
         }
-        send(permit, &cluster?, attempt.permits.data_consent(phase), &to_send, &context.intent, version).await
+        let expected = context.intent.precondition(step, version);
+        cluster?.send(permit, attempt.permits.data_consent(phase), &to_send, expected).await
     }
     .await;
     let keeps_template = match (&sent, before, step) {
@@ -503,36 +499,5 @@ fn too_late_result(step: &Step, why: Failure) -> StepResult {
         // A pod does not show whether a command has run in it.
         Step::Exec { .. } => StepResult::Unknown(Failure::NotRepeated(Sent::Command, Box::new(why))),
         _ => StepResult::NotSent(why),
-    }
-}
-
-/// Sends the change once. Returns the changed object, if it still exists.
-async fn send(
-    _: &Permit,
-    cluster: &Cluster,
-    consent: DataConsent<'_>,
-    step: &Step,
-    intent: &Intent,
-    required_version: Option<&str>,
-) -> Result<Option<Value>, ClusterError> {
-    let body = effect::request_body(step, intent, required_version);
-    match step {
-        Step::Patch { object, kind, .. } => {
-            cluster.patch(object, *kind, &body, WriteMode::Real).await.map(Some)
-        }
-        Step::Create { object, .. } => cluster.create(object, &body, WriteMode::Real).await.map(Some),
-        Step::Delete { object, grace_period_seconds } => {
-            let uid = object.uid.clone().or_else(|| intent.uid.clone());
-            let exact = ObjectRef { uid, ..object.clone() };
-            cluster.delete_with(consent, &exact, *grace_period_seconds, WriteMode::Real).await.map(|()| None)
-        }
-        Step::Exec { object, container, command } => {
-            let executed = cluster.exec(object, Some(container), command, EXEC_LIMITS).await?;
-            cluster::output_of(executed).map(|_| None)
-        }
-        Step::Subresource { object, name, kind, .. } => {
-            cluster.patch_subresource(object, name, *kind, &body).await.map(Some)
-        }
-        _ => Err(ClusterError::Invalid { message: Failure::NoObject.to_string() }),
     }
 }

@@ -10,11 +10,11 @@ use crate::runner::attempt::Attempt;
 use crate::runner::formulas::answers::kept;
 use crate::runner::formulas::fill::{self, FillError, FilledBody};
 use crate::runner::lease::Result;
-use crate::runner::permit::permits::{Permit, Sending};
+use crate::runner::permit::permits::Sending;
 use crate::runner::records::effect::StepOutcome;
 use crate::runner::records::failure::{Failure, Sent};
 use crate::runner::records::result::StepResult;
-use cluster::Cluster;
+use cluster::{Cluster, Permit};
 use connect::outside::CallError;
 use http::Method;
 use model::{LiveValues, Phase, Step};
@@ -147,7 +147,7 @@ async fn call(
 
 /// Sends one call. Returns its answer without secrets, unless that is too large.
 async fn call_once(
-    _: &Permit,
+    permit: &Permit,
     cluster: &Cluster,
     method: Method,
     address: &str,
@@ -155,6 +155,6 @@ async fn call_once(
 ) -> Result<Option<Value>, CallError> {
     // Pass `null` first, because a requester can choose the sources and the body.
     let secrets = Secrets::of([&Value::Null].into_iter().chain(&sources).chain([&body]));
-    let given = cluster.call_service(method, address, &body, &secrets).await?;
+    let given = cluster.call_service(permit, method, address, &body, &secrets).await?;
     Ok(kept(json!({"headers": given.headers, "body": given.body}), &secrets))
 }

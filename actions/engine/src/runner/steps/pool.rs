@@ -1,12 +1,11 @@
 //! The undo of a pool's growth removes only the nodes that the run has added, after their drain (G7).
 //! A pool of Cluster API that shrinks deletes the machines with a mark first, and otherwise any.
 
-use crate::runner::permit::permits::Permit;
 use crate::runner::records::effect::Intent;
 use crate::runner::records::history::History;
 use cluster::footprint::patched;
 use cluster::views::{Machine, MachineDeployment, OfKind, Pod, Replicas, View};
-use cluster::{Cluster, ClusterError, ListMemory, Result};
+use cluster::{Cluster, ClusterError, ListMemory, Permit, Result};
 use model::{ObjectRef, Phase, Plan, RequestId, Step, action_name};
 use serde::Deserialize;
 use serde_json::Value;
@@ -84,11 +83,11 @@ impl<'a> GiveBack<'a> {
         for machine in added {
             // Mark before the drain, because a GitOps tool can shrink the pool if the drain fails.
             if !machine.is_marked() {
-                cluster.mark_machine(machine, true).await?;
+                cluster.mark_machine(permit, machine, true).await?;
             }
             let Some(node) = machine.find_node(cluster).await? else { continue };
-            if !cluster.cordon_once(&node, self.request).await? {
-                cluster.mark_machine(machine, false).await?;
+            if !cluster.cordon_once(permit, &node, self.request).await? {
+                cluster.mark_machine(permit, machine, false).await?;
                 return Ok(Some(Obstacle::Uncordoned));
             }
             // Pods cannot leave a node that does not respond.
@@ -141,12 +140,12 @@ fn added<'a>(
 
 /// Returns the number of pods that it has found. Leaves pods that tolerate a cordon to Cluster API,
 /// because they would return.
-async fn evict_pods(_: &Permit, cluster: &Cluster, node: &str) -> Result<usize> {
+async fn evict_pods(permit: &Permit, cluster: &Cluster, node: &str) -> Result<usize> {
     let mut pods = Pod::to_move(cluster, node, &ListMemory::default()).await?;
     pods.retain(|pod| !pod.tolerates_cordon());
     for pod in pods.iter().filter(|pod| !pod.is_terminating()) {
         // The next round counts a pod that stays. An error could name a hidden namespace (G13).
-        if let Err(error) = cluster.evict(&pod.reference()).await
+        if let Err(error) = cluster.evict(permit, &pod.reference()).await
             && !matches!(error, ClusterError::Budget { .. })
         {
             tracing::info!(%error, node, "cannot evict a pod");

@@ -5,11 +5,11 @@ use crate::runner::access::late::wait_for_late_write;
 use crate::runner::access::retry::{Retry, Setback};
 use crate::runner::attempt::Attempt;
 use crate::runner::lease::Result;
-use crate::runner::permit::permits::{Permit, Sending};
+use crate::runner::permit::permits::Sending;
 use crate::runner::records::failure::Failure;
 use crate::runner::records::result::StepResult;
 use cluster::objects::{require_version, resource_version};
-use cluster::{Cluster, ClusterError, WriteMode, gitops};
+use cluster::{Cluster, ClusterError, Permit, gitops};
 use model::{ObjectRef, PatchKind, Phase};
 use serde_json::Value;
 
@@ -86,7 +86,7 @@ pub(crate) async fn suspend(
 
 /// Sends the patch once. Only the pause uses the requester's permissions.
 async fn send(
-    _: &Permit,
+    permit: &Permit,
     access: &ClusterAccess<'_>,
     phase: Phase,
     home: &Cluster,
@@ -97,5 +97,5 @@ async fn send(
         Phase::Undo => home.clone(),
         _ => access.as_requester_in(home)?,
     };
-    cluster.patch(owner, PatchKind::Merge, body, WriteMode::Real).await.map(drop)
+    cluster.patch(permit, owner, PatchKind::Merge, body).await.map(drop)
 }

@@ -4,11 +4,11 @@ use super::remaining::keeps_changed_pods;
 use crate::runner::access::client::ClusterAccess;
 use crate::runner::attempt::Attempt;
 use crate::runner::lease::Result;
-use crate::runner::permit::permits::{Permit, Sending};
+use crate::runner::permit::permits::Sending;
 use crate::runner::records::history::History;
 use cluster::footprint::writes_template;
 use cluster::readiness::{ChangeContext, Facts, Readiness, Unready, blocking_pods};
-use cluster::{Cluster, ClusterError, WriteMode};
+use cluster::{Cluster, ClusterError, Permit};
 use model::{Condition, ObjectRef, Phase, Plan, Step};
 use std::collections::BTreeSet;
 
@@ -68,9 +68,9 @@ async fn delete_all(access: &ClusterAccess<'_>, pods: Vec<ObjectRef>, permit: &P
     Unready::ReplacingPods(pods.into_iter().map(|pod| pod.name).collect())
 }
 
-async fn delete(access: &ClusterAccess<'_>, pod: &ObjectRef, _: &Permit) -> Result<(), ClusterError> {
+async fn delete(access: &ClusterAccess<'_>, pod: &ObjectRef, permit: &Permit) -> Result<(), ClusterError> {
     let cluster = if access.is_undoing { access.cluster.clone() } else { access.as_requester()? };
-    cluster.delete(pod, None, WriteMode::Real).await.map(drop)
+    cluster.delete(permit, pod, None).await.map(drop)
 }
 
 /// Names the nodes that a verified rollout has not reached: `node-3, which is down`.

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use cluster::is_served;
 use cluster::readiness::Readiness;
 use cluster::views::{View, Workload};
-use cluster::{Cluster, WriteMode};
+use cluster::{Cluster, Permit};
 use model::{ObjectRef, PatchKind};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -66,19 +66,19 @@ async fn create_namespace_if_missing(cluster: &Cluster, name: &str) -> Result<()
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
     let reference = ObjectRef::of(&namespace);
     if cluster.find(&reference).await?.is_none() {
-        cluster.create(&reference, &namespace, WriteMode::Real).await?;
+        cluster.create(Permit::FOR_TESTS, &reference, &namespace).await?;
     }
     Ok(())
 }
 
 async fn write_object(cluster: &Cluster, reference: &ObjectRef, object: &Value) -> Result<()> {
     match cluster.find(reference).await? {
-        Some(_) => cluster.patch(reference, PatchKind::Merge, object, WriteMode::Real).await?,
-        None => cluster.create(reference, object, WriteMode::Real).await?,
+        Some(_) => cluster.patch(Permit::FOR_TESTS, reference, PatchKind::Merge, object).await?,
+        None => cluster.create(Permit::FOR_TESTS, reference, object).await?,
     };
     if object["status"].is_object() && !KINDS_WITH_SIMULATED_STATUS.contains(&reference.kind.as_str()) {
         let status = json!({"status": object["status"]});
-        cluster.patch_subresource(reference, "status", PatchKind::Merge, &status).await?;
+        cluster.patch_subresource(Permit::FOR_TESTS, reference, "status", PatchKind::Merge, &status).await?;
     }
     Ok(())
 }
