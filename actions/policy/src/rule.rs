@@ -38,23 +38,24 @@ impl PolicyRule {
 /// Why a person must approve a request, whatever the rules allow.
 #[derive(Clone, Copy)]
 pub(super) enum NeedsPerson<'a> {
-    Because(&'a str),
+    Because(&'a (dyn fmt::Display + Sync)),
     /// This shipped healing rule made the request. Only a rule that names it can allow the request.
     UnlessNamed(&'a str),
 }
 
 impl<'a> NeedsPerson<'a> {
     pub fn of(ask: &'a Ask, plan: Option<&'a MaskedPlan>) -> Option<NeedsPerson<'a>> {
-        let reason = ask.approval_reason.as_deref().or_else(|| plan?.blast.approval_reason.as_deref());
+        let asked = ask.approval_reason.as_ref().map(|why| NeedsPerson::Because(why));
+        let planned = || Some(NeedsPerson::Because(plan?.blast.approval_reason.as_ref()?));
         let shipped = ask.healing_rule.as_deref().filter(|rule| pack::is_shipped(rule));
-        reason.map(NeedsPerson::Because).or(shipped.map(NeedsPerson::UnlessNamed))
+        asked.or_else(planned).or(shipped.map(NeedsPerson::UnlessNamed))
     }
 }
 
 impl fmt::Display for NeedsPerson<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NeedsPerson::Because(why) => f.write_str(why),
+            NeedsPerson::Because(why) => write!(f, "{why}"),
             NeedsPerson::UnlessNamed(rule) => write!(f, "the shipped rule {rule} only proposes"),
         }
     }

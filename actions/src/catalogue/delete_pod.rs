@@ -10,6 +10,7 @@ use super::room::quota;
 use cluster::views::batch::Job;
 use cluster::views::{OwnerReference, Pod, View, Workload, WorkloadKind};
 use cluster::{Cluster, ClusterError, JOBS, QUOTAS};
+use model::Danger;
 
 /// Seconds until the new pod must be ready, without the grace period of the old one.
 const WITHIN_S: u32 = 300;
@@ -99,7 +100,7 @@ pub(super) async fn plan(context: PlanContext<'_>, force: bool) -> Result<Plan> 
     match owner(&subject.cluster, pod).await? {
         Some(workload) => plan_replacement(&subject, pod, workload, &mut plan).await?,
         None => {
-            plan.blast.add_serious_warning(format!("{name} has no controller, so nothing replaces it"));
+            plan.blast.add_serious_warning(Danger::NoController { pod: name.to_string() });
             plan.risk = Risk::High;
         }
     }
@@ -284,7 +285,10 @@ async fn count_pods(
     let staying = owner.pods.iter().filter(|pod| !pod.is_terminating()).count();
     blast.total_pods = staying.max(1) as u32;
     if staying == 1 && pod.is_live() {
-        blast.add_serious_warning(format!("Pod {} is the only pod of {kind} {name}", pod.name()));
+        blast.add_serious_warning(Danger::OnlyPod {
+            workload: format!("{kind} {name}"),
+            pod: pod.name().into(),
+        });
     }
     Ok(Some(owner))
 }

@@ -2,7 +2,7 @@
 
 use cluster::readiness::is_below_partition;
 use cluster::views::{Pod, Strategy, View, Workload};
-use model::{BlastRadius, ObjectRef};
+use model::{BlastRadius, Danger, ObjectRef};
 use std::collections::BTreeSet;
 use text::mask::is_image;
 
@@ -20,22 +20,20 @@ pub(super) struct PodOwner {
 
 impl PodOwner {
     /// Returns the reasons why the deletion can cause an outage.
-    pub fn outage_warnings(&self, pod: &Pod) -> Vec<String> {
+    pub fn outage_warnings(&self, pod: &Pod) -> Vec<Danger> {
         let (ObjectRef { kind, name, .. }, deleted) = (&self.reference, pod.name());
-        let mut warnings = Vec::new();
+        let (workload, mut warnings) = (|| format!("{kind} {name}"), Vec::new());
         let all = self.replicas().max(self.pods.len());
         if pod.is_ready() && all > 1 && self.pods.iter().filter(|pod| pod.is_ready()).count() == 1 {
-            warnings.push(format!("Pod {deleted} is now the last ready pod of {kind} {name}"));
+            warnings.push(Danger::LastReadyPod { workload: workload(), pod: deleted.into() });
         }
         if let Some(ordinal) = self.blocking_ordinal(pod) {
-            warnings.push(format!("{kind} {name} replaces no later pod until {name}-{ordinal} is ready"));
+            warnings.push(Danger::BlockedOrdinal { workload: workload(), pod: format!("{name}-{ordinal}") });
         }
         let keeps_template = self.workload.as_ref().is_some_and(|set| is_below_partition(set, pod));
         let has_unready_newer = self.pods.iter().any(|other| !other.is_ready() && self.is_newer(other, pod));
         if pod.is_ready() && has_unready_newer && !keeps_template {
-            warnings.push(format!(
-                "Pod {deleted} may return with the new template of {kind} {name}, which has an unready pod"
-            ));
+            warnings.push(Danger::UnreadyTemplate { workload: workload(), pod: deleted.into() });
         }
         warnings
     }

@@ -11,7 +11,7 @@ use cluster::ClusterError;
 use cluster::objects::{WORKLOADS, image_change};
 use cluster::views::Replicas;
 use helm::{ChartSecretReader, ChartSecrets};
-use model::{BlastRadius, Condition, PatchKind, Plan, Risk, Step, Verify};
+use model::{BlastRadius, Condition, Danger, PatchKind, Plan, Risk, Step, Verify};
 use serde_json::Value;
 
 /// How often to plan again if the object changes between reading it and the dry run.
@@ -90,7 +90,7 @@ impl Draft {
     }
 
     /// Returns warnings if the dry run changes a workload's pods beyond the requested change.
-    fn mutation_warnings(&self, subject: &LiveTarget) -> Vec<String> {
+    fn mutation_warnings(&self, subject: &LiveTarget) -> Vec<Danger> {
         let (old, new) = (&subject.object["spec"], &self.after["spec"]);
         let is_workload = WORKLOADS.contains(&subject.reference.kind.as_str());
         let is_mutated = |path: &str| {
@@ -99,13 +99,13 @@ impl Draft {
                 && old.pointer(path) != new.pointer(path)
         };
         let (mut warnings, name) = (Vec::new(), subject.kind_and_name());
-        let start = "an admission webhook or policy also changes";
+
         if is_mutated("/template") || is_mutated("/template/spec") {
-            warnings.push(format!("{start} the pod template of {name}, which can replace all pods"));
+            warnings.push(Danger::WebhookChangesTemplate { workload: name.clone() });
         }
         if is_mutated("/replicas") {
             let (from, to) = (subject.replicas(), Replicas::of(&self.after).or_default());
-            warnings.push(format!("{start} {name} from {from} to {to} replicas"));
+            warnings.push(Danger::WebhookChangesReplicas { workload: name, from, to });
         }
         warnings
     }

@@ -2,7 +2,7 @@
 //! The plan has no steps. The request succeeds when it is approved and no freeze is active.
 
 use super::prelude::*;
-use model::{Decision, MaskedPlan};
+use model::{Danger, Decision, MaskedPlan};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -106,7 +106,7 @@ fn plan(context: PlanContext<'_>) -> Result<Plan> {
         blast: BlastRadius {
             objects: Some("outside Petrel".into()),
             facts: facts.collect(),
-            approval_reason: Some("Petrel cannot assess an external change".into()),
+            approval_reason: Some(Danger::ExternalChange),
             ..BlastRadius::default()
         },
         ..context.blank_plan(title)

@@ -8,7 +8,7 @@ use cluster::views::{
 };
 use cluster::{Cluster, ClusterError};
 use jiff::Timestamp;
-use model::{BlastRadius, Condition, ObjectRef};
+use model::{BlastRadius, Condition, Danger, ObjectRef};
 use serde_json::Value;
 
 /// Returns the effect on the Rollout that takes its template from a changed Deployment. Such a
@@ -51,18 +51,19 @@ pub(crate) fn warn_of_rollout(workload: &Workload, blast: &mut BlastRadius) {
         ));
     }
     if workload.strategy == Strategy::Recreate {
-        blast.add_serious_warning(format!(
-            "{name} has the strategy Recreate: all pods stop before new ones start"
-        ));
+        blast.add_serious_warning(Danger::Recreate { workload: name.clone() });
     } else if stops_all {
-        blast.add_serious_warning(format!("the maxUnavailable of {name} lets all pods stop at once"));
+        blast.add_serious_warning(Danger::AllUnavailable { workload: name.clone() });
     } else if is_stateful && replicas == 1 {
-        blast.add_serious_warning(format!("{name} has only one pod, which stops before the new one starts"));
+        blast.add_serious_warning(Danger::OnlyPodRestarts { workload: name.clone() });
     }
     // Warn about lost data in short-lived volumes only for StatefulSets. Most Deployments keep
     // only scratch files there.
     for kind in short_lived_volumes(&workload.pod_spec).iter().filter(|_| is_stateful) {
-        blast.add_serious_warning(format!("the data in the {kind} volumes of {name} is lost"));
+        blast.add_serious_warning(Danger::ShortLivedVolumes {
+            workload: name.clone(),
+            kind: kind.to_string(),
+        });
     }
 }
 
@@ -73,8 +74,7 @@ pub fn warn_of_lost_pods(workload: &Workload, pods: &[Pod], now: Timestamp, blas
     let (kind, name) = (workload.kind.name(), workload.name());
     let cause = format!("the node of pod {} seems to be down", lost.name());
     if workload.strategy == Strategy::Recreate {
-        let warning =
-            format!("{cause}, so {kind} {name} would stop all pods and start none; delete that node first");
+        let warning = Danger::WaitsForLostPod { workload: format!("{kind} {name}"), pod: lost.name().into() };
         if pods.iter().any(|pod| pod.has_condition("Ready")) {
             blast.approval_reason.get_or_insert_with(|| warning.clone());
         }
@@ -94,16 +94,16 @@ pub(crate) fn surplus_condition(workload: &ObjectRef, before: &Value, after: &Va
 }
 
 /// Returns a warning if a change can remove pods at once, even in a paused or partitioned rollout.
-pub(crate) fn displacement(workload: &ObjectRef, before: &Value, after: &Value) -> Option<String> {
+pub(crate) fn displacement(workload: &ObjectRef, before: &Value, after: &Value) -> Option<Danger> {
     let ObjectRef { kind, name, .. } = workload;
     match kind.as_str() {
         _ if before.is_null() => None,
-        "StatefulSet" if moves_ordinals(before, after) => Some(format!(
-            "{kind} {name} gets other ordinals: pods are deleted, and new ones get other volume claims"
-        )),
-        "DaemonSet" if fits_fewer_nodes(before, after) => Some(format!(
-            "{kind} {name} gets another placement: it removes its pods at once from any node that no longer matches"
-        )),
+        "StatefulSet" if moves_ordinals(before, after) => {
+            Some(Danger::OtherOrdinals { workload: format!("{kind} {name}") })
+        }
+        "DaemonSet" if fits_fewer_nodes(before, after) => {
+            Some(Danger::OtherPlacement { workload: format!("{kind} {name}") })
+        }
         _ => None,
     }
 }

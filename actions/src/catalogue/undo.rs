@@ -13,7 +13,7 @@ use cluster::holds_data;
 use cluster::objects::configured;
 use ledger::{Ledger, Relation, RequestFilter, RequestView};
 use model::{
-    Flow, MaskedPlan, Phase, Request, RequestId, RequestState, StepRecord, StepState, UndoWhen,
+    Danger, Flow, MaskedPlan, Phase, Request, RequestId, RequestState, StepRecord, StepState, UndoWhen,
     has_placeholder,
 };
 use text::json::any_text;
@@ -194,16 +194,16 @@ async fn roll_back_release(context: PlanContext<'_>, steps: &[&Step]) -> Result<
         (step, plan.steps.first())
         && newest != own
     {
-        let warning = format!("the release has changed again since, and the undo discards revision {newest}");
+        let warning = Danger::UndoDiscardsRevision { revision: *newest };
         warn_of_overwrite(&mut plan.blast, warning);
     }
     Ok(plan)
 }
 
 /// Makes a person approve the plan, because its requester may not have seen the later change (G7).
-fn warn_of_overwrite(blast: &mut BlastRadius, warning: String) {
+fn warn_of_overwrite(blast: &mut BlastRadius, warning: Danger) {
     blast.add_serious_warning(warning);
-    blast.approval_reason.get_or_insert_with(|| "the undo overwrites a later change".into());
+    blast.approval_reason.get_or_insert(Danger::UndoOverwrites);
 }
 
 /// What the undo does to one object.
@@ -253,12 +253,12 @@ async fn restore_objects(
             continue;
         }
         let later = match comparison {
-            Some(Comparison::Foreign(fields)) => Some(fields.to_string()),
-            Some(Comparison::Gone) => Some("it was deleted".into()),
+            Some(Comparison::Foreign(fields)) => Some(Some(fields.to_string())),
+            Some(Comparison::Gone) => Some(None),
             _ => None,
         };
-        if let Some(later) = later {
-            let warning = format!("{name} has changed again since, and the undo overwrites that: {later}");
+        if let Some(fields) = later {
+            let warning = Danger::UndoOverwritesObject { object: name.clone(), fields };
             warn_of_overwrite(&mut impact.blast, warning);
         }
         diff.append(if has_one { shown } else { shown.titled(&name) });

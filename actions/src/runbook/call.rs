@@ -14,7 +14,8 @@ use cluster::objects::{can_adopt, would_adopt};
 use cluster::views::Pod;
 use cluster::{ClusterError, Verb, host};
 use model::{
-    Condition, Formula, ObjectRef, Plan, Read, Step, Target, UndoWhen, action_name, has_placeholder, readable,
+    Condition, Danger, Formula, ObjectRef, Plan, Read, Step, Target, UndoWhen, action_name, has_placeholder,
+    readable,
 };
 use serde_json::{Map, Value, json};
 
@@ -92,7 +93,7 @@ impl Planner<'_> {
             }
             ("warn", [(None, text)]) => {
                 let text = self.scope.text(text).await?;
-                self.warnings.push(text.replace(char::is_control, " "));
+                self.warnings.push(Danger::Stated(text.replace(char::is_control, " ")));
                 Ok(Vec::new())
             }
             ("create" | "delete" | "exec" | "http" | "script" | "notify" | "warn", _) => {

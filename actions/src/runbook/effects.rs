@@ -1,7 +1,7 @@
 //! Adds the effects of a runbook's steps to its impact.
 
 use super::plan::Planner;
-use crate::catalogue::effect::{Effect, Severity, Warning, warnings};
+use crate::catalogue::effect::{Effect, Warning, warnings};
 use crate::catalogue::{PlanError, Result, loss};
 use cluster::ClusterError;
 
@@ -16,12 +16,12 @@ impl Planner<'_> {
         if self.impact.record_new_template(effect)
             && matches!(effect.object.kind.as_str(), "StatefulSet" | "DaemonSet")
         {
-            self.impact.warn([Severity::Note.with("an undo deletes the pods that block its rollout")]);
+            self.impact.warn([Warning::note("an undo deletes the pods that block its rollout")]);
         }
         match self.impact.add_pods(effect).await {
             Err(PlanError::Cluster(ClusterError::Forbidden { message })) => {
                 let note = format!("the pods of {} cannot be counted: {message}", effect.name());
-                self.impact.warn([Severity::Note.with(note)]);
+                self.impact.warn([Warning::note(note)]);
                 Ok(())
             }
             counted => counted.map(drop),
@@ -32,11 +32,11 @@ impl Planner<'_> {
 /// Weakens or drops a warning about something that the runbook's author intends, and has declared a
 /// risk for. `is_undone` is true if Petrel undoes the runbook by itself.
 fn as_declared(warning: Warning, kind: &str, is_undone: bool) -> Option<Warning> {
-    match warning.severity {
-        Severity::Risky => Some(Severity::Note.with(warning.text)),
-        Severity::Irreversible if !is_undone => None,
+    match warning {
+        Warning::Risky(text) => Some(Warning::Note(text)),
+        Warning::Irreversible(_) if !is_undone => None,
         // A runbook that changes the reclaim policy of a volume intends to delete it.
-        Severity::Destroys { .. } | Severity::UndoDestroys { .. } if kind == "PersistentVolume" => None,
+        Warning::Destroys(_) | Warning::UndoDestroys(_) if kind == "PersistentVolume" => None,
         _ => Some(warning),
     }
 }
@@ -47,16 +47,16 @@ mod tests {
 
     #[test]
     fn the_declared_risk_of_a_runbook_covers_its_powers_but_not_its_losses() {
-        let destroys = Severity::Destroys { claims: false };
-        for (severity, kind, is_undone, expected) in [
-            (Severity::Risky, "Job", false, Some(Severity::Note)),
-            (Severity::Irreversible, "PersistentVolumeClaim", false, None),
-            (Severity::Irreversible, "PersistentVolumeClaim", true, Some(Severity::Irreversible)),
-            (destroys, "PersistentVolume", false, None),
-            (destroys, "Node", false, Some(destroys)),
+        let danger = || model::Danger::DeletesData { object: "x".into() };
+        let (lasting, destroys) = (|| Warning::Irreversible(danger()), || Warning::Destroys(danger()));
+        for (warning, kind, is_undone, expected) in [
+            (Warning::Risky("x".into()), "Job", false, Some(Warning::note("x"))),
+            (lasting(), "PersistentVolumeClaim", false, None),
+            (lasting(), "PersistentVolumeClaim", true, Some(lasting())),
+            (destroys(), "PersistentVolume", false, None),
+            (destroys(), "Node", false, Some(destroys())),
         ] {
-            let found = as_declared(severity.with("x"), kind, is_undone).map(|warning| warning.severity);
-            assert_eq!(found, expected, "{severity:?} of {kind}");
+            assert_eq!(as_declared(warning.clone(), kind, is_undone), expected, "{warning:?} of {kind}");
         }
     }
 }

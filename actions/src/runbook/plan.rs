@@ -14,7 +14,9 @@ use crate::catalogue::{
 use cluster::ClusterError;
 use cluster::objects::text;
 use futures::future::BoxFuture;
-use model::{Condition, Flow, Formula, ObjectRef, Plan, Read, Step, Target, Timing, UndoWhen, Verify};
+use model::{
+    Condition, Danger, Flow, Formula, ObjectRef, Plan, Read, Step, Target, Timing, UndoWhen, Verify,
+};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use text::shorten::truncate_chars;
@@ -63,7 +65,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
     // The runbook's own warnings come first, because chats shorten long lists.
     blast.approval_reason = planner.warnings.first().cloned().or(blast.approval_reason.take());
     blast.serious_warnings.extend(planner.warnings.iter().cloned());
-    blast.notes.splice(..0, planner.warnings);
+    blast.notes.splice(..0, planner.warnings.iter().map(Danger::to_string));
     let (mut blast, risk) = planner.impact.finish();
     if blast.pods == 0 && !runbook.many {
         blast.objects = Some(counted(&target.kind, 1));
@@ -136,7 +138,7 @@ pub struct Planner<'a> {
     /// The standing plans that steps begin.
     pub standing: Vec<model::StandingTerms>,
     /// The texts of `warn(…)`.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<Danger>,
     may_fail: u32,
 }
 

@@ -3,7 +3,7 @@
 use super::plan::Planner;
 use crate::catalogue::PlanError;
 use cluster::views::{Listing, Pod, View};
-use model::{ObjectRef, has_placeholder};
+use model::{Danger, ObjectRef, has_placeholder};
 use serde_json::{Map, Value};
 
 /// Maximum number of pods that Petrel reads in a namespace.
@@ -36,8 +36,7 @@ impl Planner<'_> {
                 && labels.iter().all(|(key, value)| value.is_null() || pod.label(key) == value.as_str())
         };
         if pods.unknown.is_none() && !pods.items.iter().any(serves) {
-            let warning =
-                format!("no ready pod matches the new selector of Service {name}, so its requests fail");
+            let warning = Danger::NoPodForSelector { service: name.to_string() };
             self.impact.blast.add_serious_warning(warning);
         }
         self.impact.blast.notes.extend(pods.unknown);

@@ -93,7 +93,10 @@ async fn a_scale_that_deletes_volume_claims_needs_a_person_and_cannot_be_tempora
     environment.practice.settled().await;
     let plan = environment.plan("scale sts/cache 1").await.unwrap();
     let warning = "StatefulSet cache deletes the volume claims of 2 pods, with all their data";
-    assert_eq!((plan.risk, plan.blast.approval_reason.as_deref()), (Risk::High, Some(warning)));
+    assert_eq!(
+        (plan.risk, plan.blast.approval_reason.as_ref().map(ToString::to_string)),
+        (Risk::High, Some(warning.into()))
+    );
     for line in ["scale sts/cache 1 --for 10s", "scale sts/cache 4 --for 10s"] {
         let refused = environment.plan(line).await.unwrap_err().to_string();
         assert!(refused.starts_with("this change cannot be temporary"), "{refused}");
@@ -166,9 +169,15 @@ async fn a_drain_and_a_rollout_without_surge_pods_warn_of_an_exceeded_quota() {
         .await
         .unwrap();
     let blast = environment.plan("restart sts/db").await.unwrap().blast;
-    assert!(blast.serious_warnings.concat().contains("quota full (pods) is exceeded"), "{blast:?}");
+    assert!(
+        blast.serious_warnings.iter().any(|one| one.to_string().contains("quota full (pods) is exceeded")),
+        "{blast:?}"
+    );
     let blast = environment.plan("drain node/node-1 --force").await.unwrap().blast;
-    assert!(blast.serious_warnings.concat().contains("a quota is exceeded"), "{blast:?}");
+    assert!(
+        blast.serious_warnings.iter().any(|one| one.to_string().contains("a quota is exceeded")),
+        "{blast:?}"
+    );
 }
 
 #[tokio::test]
@@ -247,7 +256,11 @@ async fn a_plan_warns_if_a_webhook_changes_more_pods_than_the_action() {
         ("restart deploy/checkout", "the pod template of Deployment checkout"),
     ] {
         let plan = environment.plan(line).await.unwrap();
-        assert!(plan.blast.serious_warnings.concat().contains(warning), "{:?}", plan.blast);
+        assert!(
+            plan.blast.serious_warnings.iter().any(|one| one.to_string().contains(warning)),
+            "{:?}",
+            plan.blast
+        );
         assert_eq!(plan.risk, Risk::High);
     }
 }
@@ -260,7 +273,7 @@ async fn a_rollback_that_a_webhook_rewrites_needs_approval() {
         object["spec"]["template"]["spec"]["containers"][0]["image"] = json!("mirror/checkout:1.41");
     });
     let plan = environment.plan("rollback deploy/checkout --to 1").await.unwrap();
-    assert!(plan.blast.approval_reason.unwrap().contains("cannot be restored exactly"));
+    assert!(plan.blast.approval_reason.unwrap().to_string().contains("cannot be restored exactly"));
     assert!(plan.diff.contains("mirror/checkout:1.41"), "{}", plan.diff);
 
     environment.practice.mutate_writes(|object| {
@@ -302,8 +315,11 @@ async fn a_rollback_to_a_revision_that_was_rolled_back_needs_a_person_or_its_num
     release("1.42").await;
     release("1.41").await;
     let plan = environment.plan("rollback deploy/checkout").await.unwrap();
-    let found = plan.blast.approval_reason.as_deref();
-    assert_eq!(found, Some("revision 2 was itself rolled back before; if its fault is fixed, add --to 2"));
+    let found = plan.blast.approval_reason.as_ref().map(ToString::to_string);
+    assert_eq!(
+        found.as_deref(),
+        Some("revision 2 was itself rolled back before; if its fault is fixed, add --to 2")
+    );
     let plan = environment.plan("rollback deploy/checkout --to 2").await.unwrap();
     assert_eq!(plan.blast.approval_reason, None);
     let notes = plan.blast.notes;

@@ -97,7 +97,7 @@ fn a_plan_that_needs_a_person_is_not_allowed_without_approval() {
     let mut case = Case::new("api:ci", "rollback");
     assert_eq!(case.short(&allow_then_approve), "allow by all");
 
-    case.plan.blast.approval_reason = Some("revision 2 was rolled back".to_string());
+    case.plan.blast.approval_reason = Some(model::Danger::Stated("revision 2 was rolled back".into()));
     assert_eq!(case.short(&allow_then_approve), "1 of sre by approval");
     let (rule, reason) = refusal(case.explained(&only_allow));
     assert_eq!(rule, DEFAULT_RULE);

@@ -274,7 +274,10 @@ async fn people_are_warned_if_a_quota_would_refuse_a_restarted_broker() {
         "metadata": {"name": "team", "namespace": "default"}, "spec": {"hard": {"limits.cpu": "900"}}}));
     let id = env.ask("cruise-control-rebuild-broker pod/kafka-1").await.unwrap();
     let blast = env.until(id, |_| true).await.request.plan.blast.clone();
-    assert!(blast.serious_warnings.concat().contains("quota team demands limits.cpu"), "{blast:?}");
+    assert!(
+        blast.serious_warnings.iter().any(|one| one.to_string().contains("quota team demands limits.cpu")),
+        "{blast:?}"
+    );
 }
 
 #[tokio::test]

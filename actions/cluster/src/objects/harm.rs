@@ -6,90 +6,60 @@
 use super::{quantity, text};
 use crate::holds_data;
 use crate::views::Replicas;
-use model::{ObjectRef, Step};
+use model::{Destruction, IrreversibleChange, ObjectRef, Step};
 use serde_json::Value;
 use text::json::{any_text, items};
 
-/// What a change destroys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loss {
-    /// A deleted StatefulSet takes its volume claims with it.
-    AllClaims,
-    /// The volume claims of the pods that a StatefulSet removes. `None` if a formula decides.
-    ClaimsOfPods(Option<u32>),
-    /// A node gets a `NoExecute` taint.
-    Evictions,
-    /// A Service gets its first selector.
-    ManualEndpoints,
-    /// A released volume gets the reclaim policy `Delete`.
-    Disk,
-    /// The garbage collector deletes an object whose owner does not exist.
-    NewOwner,
-}
-
-impl Loss {
-    /// Returns the loss that follows from the spec of an object.
-    pub fn of(kind: &str, before: &Value, after: &Value) -> Option<Loss> {
-        match kind {
-            _ if before.is_null() => None,
-            "StatefulSet" => lost_claims(before, after),
-            "Node" => gets_evicting_taint(before, after).then_some(Loss::Evictions),
-            "Service" => {
-                let selects = |service: &Value| {
-                    service["spec"]["selector"].as_object().is_some_and(|labels| !labels.is_empty())
-                };
-                (!selects(before) && selects(after) && before["spec"]["type"] != "ExternalName")
-                    .then_some(Loss::ManualEndpoints)
-            }
-            "PersistentVolume" => {
-                (is_retained_without_claim(before) && deletes_disk(after)).then_some(Loss::Disk)
-            }
-            _ => None,
+/// Returns the loss that follows from the spec of an object.
+pub fn destruction(kind: &str, before: &Value, after: &Value) -> Option<Destruction> {
+    match kind {
+        _ if before.is_null() => None,
+        "StatefulSet" => lost_claims(before, after),
+        "Node" => gets_evicting_taint(before, after).then_some(Destruction::Evictions),
+        "Service" => {
+            let selects = |service: &Value| {
+                service["spec"]["selector"].as_object().is_some_and(|labels| !labels.is_empty())
+            };
+            (!selects(before) && selects(after) && before["spec"]["type"] != "ExternalName")
+                .then_some(Destruction::ManualEndpoints)
         }
-    }
-
-    pub fn of_owners(before: &Value, after: &Value) -> Option<Loss> {
-        let [old, new] = [before, after].map(|object| &object["metadata"]["ownerReferences"]);
-        // The collector finds an owner by its kind and name, and then compares the uid.
-        let is_same = |one: &Value, other: &Value| {
-            ["apiVersion", "kind", "name", "uid"].iter().all(|key| one[key] == other[key])
-        };
-        let is_new = |owner: &Value| !items(old).any(|known| is_same(known, owner));
-        (!before.is_null() && items(new).any(is_new)).then_some(Loss::NewOwner)
+        "PersistentVolume" => {
+            (is_retained_without_claim(before) && deletes_disk(after)).then_some(Destruction::Disk)
+        }
+        _ => None,
     }
 }
 
-/// A change that Kubernetes cannot undo.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IrreversibleChange {
-    Immutable,
-    LargerClaim,
-    ReleasedAddress,
+pub fn destruction_by_owners(before: &Value, after: &Value) -> Option<Destruction> {
+    let [old, new] = [before, after].map(|object| &object["metadata"]["ownerReferences"]);
+    // The collector finds an owner by its kind and name, and then compares the uid.
+    let is_same = |one: &Value, other: &Value| {
+        ["apiVersion", "kind", "name", "uid"].iter().all(|key| one[key] == other[key])
+    };
+    let is_new = |owner: &Value| !items(old).any(|known| is_same(known, owner));
+    (!before.is_null() && items(new).any(is_new)).then_some(Destruction::NewOwner)
 }
 
-impl IrreversibleChange {
-    pub fn of(kind: &str, before: &Value, after: &Value) -> Option<IrreversibleChange> {
-        match kind {
-            _ if before.is_null() || after.is_null() => None,
-            "ConfigMap" | "Secret" => {
-                // A formula may become true.
-                let may_be_immutable = after["immutable"] == true || after["immutable"].is_object();
-                (before["immutable"] != true && may_be_immutable).then_some(IrreversibleChange::Immutable)
-            }
-            "PersistentVolumeClaim" => {
-                let [old, new] =
-                    [before, after].map(|claim| &claim["spec"]["resources"]["requests"]["storage"]);
-                // Assume that a size which Petrel cannot read is larger.
-                let is_larger = quantity(old).zip(quantity(new)).map_or(old != new, |(old, new)| new > old);
-                is_larger.then_some(IrreversibleChange::LargerClaim)
-            }
-            "Service" => {
-                // Ignore the status, because the address can arrive during the run.
-                let [had, has] = [before, after].map(|service| service["spec"]["type"] == "LoadBalancer");
-                (had && !has).then_some(IrreversibleChange::ReleasedAddress)
-            }
-            _ => None,
+pub fn irreversible_change(kind: &str, before: &Value, after: &Value) -> Option<IrreversibleChange> {
+    match kind {
+        _ if before.is_null() || after.is_null() => None,
+        "ConfigMap" | "Secret" => {
+            // A formula may become true.
+            let may_be_immutable = after["immutable"] == true || after["immutable"].is_object();
+            (before["immutable"] != true && may_be_immutable).then_some(IrreversibleChange::Immutable)
         }
+        "PersistentVolumeClaim" => {
+            let [old, new] = [before, after].map(|claim| &claim["spec"]["resources"]["requests"]["storage"]);
+            // Assume that a size which Petrel cannot read is larger.
+            let is_larger = quantity(old).zip(quantity(new)).map_or(old != new, |(old, new)| new > old);
+            is_larger.then_some(IrreversibleChange::LargerClaim)
+        }
+        "Service" => {
+            // Ignore the status, because the address can arrive during the run.
+            let [had, has] = [before, after].map(|service| service["spec"]["type"] == "LoadBalancer");
+            (had && !has).then_some(IrreversibleChange::ReleasedAddress)
+        }
+        _ => None,
     }
 }
 
@@ -174,9 +144,10 @@ fn gets_evicting_taint(before: &Value, after: &Value) -> bool {
     !items(new).filter(evicts).all(is_known)
 }
 
-fn lost_claims(before: &Value, after: &Value) -> Option<Loss> {
+fn lost_claims(before: &Value, after: &Value) -> Option<Destruction> {
     if after.is_null() {
-        return (has_delete_policy(before, "whenDeleted") && has_claims(before)).then_some(Loss::AllClaims);
+        return (has_delete_policy(before, "whenDeleted") && has_claims(before))
+            .then_some(Destruction::AllClaims);
     }
     if !deletes_claims_when_scaled(after) {
         return None;
@@ -184,7 +155,7 @@ fn lost_claims(before: &Value, after: &Value) -> Option<Loss> {
     if Replicas::of(after) == Replicas::Computed
         && after.pointer(Replicas::POINTER) != before.pointer(Replicas::POINTER)
     {
-        return Some(Loss::ClaimsOfPods(None));
+        return Some(Destruction::ClaimsOfPods(None));
     }
     let ordinals = |set: &Value| {
         let first = set["spec"]["ordinals"]["start"].as_u64().unwrap_or(0);
@@ -193,7 +164,7 @@ fn lost_claims(before: &Value, after: &Value) -> Option<Loss> {
     let ((first, end), (new_first, new_end)) = (ordinals(before), ordinals(after));
     let kept = end.min(new_end).saturating_sub(first.max(new_first));
     let removed = end - first - kept;
-    (removed > 0).then_some(Loss::ClaimsOfPods(Some(removed as u32)))
+    (removed > 0).then_some(Destruction::ClaimsOfPods(Some(removed as u32)))
 }
 
 fn has_delete_policy(set: &Value, when: &str) -> bool {

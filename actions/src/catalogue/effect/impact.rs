@@ -1,7 +1,7 @@
 //! Adds up the impact and the risk of effects. Reads the pods, budgets and quotas that they meet.
 
 use super::tally::{Tally, key};
-use super::warning::{self, Severity, Warning, warnings};
+use super::warning::{self, Warning, warnings};
 use super::{Effect, label, workload_of_pod};
 use crate::catalogue::pod_impact::{displacement, effect_on_rollout, starts_rollout, surplus_condition};
 use crate::catalogue::prelude::*;
@@ -56,7 +56,7 @@ impl<'a> Impact<'a> {
         let mut all: Vec<Warning> = effects.iter().flat_map(|effect| warnings(effect, namespace)).collect();
         all.extend(warning::of_manifests(effects, namespace));
         // Grave warnings come first, because chats shorten long lists.
-        all.sort_by_key(|warning| warning.severity == Severity::Note);
+        all.sort_by_key(|warning| matches!(warning, Warning::Note(_)));
         self.warn(all);
         let mut verify = Verify { conditions: Vec::new(), within_s: MIN_VERIFY_S };
         for effect in effects {
@@ -200,7 +200,7 @@ impl<'a> Impact<'a> {
     }
 }
 
-pub fn add_missing(all: &mut Vec<String>, more: Vec<String>) {
-    let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
+pub fn add_missing<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
+    let new: Vec<T> = more.into_iter().filter(|one| !all.contains(one)).collect();
     all.extend(new);
 }

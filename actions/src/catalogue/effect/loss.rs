@@ -1,11 +1,12 @@
 //! Warns of what a change destroys, also if Kubernetes does it and no step of the plan.
 
-use super::{Effect, Severity, Warning, label};
-use crate::catalogue::workload::pods;
+use super::{Effect, Warning, label};
 use crate::catalogue::{PlanError, Result};
 use cluster::deleted_data;
-use cluster::objects::harm::{IrreversibleChange, Loss, changes_retention, deletes_claims_when_scaled};
-use model::{BlastRadius, ObjectRef, Plan};
+use cluster::objects::harm::{
+    changes_retention, deletes_claims_when_scaled, destruction, destruction_by_owners, irreversible_change,
+};
+use model::{BlastRadius, Danger, ObjectRef, Plan};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -14,43 +15,34 @@ use std::collections::BTreeSet;
 pub(super) fn warnings(effect: &Effect) -> impl Iterator<Item = Warning> {
     let Effect { object, before, after } = effect;
     let (kind, name) = (&object.kind, effect.name());
-    let lasting = IrreversibleChange::of(kind, before, after).map(|change| {
-        let what = match change {
-            IrreversibleChange::Immutable => "becomes immutable",
-            IrreversibleChange::LargerClaim => "grows",
-            IrreversibleChange::ReleasedAddress => "releases the address of its load balancer",
-        };
-        Severity::Irreversible.with(format!("{name} {what}, and Kubernetes cannot undo that"))
-    });
-    let lost = Loss::of(kind, before, after).or_else(|| Loss::of_owners(before, after));
-    let lost = lost.map(|lost| warning(lost, &name, |claims| Severity::Destroys { claims }));
+    let lasting = irreversible_change(kind, before, after);
+    let lasting =
+        lasting.map(|change| Warning::Irreversible(Danger::Irreversible { object: name.clone(), change }));
+    let lost = destruction(kind, before, after).or_else(|| destruction_by_owners(before, after));
+    let lost = lost.map(|loss| Warning::Destroys(Danger::Destroys { object: name, loss }));
     lasting.into_iter().chain(lost.or_else(|| of_undo(effect).filter(|_| !effect.creates())))
 }
 
 /// Returns a warning if the undo of an effect destroys something.
 pub(crate) fn of_undo(effect: &Effect) -> Option<Warning> {
-    let lost = Loss::of(&effect.object.kind, &effect.after, &effect.before)?;
-    let subject = format!("after an undo, {}", effect.name());
-    Some(warning(lost, &subject, |claims| Severity::UndoDestroys { claims }))
+    let loss = destruction(&effect.object.kind, &effect.after, &effect.before)?;
+    Some(Warning::UndoDestroys(Danger::UndoDestroys { object: effect.name(), loss }))
 }
 
 /// Returns a warning if an autoscaler of this workload would cause the deletion of volume claims.
 /// Also sets [`BlastRadius::data_loss`].
-pub fn record_autoscaler_loss(workload: &Value, blast: &mut BlastRadius) -> Option<String> {
-    let warning = "when the HPA removes pods, the StatefulSet deletes their claims, with all their data";
+pub fn record_autoscaler_loss(workload: &Value, blast: &mut BlastRadius) -> Option<Danger> {
     deletes_claims_when_scaled(workload).then(|| {
-        blast.data_loss.get_or_insert_with(|| warning.into());
-        warning.into()
+        blast.data_loss.get_or_insert(Danger::AutoscalerDeletesClaims);
+        Danger::AutoscalerDeletesClaims
     })
 }
 
 /// Returns a warning if a step of a runbook changes when a StatefulSet deletes its volume claims.
 /// [`warnings`] checks each step alone, so it misses what later steps and the undo do with it.
 pub(crate) fn of_new_retention(effect: &Effect) -> Option<Warning> {
-    let what = "gets another retention policy, so a later step or an undo may delete its volume claims";
     let is_new = effect.object.kind == "StatefulSet" && changes_retention(&effect.before, &effect.after);
-    let text = || format!("{} {what}, with all their data", effect.name());
-    is_new.then(|| Severity::Destroys { claims: true }.with(text()))
+    is_new.then(|| Warning::Destroys(Danger::OtherRetention { object: effect.name() }))
 }
 
 /// Names the objects with data that a plan deletes, and demands a person's approval (G7).
@@ -59,19 +51,13 @@ pub fn warn_of_deleted_data(plan: &mut Plan) {
     let Some(reason) = deleted.first().map(|first| deletion_warning(first)) else { return };
     // The diff is enough for an object that the run creates only for its own use.
     let existing = deleted.into_iter().filter(|object| !plan.steps.iter().any(|step| step.creates(object)));
-    let warnings: Vec<String> = existing.map(deletion_warning).collect();
-    plan.blast.notes.extend(warnings);
+    let warnings: Vec<Danger> = existing.map(deletion_warning).collect();
+    warnings.into_iter().for_each(|warning| plan.blast.add_serious_warning(warning));
     plan.blast.approval_reason.get_or_insert(reason);
 }
 
-fn deletion_warning(object: &ObjectRef) -> String {
-    format!("{} is deleted, with all its data", label(object, None))
-}
-
-/// Adds a warning that a person must read before the change runs.
-pub fn demand_approval(warning: String, blast: &mut BlastRadius) {
-    blast.notes.push(warning.clone());
-    blast.approval_reason = Some(warning);
+fn deletion_warning(object: &ObjectRef) -> Danger {
+    Danger::DeletesData { object: label(object, None) }
 }
 
 /// Fails if a change or its undo deletes volume claims, or if Kubernetes cannot undo the change.
@@ -82,23 +68,6 @@ pub fn check_temporary(blast: &BlastRadius) -> Result<()> {
             Err(PlanError::Invalid("this change cannot be temporary: Kubernetes cannot undo it".into()))
         }
         None => Ok(()),
-    }
-}
-
-/// `severity` gets true if volume claims are lost.
-fn warning(loss: Loss, subject: &str, severity: fn(bool) -> Severity) -> Warning {
-    let claims = |what: &str| severity(true).with(format!("{subject} deletes {what}, with all their data"));
-    let other = |what: &str| severity(false).with(format!("{subject} {what}"));
-    match loss {
-        Loss::AllClaims => claims("its volume claims"),
-        Loss::ClaimsOfPods(Some(count)) => claims(&format!("the volume claims of {}", pods(count))),
-        Loss::ClaimsOfPods(None) => claims("the volume claims of any pods that it removes"),
-        Loss::Evictions => {
-            other("evicts all pods that do not tolerate its NoExecute taint, and ignores disruption budgets")
-        }
-        Loss::ManualEndpoints => other("loses its manual endpoints, because it gets a selector"),
-        Loss::Disk => other("is deleted with its disk, because it has no claim"),
-        Loss::NewOwner => other("gets another owner, and Kubernetes deletes it unless that owner exists"),
     }
 }
 

@@ -1,68 +1,52 @@
 //! Finds what approvers must know about an effect, and how much that raises its risk. Does no I/O.
 
-use super::{Effect, label, loss, new_privileges, powerful_change};
+use super::{Effect, add_missing, label, loss, new_privileges, powerful_change};
 use cluster::objects::{harm::Interruption, has_owner, hides_command, node_access, spec::scale_target};
 use cluster::readiness::is_terminating;
 use cluster::views::Replicas;
-use model::{BlastRadius, Risk};
+use model::{BlastRadius, Danger, Risk};
 use serde_json::Value;
 
 /// The warning for a change that scales a workload to zero.
 pub(crate) const NO_REPLICA: &str = "no replica is left, so requests to the workload fail";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Warning {
-    pub text: String,
-    pub severity: Severity,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Severity {
-    Note,
+pub(crate) enum Warning {
+    Note(String),
     /// The effect grants powers, or can cause an outage.
-    Risky,
+    Risky(String),
     /// Kubernetes cannot undo the effect.
-    Irreversible,
-    /// The effect destroys something, so a person must approve it. `claims` are volume claims.
-    Destroys {
-        claims: bool,
-    },
+    Irreversible(Danger),
+    /// The effect destroys something, so a person must approve it.
+    Destroys(Danger),
     /// The undo of the effect would destroy something.
-    UndoDestroys {
-        claims: bool,
-    },
-}
-
-impl Severity {
-    pub fn with(self, text: impl Into<String>) -> Warning {
-        Warning { text: text.into(), severity: self }
-    }
-
-    pub fn risk(self) -> Risk {
-        match self {
-            Severity::Note | Severity::UndoDestroys { .. } => Risk::Low,
-            Severity::Risky | Severity::Irreversible | Severity::Destroys { .. } => Risk::High,
-        }
-    }
+    UndoDestroys(Danger),
 }
 
 impl Warning {
+    pub fn note(text: impl Into<String>) -> Warning {
+        Warning::Note(text.into())
+    }
+
     /// Shows the warning once, and records what follows from it. Returns its risk.
     pub fn add_to(self, blast: &mut BlastRadius) -> Risk {
-        let Warning { text, severity } = self;
-        if let Severity::Destroys { claims: true } | Severity::UndoDestroys { claims: true } = severity {
-            blast.data_loss.get_or_insert_with(|| text.clone());
+        if let Warning::Destroys(danger) | Warning::UndoDestroys(danger) = &self
+            && danger.loses_claims()
+        {
+            blast.data_loss.get_or_insert_with(|| danger.clone());
         }
-        if let Severity::Destroys { .. } = severity {
-            blast.approval_reason = Some(text.clone());
+        let risk =
+            if matches!(self, Warning::Note(_) | Warning::UndoDestroys(_)) { Risk::Low } else { Risk::High };
+        match self {
+            Warning::Note(text) | Warning::Risky(text) => add_missing(&mut blast.notes, vec![text]),
+            Warning::UndoDestroys(danger) => add_missing(&mut blast.notes, vec![danger.to_string()]),
+            Warning::Destroys(danger) => blast.demand_approval(danger),
+            Warning::Irreversible(danger) => {
+                blast.is_irreversible = true;
+                blast.add_serious_warning(danger);
+            }
         }
-        if severity == Severity::Irreversible {
-            blast.is_irreversible = true;
-            blast.add_serious_warning(text);
-        } else if !blast.notes.contains(&text) {
-            blast.notes.push(text);
-        }
-        severity.risk()
+        risk
     }
 }
 
@@ -71,8 +55,8 @@ pub(crate) fn warnings(effect: &Effect, namespace: Option<&str>) -> Vec<Warning>
     let powers = powerful_change(effect, namespace).into_iter().chain(new_privileges(effect));
     let risky = powers.chain(scales_to_zero(effect).then(|| NO_REPLICA.into()));
     let notes = [is_lost(effect), interruption(effect).map(String::from)].into_iter().flatten();
-    let risky = risky.map(|text| Severity::Risky.with(text));
-    risky.chain(loss::warnings(effect)).chain(notes.map(|text| Severity::Note.with(text))).collect()
+    let risky = risky.map(Warning::Risky);
+    risky.chain(loss::warnings(effect)).chain(notes.map(Warning::Note)).collect()
 }
 
 /// Returns the further warnings about effects whose content the requester chooses freely. An action
@@ -86,12 +70,12 @@ pub(super) fn of_manifests(effects: &[Effect], namespace: Option<&str>) -> Vec<W
         if hides_command(before) && hides_command(after) {
             let advice = "check that the change cannot run it";
             let text = format!("{} has a hidden value that may be a command; {advice}", effect.name());
-            all.push(Severity::Risky.with(text));
+            all.push(Warning::Risky(text));
         }
         if effect.creates() && has_owner(after) {
             let name = label(object, namespace);
             let text = format!("{name} has an owner, and Kubernetes deletes it unless that owner exists");
-            all.push(Severity::Note.with(text));
+            all.push(Warning::note(text));
         }
     }
     for hpa in new().filter(|effect| effect.object.kind == "HorizontalPodAutoscaler") {
@@ -99,7 +83,7 @@ pub(super) fn of_manifests(effects: &[Effect], namespace: Option<&str>) -> Vec<W
         if !new().any(|one| scaled == Some((one.object.kind.as_str(), one.object.name.as_str()))) {
             let name = &hpa.object.name;
             let text = format!("an undo deletes the HPA {name}, but keeps the replicas that it has set");
-            all.push(Severity::Note.with(text));
+            all.push(Warning::note(text));
         }
     }
     all
@@ -170,8 +154,11 @@ mod tests {
             ("Pod", sized("memory", "1"), sized("memory", "2"), None),
         ] {
             let found = warnings(&example(kind, &before, &after), Some("shop"));
+            let mut blast = BlastRadius::default();
             let is_expected = match (found.as_slice(), expected) {
-                ([one], Some((start, risk))) => one.text.starts_with(start) && one.severity.risk() == risk,
+                ([one], Some((start, risk))) => {
+                    one.clone().add_to(&mut blast) == risk && blast.notes[0].starts_with(start)
+                }
                 (found, expected) => found.is_empty() && expected.is_none(),
             };
             assert!(is_expected, "{before} to {after}: {found:?}");

@@ -1,7 +1,7 @@
 //! `apply` creates and changes the objects in a manifest file, with server-side apply.
 
 use super::{EditOrigin, manifest};
-use crate::catalogue::effect::{CONCURRENT_CALLS, Diff, Effect, Impact, Severity, count_objects, label};
+use crate::catalogue::effect::{CONCURRENT_CALLS, Diff, Effect, Impact, Warning, count_objects, label};
 use crate::catalogue::run_job::{keep_result, verify_job};
 use crate::catalogue::workload::bounds::replicas_stay;
 use crate::catalogue::{change::undo_patch, draft::unblock, overlap, prelude::*};
@@ -176,7 +176,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         if effect.creates() {
             steps.push(Step::Create { object: object.clone(), body });
             match adoption_warning(&context, effect).await? {
-                Some(warning) => impact.warn([Severity::Risky.with(warning)]),
+                Some(warning) => impact.warn([Warning::Risky(warning)]),
                 None => undo.push(Step::Delete { object: object.clone(), grace_period_seconds: None }),
             }
         } else {

@@ -1,7 +1,7 @@
 //! Shows what only a Helm change has: values, hooks, and copies of secret values.
 
 use super::predict::HookObject;
-use crate::catalogue::effect::{Diff, Effect, Severity, Warning, label, new_privileges, powerful_change};
+use crate::catalogue::effect::{Diff, Effect, Warning, label, new_privileges, powerful_change};
 use cluster::objects::hides_copies;
 use model::{ObjectRef, Timing};
 use serde_json::{Value, json};
@@ -43,7 +43,7 @@ impl HookObject<'_> {
         let replaces = self.is_foreign.then(|| format!("replaces {name}, which another hook has created"));
         let own = powerful_change(&self.effect, Some(namespace)).into_iter().chain(replaces);
         let all = own.map(|what| format!("a hook {what}")).chain(new_privileges(&self.effect));
-        all.map(|text| Severity::Risky.with(text))
+        all.map(Warning::Risky)
     }
 }
 

@@ -8,7 +8,7 @@ use super::predict::{
     pair_manifests, predict_change, with_release_metadata,
 };
 use crate::catalogue::change::merge_patch;
-use crate::catalogue::effect::{CONCURRENT_CALLS, Diff, Effect, Severity, Warning, label, warnings};
+use crate::catalogue::effect::{CONCURRENT_CALLS, Diff, Effect, Warning, label, warnings};
 use crate::catalogue::prelude::*;
 use cluster::objects::{ItemIndex, are_unique, configured, merge_key, without_replicas};
 use cluster::views::core::{Service, ServiceSpec};
@@ -16,7 +16,7 @@ use cluster::views::{Replicas, Strategy, Workload, WorkloadKind, typed};
 use cluster::{ClusterError, with_warnings};
 use futures::future::try_join_all;
 use helm::Release;
-use model::Timing;
+use model::{Danger, Timing};
 use text::json::items;
 use text::mask::Secrets;
 
@@ -239,23 +239,30 @@ pub fn undo_warnings(namespace: &str, command: UndoneCommand<'_>, changes: &[Eff
     let mut all = Vec::new();
     let is_recreated = |change: &Effect| command.deleted(&change.object).is_some();
     if !changes.iter().all(is_recreated) {
-        all.push(Severity::Note.with(UNDO_DIFFERS));
+        all.push(Warning::note(UNDO_DIFFERS));
     }
     if changes.iter().any(is_recreated) {
-        all.push(
-            Severity::Note.with("Petrel creates deleted objects again from a stored revision; see the diff"),
-        );
+        all.push(Warning::note("Petrel creates deleted objects again from a stored revision; see the diff"));
     }
     for change @ Effect { object, after, .. } in changes {
         if command.deleted(object).is_some_and(|live| loses_address(object, after, live)) {
             let name = label(object, Some(namespace));
-            all.push(Severity::Note.with(format!("{name} returns with another IP address or node port")));
+            all.push(Warning::note(format!("{name} returns with another IP address or node port")));
         }
         all.extend(warnings(change, Some(namespace)));
     }
     let switches = command.changes.iter().filter_map(|change| strategy_warning(namespace, change));
-    all.extend(switches.map(|text| Severity::Note.with(text)));
-    all.into_iter().map(|one| one.severity.with(format!("{AFTER_FAILURE}: {}", one.text))).collect()
+    all.extend(switches.map(Warning::Note));
+    let (text, danger) =
+        (|text: String| format!("{AFTER_FAILURE}: {text}"), |one| Danger::AfterFailure(Box::new(one)));
+    let after_failure = |warning| match warning {
+        Warning::Note(one) => Warning::Note(text(one)),
+        Warning::Risky(one) => Warning::Risky(text(one)),
+        Warning::Irreversible(one) => Warning::Irreversible(danger(one)),
+        Warning::Destroys(one) => Warning::Destroys(danger(one)),
+        Warning::UndoDestroys(one) => Warning::UndoDestroys(danger(one)),
+    };
+    all.into_iter().map(after_failure).collect()
 }
 
 /// Returns a warning if a Deployment switches to rolling updates. A rollback can keep the defaults

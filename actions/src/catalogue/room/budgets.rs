@@ -2,7 +2,7 @@
 
 use cluster::views::{Budget, Listing, Pod, View};
 use cluster::{Cluster, ClusterError, PartialList};
-use model::BlastRadius;
+use model::{BlastRadius, Danger};
 
 /// Maximum number of budgets that Petrel reads.
 const MAX_BUDGETS: u32 = 5_000;
@@ -25,17 +25,13 @@ impl DisruptionBudgets {
         for budget in self.of(pods) {
             blast.budgets.push(format!("{} ({} more)", budget.name(), budget.allowed));
         }
-        blast.notes.extend(self.warnings(pods));
+        blast.notes.extend(self.warnings(pods).iter().map(Danger::to_string));
     }
 
     /// Returns a warning for each budget of these pods that allows no disruption.
-    pub fn warnings(&self, pods: &[Pod]) -> Vec<String> {
+    pub fn warnings(&self, pods: &[Pod]) -> Vec<Danger> {
         let spent = self.of(pods).filter(|budget| budget.allowed == 0);
-        let warning = |budget: &Budget| {
-            let name = budget.name();
-            format!("disruption budget {name} allows no disruption now, but this action ignores budgets")
-        };
-        spent.map(warning).collect()
+        spent.map(|budget| Danger::BudgetIgnored { budget: budget.name().into() }).collect()
     }
 
     /// Returns why Kubernetes refuses to evict a ready pod, however long Petrel waits.

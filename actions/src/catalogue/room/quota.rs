@@ -9,7 +9,7 @@ use cluster::views::core::{LimitRange, PodSpec, ResourceQuota};
 use cluster::views::{Bound, Listing, OfKind, Pod, View, Workload, WorkloadKind};
 use cluster::views::{amount_of, limits, millis, requests};
 use cluster::{Cluster, ClusterError};
-use model::{BlastRadius, ObjectRef, SizeRule};
+use model::{BlastRadius, Danger, ObjectRef, SizeRule};
 use serde_json::Value;
 
 /// Maximum number of objects of one kind that are read in a namespace.
@@ -45,7 +45,7 @@ impl Quotas {
 
     /// Returns a warning if a quota demands a request or limit that new pods lack. For a template,
     /// the warning is not serious, because a webhook may add what it lacks.
-    fn missing_amount(&self, pod: &PodSpec) -> Option<String> {
+    fn missing_amount(&self, pod: &PodSpec) -> Option<Danger> {
         self.of(pod).find_map(|quota| missing_amount(quota, &self.rules, pod))
     }
 }
@@ -64,9 +64,9 @@ pub async fn warn_of_more(
     blast: &mut BlastRadius,
 ) {
     let quotas = Quotas::read(cluster, namespace, &[template], blast).await;
-    let mut notes: Vec<String> = quotas.of(size).filter_map(|quota| shortage(quota, size, added)).collect();
-    notes.extend(quotas.missing_amount(template));
-    notes.into_iter().for_each(|note| add_note(note, blast));
+    let shortages = quotas.of(size).filter_map(|quota| shortage(quota, size, added));
+    let missing = quotas.missing_amount(template).map(|danger| danger.to_string());
+    shortages.chain(missing).for_each(|note| add_note(note, blast));
 }
 
 /// Adds a note for each quota that has no room for all these pods together. Each entry is a pod, and
@@ -145,22 +145,26 @@ fn add_note(note: String, blast: &mut BlastRadius) {
 
 /// Returns a warning if a quota limits CPU or memory that a container does not set, and that no
 /// LimitRange has a default for. Kubernetes refuses such a pod, however much room the quota has.
-fn missing_amount(quota: &ResourceQuota, rules: &[SizeRule], pod: &PodSpec) -> Option<String> {
+fn missing_amount(quota: &ResourceQuota, rules: &[SizeRule], pod: &PodSpec) -> Option<Danger> {
     // Kubernetes does not check the containers of a pod that has resources of its own.
     if pod.resources.as_ref().is_some_and(|own| *own != Default::default()) {
         return None;
     }
     quota.spec.as_ref()?.hard.as_ref()?.keys().find_map(|name| {
-        let (bound, resource) = bound_of(name).filter(|(_, resource)| matches!(*resource, "cpu" | "memory"))?;
+        let (bound, resource) =
+            bound_of(name).filter(|(_, resource)| matches!(*resource, "cpu" | "memory"))?;
         // A limit also serves as the request.
-        let container = containers(pod).find(|one| bound.of(one, resource).or(Bound::Limit.of(one, resource)).is_none())?;
+        let container = containers(pod)
+            .find(|one| bound.of(one, resource).or(Bound::Limit.of(one, resource)).is_none())?;
         let has_default = |rule: &SizeRule| {
             let default = if bound == Bound::Request { rule.default.request } else { rule.default.limit };
             rule.resource.name() == resource && default.is_some()
         };
         let (quota, container) = (quota.name(), limit_range::container_name(&container.name));
-        (!rules.iter().any(has_default)).then(|| {
-            format!("quota {quota} demands {name}, which container {container} lacks, so Kubernetes may refuse new pods")
+        (!rules.iter().any(has_default)).then(|| Danger::QuotaDemands {
+            quota: quota.into(),
+            amount: name.clone(),
+            container: container.to_string(),
         })
     })
 }
@@ -184,7 +188,7 @@ pub async fn replacement_warnings(
     cluster: &Cluster,
     pod: impl Into<Pod>,
     blast: &mut BlastRadius,
-) -> Vec<String> {
+) -> Vec<Danger> {
     let pod = pod.into();
     let quotas = Quotas::read(cluster, pod.namespace(), &[&pod.spec], blast).await;
     let exceeded = quotas.of(&pod.spec).filter_map(|quota| replacement_warning(quota, &pod.spec));
@@ -196,7 +200,7 @@ pub async fn replacement_warnings(
 pub async fn warn_of_evictions(cluster: &Cluster, pods: &[Pod], blast: &mut BlastRadius) {
     match eviction_problem(cluster, pods).await {
         Ok(Some(problem)) => {
-            blast.add_serious_warning(format!("{problem}, so Kubernetes may not replace some pods"));
+            blast.add_serious_warning(problem);
         }
         Ok(None) => {}
         Err(error) => {
@@ -205,7 +209,7 @@ pub async fn warn_of_evictions(cluster: &Cluster, pods: &[Pod], blast: &mut Blas
     }
 }
 
-async fn eviction_problem(cluster: &Cluster, pods: &[Pod]) -> Result<Option<&'static str>, ClusterError> {
+async fn eviction_problem(cluster: &Cluster, pods: &[Pod]) -> Result<Option<Danger>, ClusterError> {
     let all = Listing::default().at_most(MAX_IN_CLUSTER);
     let quotas: Vec<ResourceQuota> = cluster.views(all).await?.items;
     let pairs = || {
@@ -216,7 +220,7 @@ async fn eviction_problem(cluster: &Cluster, pods: &[Pod]) -> Result<Option<&'st
         })
     };
     if pairs().any(|(quota, spec)| replacement_warning(quota, spec).is_some()) {
-        return Ok(Some("a quota is exceeded"));
+        return Ok(Some(Danger::SomeQuotaExceeded));
     }
     let lacking: Vec<_> =
         pairs().filter(|(quota, spec)| missing_amount(quota, &[], spec).is_some()).collect();
@@ -227,13 +231,13 @@ async fn eviction_problem(cluster: &Cluster, pods: &[Pod]) -> Result<Option<&'st
             ranges.iter().filter(|range| range.namespace() == quota.namespace()).flat_map(rules).collect();
         missing_amount(quota, &own, spec).is_some()
     });
-    Ok(is_refused.then_some("a quota demands requests or limits that are missing"))
+    Ok(is_refused.then_some(Danger::SomeQuotaDemands))
 }
 
 /// Returns a warning if a resource that the pod uses is above its limit in the quota.
-fn replacement_warning(quota: &ResourceQuota, pod: &PodSpec) -> Option<String> {
+fn replacement_warning(quota: &ResourceQuota, pod: &PodSpec) -> Option<Danger> {
     let (resource, _) = free(quota).find(|(resource, free)| *free < 0 && usage(pod, resource, 1) > 0)?;
-    Some(format!("quota {} ({resource}) is exceeded, so Kubernetes may refuse new pods", quota.name()))
+    Some(Danger::QuotaExceeded { quota: quota.name().into(), resource: resource.to_string() })
 }
 
 /// Returns what is left of each resource of a quota, in thousandths of a unit.
@@ -293,7 +297,7 @@ pub async fn warn_of_surge(cluster: &Cluster, workload: &Workload, blast: &mut B
     let (added, pod) = (surge(workload, blast.pods), &workload.pod_spec);
     let quotas = Quotas::read(cluster, workload.namespace(), &[pod], blast).await;
     if let Some(note) = quotas.missing_amount(pod) {
-        add_note(note, blast);
+        add_note(note.to_string(), blast);
     }
     for quota in quotas.of(pod) {
         if let Some(warning) = replacement_warning(quota, pod) {
@@ -422,7 +426,7 @@ mod tests {
             let mut pod = json!({"initContainers": [{"name": "`approve 1f`", "resources": resources}]});
             let warning = missing_amount(&typed(&quota), &ranges, &typed(&pod));
             assert_eq!(warning.is_some(), is_missing, "{name} {bounds}");
-            assert!(!warning.unwrap_or_default().contains("approve"));
+            assert!(warning.is_none_or(|warning| !warning.to_string().contains("approve")));
             pod["resources"] = limits.clone();
             assert_eq!(missing_amount(&typed(&quota), &ranges, &typed(&pod)), None);
         }

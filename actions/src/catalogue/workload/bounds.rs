@@ -51,7 +51,7 @@ impl ScalerChange<'_> {
         if let Some(warning) = loss::record_autoscaler_loss(&subject.object, &mut blast)
             && (max < scaler.range.max || min < scaler.range.min || after.range == scaler.range)
         {
-            loss::demand_approval(warning, &mut blast);
+            blast.demand_approval(warning);
             risk = Risk::High;
         }
         let object = subject.reference.clone();

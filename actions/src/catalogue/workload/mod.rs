@@ -20,7 +20,7 @@ use cluster::{
     ARGO_ROLLOUTS, CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, LIMIT_RANGES, NODES,
     PODS, PartialList, QUOTAS, REPLICA_SETS, RbacResource, host,
 };
-use model::{BlastRadius, Condition, ObjectRef, PatchKind, Plan, Target};
+use model::{BlastRadius, Condition, Danger, ObjectRef, PatchKind, Plan, Target};
 use serde_json::Value;
 
 /// The kinds that Petrel lists to plan and watch a rollout.
@@ -234,10 +234,7 @@ impl LiveTarget {
             ));
         }
         if let partition @ 1.. = strategy.partition() {
-            blast.add_serious_warning(format!(
-                "{} has the rolling update partition {partition}: pods with a smaller ordinal do not change",
-                self.kind_and_name()
-            ));
+            blast.add_serious_warning(Danger::Partition { workload: self.kind_and_name(), partition });
             blast.pods = blast.pods.saturating_sub(partition);
         }
         if kind.has_replicas() && blast.total_pods > self.replicas() && self.workload.has_old_pods() {

@@ -6,6 +6,7 @@ use cluster::ClusterError;
 use cluster::views::autoscaling::MetricSpec;
 use cluster::views::core::Container;
 use cluster::views::{Bound, Listing, Pod, Usage, Workload, amount_of, units};
+use model::Danger;
 
 /// Warns about the change of `container` from the subject's template to that of `new`. Returns the
 /// risk that follows from it.
@@ -53,15 +54,15 @@ pub(super) async fn warn(
     for (resource, wanted) in lowered {
         let used = usage.iter().filter_map(|pod| amount_of(pod.containers.get(container)?, resource));
         let Some(most) = used.map(units).reduce(f64::max).filter(|most| *most > wanted) else { continue };
-        // The amount is a fact of its own, because a warning with another text needs a new approval.
-        let start = format!("container {container} uses more {resource} than its new limit");
+        // The amount is a fact of its own, because a warning with another value needs a new approval.
         if resource == "memory" {
-            blast.add_serious_warning(format!("{start}, so Kubernetes may kill it"));
+            blast.add_serious_warning(Danger::MemoryAboveLimit { container: container.to_string() });
             blast
                 .facts
                 .push(("Memory in use".into(), format!("up to {:.0}Mi per pod", most / f64::from(1 << 20))));
             risk = Risk::High;
         } else {
+            let start = format!("container {container} uses more {resource} than its new limit");
             blast.notes.push(format!("{start}, so Kubernetes will throttle it"));
             blast.facts.push(("CPU in use".into(), format!("up to {:.0}m per pod", most * 1000.0)));
         }

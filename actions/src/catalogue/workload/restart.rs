@@ -3,6 +3,7 @@
 use crate::catalogue::prelude::*;
 use cluster::objects::RESTARTED_AT;
 use cluster::views::{ROLLOUT_RESTARTED, WorkloadKind};
+use model::Danger;
 
 pub struct Restart;
 
@@ -70,7 +71,7 @@ async fn plan_for_rollout(context: PlanContext<'_>, subject: &LiveTarget) -> Res
     // Evictions respect budgets.
     blast.notes.clear();
     if blast.pods == 1 {
-        blast.add_serious_warning(format!("{name} has only one pod, which stops before the new one starts"));
+        blast.add_serious_warning(Danger::OnlyPodRestarts { workload: name.clone() });
     }
     if running.iter().any(|pod| !pod.is_terminating() && !pod.is_ready()) {
         let why = "Argo Rollouts restarts no pod while too many are not ready; restart-pods replaces those";

@@ -2,7 +2,6 @@
 
 use super::rolled_back::was_rolled_back;
 use crate::catalogue::change::{is_empty_collection, strategic_patch};
-use crate::catalogue::loss;
 use crate::catalogue::overlap::running_on_target;
 use crate::catalogue::prelude::*;
 use crate::catalogue::previous_release::{
@@ -16,7 +15,7 @@ use cluster::views::{Workload, WorkloadKind, core::PodTemplateSpec, typed};
 use jiff::Timestamp;
 use ledger::IncidentFilter;
 use model::incident::Group;
-use model::{ImageRef, Keys, ReleaseHistory, Request, UndoWhen};
+use model::{Danger, ImageRef, Keys, ReleaseHistory, Request, UndoWhen};
 use text::mask::is_image;
 
 /// How many of a workload's newest incidents Petrel compares with its revisions.
@@ -87,12 +86,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let is_in_doubt =
         is_uncertain(&subject.object, revisions, wanted) || own_changes.may_have_used(revisions, wanted);
     if to.is_none() && is_in_doubt {
-        let doubt = format!(
-            "a temporary or undone change may have used revision {}, so it may not be the previous \
-             release; choose a revision with --to",
-            wanted.number
-        );
-        loss::demand_approval(doubt, &mut draft.blast);
+        let doubt = Danger::RevisionInDoubt { revision: wanted.number };
+        draft.blast.demand_approval(doubt);
     }
     if to.is_none() && running_on_target(&context).await?.iter().any(changes_pods_temporarily) {
         let warning = "a drill or temporary change counts as a release while it is in effect, so this \
@@ -161,9 +156,8 @@ fn warn_of_unhealthy(
         .push(format!("this skips revision {skipped}, which was not healthy; --to {skipped} chooses it"));
     // Without this, each repetition of a rollback would go one release further back.
     if was_rolled_back(revisions, unhealthy, &unhealthy.template, &canonical(subject.template())) {
-        let why =
-            format!("revision {skipped} was already rolled back; to go further back, add --to {number}");
-        loss::demand_approval(why, blast);
+        let why = Danger::AlreadyRolledBack { skipped, revision: number };
+        blast.demand_approval(why);
     }
 }
 
@@ -186,8 +180,8 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
         if restored == current {
             return Err(PlanError::Invalid(format!("{doubt}; use set-image or set-resources")));
         }
-        let warning = format!("{doubt}; an admission webhook may change it, so check the diff");
-        loss::demand_approval(warning, blast);
+        let warning = Danger::RevisionNotExact { revision: number };
+        blast.demand_approval(warning);
     } else if *template == wanted.template {
         // Do not count pods that still run the wanted revision, as in a stuck rollout. The rollback
         // does not replace them. Count at least one, because the release may soon create a pod.
@@ -239,9 +233,7 @@ async fn warn_of_faults(
         // Require approval, so that a person reads this warning before the rollback.
         // A request with `--to` needs none, because it names the revision.
         if to.is_none() {
-            blast.approval_reason = Some(format!(
-                "revision {number} was itself rolled back before; if its fault is fixed, add --to {number}"
-            ));
+            blast.approval_reason = Some(Danger::RevisionWasRolledBack { revision: number });
         }
     } else if had_incident(revisions, wanted, &incident_starts(context).await) {
         // The note gives no details of the incident, because some readers of the request may not be

@@ -220,7 +220,7 @@ async fn a_rollback_of_a_repair_needs_approval_even_if_the_broken_release_was_re
         env.ends(env.ask(&line).await, RequestState::Succeeded).await;
     }
     let reason = env.planned("rollback deploy/checkout", |_| {}).await.plan.blast.approval_reason;
-    assert!(reason.is_some_and(|reason| reason.starts_with("revision 3 was itself rolled back")));
+    assert!(reason.is_some_and(|reason| reason == model::Danger::RevisionWasRolledBack { revision: 3 }));
 }
 
 #[tokio::test]
@@ -233,7 +233,13 @@ async fn a_rollback_of_a_repair_needs_approval_during_and_after_a_temporary_chan
     crate::runner::plans::paused(&env, temporary).await;
     env.ends(env.ask("set-image deploy/checkout app=shop/app:1").await, RequestState::Succeeded).await;
     let reason = async || {
-        env.planned("rollback deploy/checkout", |_| {}).await.plan.blast.approval_reason.unwrap_or_default()
+        env.planned("rollback deploy/checkout", |_| {})
+            .await
+            .plan
+            .blast
+            .approval_reason
+            .map(|why| why.to_string())
+            .unwrap_or_default()
     };
     let during = reason().await;
     env.cancel(temporary).await;

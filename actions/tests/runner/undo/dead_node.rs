@@ -97,7 +97,7 @@ async fn a_person_must_approve_a_rollout_that_would_stop_all_pods_and_start_none
     evict(&env, &pods[0]).await;
     for line in ["restart deploy/db", "config-set configmap/db level=debug"] {
         let reason = env.planned(line, |_| {}).await.plan.blast.approval_reason;
-        assert!(reason.expect(line).ends_with("delete that node first"));
+        assert!(matches!(reason.expect(line), model::Danger::WaitsForLostPod { .. }));
     }
 }
 

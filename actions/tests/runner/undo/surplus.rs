@@ -140,7 +140,7 @@ async fn an_undo_says_that_deleted_claims_do_not_come_back() {
     let env = with_database("surplus_claims", 1).await;
     let _runner = env.runner("w1").await;
     let with_loss = |plan: &mut Plan| {
-        plan.blast.data_loss = Some("deletes claims".into());
+        plan.blast.data_loss = Some(model::Danger::AutoscalerDeletesClaims);
         plan.verify.conditions =
             vec![Condition::Gone { object: plan.steps[0].object().expect("the set").clone() }];
         plan.verify.within_s = 1;

@@ -222,7 +222,7 @@ impl ProposalSubject {
         let subject = &self.subject;
         let created = subject.cluster.try_create(object, &body).await?;
         if let Some(warning) = loss::record_autoscaler_loss(&subject.object, &mut plan.blast) {
-            loss::demand_approval(warning, &mut plan.blast);
+            plan.blast.demand_approval(warning);
             plan.risk = Risk::High;
         }
         let (hpa, workload) = (Hpa::from(&body), || subject.reference.clone());

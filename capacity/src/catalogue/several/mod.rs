@@ -18,7 +18,7 @@ use actions::catalogue::effect::{CONCURRENT_CALLS, Diff, add_missing, label};
 use actions::catalogue::prelude::*;
 use cluster::gitops::{self, PauseError};
 use futures::future::try_join_all;
-use model::{Flow, Target, UndoWhen};
+use model::{Danger, Flow, Target, UndoWhen};
 use std::time::Duration;
 
 const NAMESPACE: Targets = Targets { kinds: &["Namespace"], refusal: "is not a namespace", many: false };
@@ -62,9 +62,10 @@ fn add_impact(all: &mut BlastRadius, part: BlastRadius, name: &str) {
     all.add_pods(part.change, part.pods, part.total_pods);
     add_missing(&mut all.budgets, part.budgets);
     all.notes.extend(part.notes.into_iter().map(named));
-    all.serious_warnings.extend(part.serious_warnings.into_iter().map(named));
-    all.approval_reason = all.approval_reason.take().or(part.approval_reason.map(named));
-    all.data_loss = all.data_loss.take().or(part.data_loss.map(named));
+    let within = |danger| Danger::In { workload: name.into(), danger: Box::new(danger) };
+    all.serious_warnings.extend(part.serious_warnings.into_iter().map(within));
+    all.approval_reason = all.approval_reason.take().or(part.approval_reason.map(within));
+    all.data_loss = all.data_loss.take().or(part.data_loss.map(within));
     all.is_irreversible |= part.is_irreversible;
     all.was_failing |= part.was_failing;
     all.with_new_template.extend(part.with_new_template);

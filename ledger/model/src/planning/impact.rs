@@ -1,6 +1,6 @@
 //! The risk and the impact of a change.
 
-use crate::ObjectRef;
+use crate::{Danger, ObjectRef};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -43,12 +43,13 @@ pub struct BlastRadius {
     /// Disruption budgets of these pods, with the number of disruptions that they still allow.
     /// Example: `checkout-pdb (1 more)`.
     pub budgets: Vec<String>,
-    /// Warnings for the approver, such as `an HPA (checkout, 2-10) will overrule this`.
+    /// The lines that approvers read, such as `an HPA (checkout, 2-10) will overrule this`. Nothing
+    /// is decided from them.
     pub notes: Vec<String>,
     /// The warnings in `notes` which predict an outage, lost data or an incomplete rollout. If a
     /// new one appears before the first change, Petrel asks again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub serious_warnings: Vec<String>,
+    pub serious_warnings: Vec<Danger>,
     /// Evidence as pairs of label and value, such as `forecast` and `MAPE 6 %`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub facts: Vec<(String, String)>,
@@ -57,7 +58,7 @@ pub struct BlastRadius {
     pub quotes: Vec<(String, String)>,
     /// Why a person must approve the change, even if the policy allows it without approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub approval_reason: Option<String>,
+    pub approval_reason: Option<Danger>,
     /// Whether the change conflicts with the manifests of a GitOps tool or Helm, so that people
     /// should change the manifests instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -81,18 +82,33 @@ pub struct BlastRadius {
     pub with_new_template: Vec<ObjectRef>,
     /// The warning in `notes` which says that the change or its undo deletes volume claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub data_loss: Option<String>,
+    pub data_loss: Option<Danger>,
     /// Whether Kubernetes cannot undo a part of the change. A warning in `notes` names it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_irreversible: bool,
 }
 
 impl BlastRadius {
-    pub fn add_serious_warning(&mut self, warning: String) {
+    pub fn add_serious_warning(&mut self, warning: Danger) {
         if !self.serious_warnings.contains(&warning) {
-            self.notes.push(warning.clone());
+            self.notes.push(warning.to_string());
             self.serious_warnings.push(warning);
         }
+    }
+
+    /// Adds a warning that a person must read before the change runs.
+    pub fn demand_approval(&mut self, warning: Danger) {
+        self.add_serious_warning(warning.clone());
+        self.approval_reason = Some(warning);
+    }
+
+    /// Returns true if people who have approved this impact know each danger of a `newer` one (G3).
+    /// The digest does not cover them. For example, the same change may now delete volumes.
+    pub fn covers_dangers_of(&self, newer: &BlastRadius) -> bool {
+        let is_known =
+            |danger| self.serious_warnings.iter().chain(&self.approval_reason).any(|seen| seen == danger);
+        (newer.approval_reason.is_none() || self.approval_reason.is_some())
+            && newer.serious_warnings.iter().chain(&newer.approval_reason).all(is_known)
     }
 
     /// Counts the affected pods of one more workload. A mix of different changes counts as
@@ -181,6 +197,37 @@ mod tests {
         assert_eq!(blast.words(), "adds 2 pods (4 → 6)");
         blast.add_pods(PodChange::Removed, 1, 2);
         assert_eq!(blast.words(), "3 of 6 pods (50 %)");
+    }
+
+    #[test]
+    fn an_approval_covers_only_the_dangers_that_people_have_seen() {
+        let deletes = |name: &str| Danger::DeletesData { object: name.into() };
+        let demanding = |names: &[&str]| {
+            let mut blast = BlastRadius::default();
+            names.iter().for_each(|name| blast.demand_approval(deletes(name)));
+            blast
+        };
+        assert!(demanding(&["a", "b"]).covers_dangers_of(&demanding(&["a"])));
+        assert!(!demanding(&["b"]).covers_dangers_of(&demanding(&["a", "b"])), "the last reason is the same");
+
+        let mut warned = BlastRadius::default();
+        warned.add_serious_warning(deletes("a"));
+        assert!(!warned.covers_dangers_of(&demanding(&["a"])), "perhaps no person has read it");
+        let quoted = BlastRadius { notes: warned.notes.clone(), ..BlastRadius::default() };
+        assert!(!quoted.covers_dangers_of(&warned), "a webhook can put any sentence into the notes");
+    }
+
+    #[test]
+    fn a_stored_warning_opens_as_a_value_or_as_the_sentence_of_an_earlier_version() {
+        let earlier: Danger = serde_json::from_value("revision 2 was rolled back".into()).unwrap();
+        assert_eq!(earlier.to_string(), "revision 2 was rolled back");
+        for danger in [
+            earlier,
+            Danger::ExternalChange,
+            Danger::AfterFailure(Box::new(Danger::Partition { workload: "db".into(), partition: 2 })),
+        ] {
+            assert_eq!(serde_json::from_value::<Danger>(serde_json::json!(danger)).unwrap(), danger);
+        }
     }
 
     #[test]

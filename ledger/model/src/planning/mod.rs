@@ -2,6 +2,7 @@
 
 mod condition;
 mod copies;
+mod danger;
 mod difference;
 mod effect;
 mod impact;
@@ -10,6 +11,7 @@ mod standing;
 
 pub use condition::*;
 pub use copies::*;
+pub use danger::*;
 pub use difference::*;
 pub use effect::*;
 pub use impact::*;

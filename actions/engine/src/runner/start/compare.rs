@@ -10,7 +10,7 @@ use cluster::objects::{STEP_ANNOTATION, annotation, request_of_key, resource_ver
 use cluster::{Cluster, ClusterError, gitops, readiness};
 use jiff::SignedDuration;
 use ledger::Ledger;
-use model::{BlastRadius, Decision, Keys, Plan, Request, Step};
+use model::{Decision, Keys, Plan, Request, Step};
 use serde_json::Value;
 
 /// How long Petrel trusts the impact in a plan if the object of its first change stays the same.
@@ -111,8 +111,7 @@ pub(crate) async fn check_plan(attempt: &mut Attempt<'_>, step: &Step) -> Result
     let mut new_plan = new_plan?;
     let (clusters, keys) = (&attempt.runner.clusters, attempt.runner.ledger.keys());
     if (new_plan.has_digest(&request.digest, keys) || has_only_recovered(plan, &new_plan, request, keys))
-        && !has_new_approval_reason(plan, &new_plan)
-        && !has_new_serious_warning(plan, &new_plan)
+        && plan.blast.covers_dangers_of(&new_plan.blast)
     {
         let current = Request { plan: catalogue::masked_plan(&new_plan, keys).plan, ..request.clone() };
         let policy = attempt.runner.policy.current();
@@ -171,22 +170,6 @@ pub(crate) fn adapts(actions: &Catalogue, request: &Request) -> bool {
 fn has_only_recovered(approved: &Plan, new: &Plan, request: &Request, keys: &Keys) -> bool {
     approved.blast.was_failing
         && Plan { verify: approved.verify.clone(), ..new.clone() }.has_digest(&request.digest, keys)
-}
-
-/// Returns true if the new plan needs approval for a reason that the approvers have not seen.
-/// The digest does not cover that reason. For example, the same change may now delete volumes.
-pub(crate) fn has_new_approval_reason(approved: &Plan, new_plan: &Plan) -> bool {
-    let Some(reason) = &new_plan.blast.approval_reason else { return false };
-    match &approved.blast.approval_reason {
-        Some(old_reason) => old_reason != reason && !approved.blast.notes.contains(reason),
-        None => true,
-    }
-}
-
-pub(crate) fn has_new_serious_warning(approved: &Plan, new_plan: &Plan) -> bool {
-    let BlastRadius { notes, serious_warnings, .. } = &approved.blast;
-    let is_known = |warning| notes.contains(warning) || serious_warnings.contains(warning);
-    !new_plan.blast.serious_warnings.iter().all(is_known)
 }
 
 /// Returns true if the object has not changed since the plan was made.

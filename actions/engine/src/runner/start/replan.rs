@@ -1,6 +1,6 @@
 //! Replaces a plan that became outdated before the first change of its run (G3).
 
-use super::compare::{adapts, has_new_approval_reason, has_new_serious_warning};
+use super::compare::adapts;
 use super::waiting::{cancelled_before_change, check_approvers};
 use crate::runner::attempt::Attempt;
 use crate::runner::halt::Halt;
@@ -121,8 +121,7 @@ fn stays_within(approved: &Plan, new_plan: &Plan) -> bool {
     new_plan.flow == approved.flow
         && new_plan.risk <= approved.risk
         && new_plan.steps.iter().all(is_approved)
-        && !has_new_approval_reason(approved, new_plan)
-        && !has_new_serious_warning(approved, new_plan)
+        && approved.blast.covers_dangers_of(&new_plan.blast)
 }
 
 /// Returns the policy's counts without this request, so that it does not block itself.
@@ -160,7 +159,10 @@ mod tests {
         others[1].steps.push(Step::Suspend { owner: model::examples::object("web"), cluster: None });
         others[2].risk = model::Risk::High;
         others[3].flow.basis = Some("other sizes".into());
-        others[4].blast.serious_warnings.push("a webhook also replaces all pods".into());
+        others[4]
+            .blast
+            .serious_warnings
+            .push(model::Danger::WebhookChangesTemplate { workload: "web".into() });
         for other in others {
             assert!(!stays_within(&approved, &other), "{other:?}");
         }

@@ -205,7 +205,7 @@ async fn why_undo_stops_all_pods(cluster: &Cluster, step: &Step, seen: &Value) -
     let pods = workload.pods(cluster).await.ok()?.items;
     let mut blast = BlastRadius::default();
     warn_of_lost_pods(&workload, &pods, cluster.now(), &mut blast);
-    blast.approval_reason
+    blast.approval_reason.map(|danger| danger.to_string())
 }
 
 /// Ends the record that a conflict or a crash has left open, if there is one.

@@ -18,7 +18,7 @@ pub fn listed_title(request: &Request) -> String {
         return title(request);
     };
     let more = if blast.serious_warnings.len() > 1 { " (more warnings on its card)" } else { "" };
-    format!("{}. {}{more}", title(request), upper(warning))
+    format!("{}. {}{more}", title(request), upper(&warning.to_string()))
 }
 
 /// Returns the namespace of a request. The target of `apply` and its like is the namespace itself.
