@@ -4,7 +4,7 @@ use super::{Card, GuardedField, draw};
 use crate::App;
 use crate::access::{Guard, guard, permission};
 use crate::shown::Shown;
-use actions::policy::Access;
+use actions::policy::{Access, Scope};
 use ledger::LedgerError;
 use model::incident::{Handling, Incident};
 use std::collections::BTreeSet;
@@ -18,6 +18,13 @@ pub fn sentence(incident: &Incident, handling: &Handling) -> Option<(String, Vec
     let mut needs = vec![Access { query: permission::DESCRIBE.into(), ..guard::incident(&incident.group) }];
     let callee = cause.elsewhere(&incident.group).filter(|_| cause.callee().is_some());
     needs.extend(callee.as_ref().map(guard::incident));
+    // The sentence names fields of the objects at fault, which can be in other namespaces.
+    for object in [&cause.finding.object].into_iter().chain(&cause.finding.workload) {
+        let access = Access { scope: Scope::of(Some(&object.namespace)), ..needs[0].clone() };
+        if !object.namespace.is_empty() && !needs.contains(&access) {
+            needs.push(access);
+        }
+    }
     let began = handling.leading_event().map_or(incident.times.began, |event| event.started);
     let sentence = match cause.elsewhere(&incident.group).zip(heal::cause_last_seen(handling)) {
         Some((source, last_seen)) => draw::past_cause(&source, last_seen),
