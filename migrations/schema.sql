@@ -1479,7 +1479,6 @@ CREATE TABLE temporary_change (
     ended_by text,
     ended_at timestamptz,
     signature text NOT NULL,
-    taken_over_by uuid,
     CONSTRAINT temporary_change_began_at_check CHECK (/* each time is in the years 1 to 9999 */),
     CONSTRAINT temporary_change_ended_at_check CHECK (/* each time is in the years 1 to 9999 */),
     CONSTRAINT temporary_change_ends_at_check CHECK (/* each time is in the years 1 to 9999 */)

@@ -11,6 +11,7 @@ pub mod listed;
 pub mod manual_undo;
 pub mod nodes;
 pub mod query;
+pub mod relation;
 pub mod rights;
 pub mod runbook;
 pub mod script;

@@ -55,8 +55,8 @@ const GRANTS: &[(&str, &str)] = &[
     ),
     (
         "temporary_change",
-        "select, insert (run, request, began_at, ends_at, way_back, ended_by, taken_over_by, signature),
-         update (began_at, ends_at, way_back, ended_by, taken_over_by, ended_at, signature)",
+        "select, insert (run, request, began_at, ends_at, way_back, ended_by, signature),
+         update (began_at, ends_at, way_back, ended_by, ended_at, signature)",
     ),
     (
         "layered_object",

@@ -145,6 +145,7 @@ pub struct PlanContext<'a> {
     pub approved: Option<&'a Value>,
     /// The requester's earlier requests that this one may correct, newest first.
     pub corrects: &'a [RequestView],
+    pub premises: super::Premises<'a>,
     /// True if the policy hides no namespace from anybody, so a plan may name any object (G13).
     pub may_name_all: bool,
     /// Access to stored versions of objects. `None` only in tests without a database.

@@ -2,7 +2,6 @@
 //! Petrel reverts the change after this time, or when somebody ends it earlier.
 
 use super::action::{Action, PlanContext, PlanError};
-use super::overlap::check_overlap;
 use super::parameter::{Kind, Parameter};
 use cluster::gitops;
 use cluster::gitops::PauseError;
@@ -13,6 +12,9 @@ use std::time::Duration;
 use text::duration::duration;
 
 const LASTS: Kind = Kind::Duration(Duration::from_secs(1)..=Duration::from_secs(7 * 86_400));
+
+/// How long `scale` holds an autoscaler down, so that the next peak does not find it stuck.
+const CAP_LASTS_S: u32 = 3600;
 
 pub const TEMPORARY: Parameter = Parameter::option(
     "for",
@@ -47,12 +49,27 @@ pub async fn apply_time_limit(context: PlanContext<'_>, plan: Plan) -> Result<Pl
         return Ok(plan);
     };
     super::loss::check_temporary(&plan.blast)?;
-    let takes_over = check_overlap(&context, &plan).await?.map(Box::new);
     let paused = gitops::to_pause(context.cluster, &plan, context.request).await;
     let paused = paused.map_err(|error| match error {
         PauseError::Impossible(why) => PlanError::Invalid(why),
         PauseError::Unavailable(why) => PlanError::Unavailable(why),
     })?;
+    Ok(limited(plan, lasts_s, paused))
+}
+
+/// Lets the cap of a plan end, if the plan has one. The rest of its change lasts.
+pub(super) fn end_cap(mut plan: Plan) -> Plan {
+    if plan.flow.cap.is_none() {
+        return plan;
+    }
+    plan.blast.notes.insert(
+        0,
+        "the cap on the maximum ends after an hour; for a lasting cap, use `hpa set --max`".into(),
+    );
+    limited(plan, CAP_LASTS_S, None)
+}
+
+fn limited(plan: Plan, lasts_s: u32, paused: Option<Step>) -> Plan {
     let pause = paused.iter().cloned();
     let wait = |conditions, within_s| Step::Wait { conditions, within_s };
     let mut blast = plan.blast;
@@ -62,17 +79,9 @@ pub async fn apply_time_limit(context: PlanContext<'_>, plan: Plan) -> Result<Pl
         blast.notes.push(format!("the sync of {} {}{place} is paused meanwhile", owner.kind, owner.name));
         blast.in_manifests = true;
     }
-    if let Some(takeover) = &takes_over {
-        blast.notes.push(format!(
-            "this replaces your temporary change {}; its end restores the values from before that change",
-            takeover.request.short()
-        ));
-    }
-    // Without a version, the runner plans again, and so sees whether the earlier change has ended.
-    let resource_version = if takes_over.is_some() { String::new() } else { plan.resource_version };
     let Verify { conditions, within_s } = plan.verify;
     let until = Condition::Live { until: None, fails: None, show: None };
-    Ok(Plan {
+    Plan {
         summary: format!("{}, for {}", plan.summary, duration(lasts_s.into())),
         steps: pause
             .clone()
@@ -80,10 +89,9 @@ pub async fn apply_time_limit(context: PlanContext<'_>, plan: Plan) -> Result<Pl
             .chain([wait(conditions, within_s), wait(vec![until], lasts_s)])
             .collect(),
         undo: plan.undo.into_iter().chain(pause).collect(),
-        flow: Flow { undo: UndoWhen::Always, takes_over, ..plan.flow },
-        resource_version,
+        flow: Flow { undo: UndoWhen::Always, ..plan.flow },
         verify: Verify { conditions: Vec::new(), within_s },
         blast,
         ..plan
-    })
+    }
 }

@@ -21,8 +21,6 @@ use text::secret::has_hidden_value;
 
 /// Maximum number of later requests that a plan names.
 const MAX_LATER: u32 = 3;
-/// Maximum number of replaced requests whose changes an undo includes.
-const MAX_CORRECTED: usize = 20;
 
 pub struct Undo;
 
@@ -83,12 +81,15 @@ pub fn steps_to_undo(view: &RequestView) -> Result<Vec<&Step>, NoUndo> {
         step.as_ref().is_change()
             && has_state(records, Phase::Act, index, &[StepState::Done, StepState::Unknown])
     });
-    let has_ended_as_planned =
-        *state == RequestState::Succeeded && (plan.flow.undo == UndoWhen::Always || plan.is_drill());
-    if !has_changed || has_ended_as_planned || *state == RequestState::RolledBack {
+    let has_ended_as_planned = *state == RequestState::Succeeded && !plan.has_lasting_part();
+    let is_replaced = plan.is_short_lived() && view.others(Relation::ReplacedBy).next().is_some();
+    let is_undone = *state == RequestState::RolledBack || view.others(Relation::UndoneBy).next().is_some();
+    if !has_changed || has_ended_as_planned || is_replaced || is_undone {
         return Err(NoUndo::NothingInEffect);
     }
-    open_undo_steps(plan, records)
+    // The planned end of a cap has undone only that field.
+    let ends_cap = |record: &StepRecord| record.phase == Phase::Undo && plan.flow.cap.is_some();
+    open_undo_steps(plan, &Vec::from_iter(records.iter().filter(|record| !ends_cap(record)).cloned()))
 }
 
 /// Returns the undo steps that a run has not done, if a new request can do them.
@@ -150,16 +151,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let reversed = context.catalogue.built_in().action(view.request.ask.judged_action());
     let declared = reversed.map_or(view.request.plan.risk, |action| action.definition().risk);
     let context = PlanContext { risk: context.risk.max(declared), ..context };
-    let mut steps = steps_to_undo(&view)
+    let steps = steps_to_undo(&view)
         .map_err(|why| PlanError::Invalid(format!("Petrel cannot undo request {}: {why}", id.short())))?;
-    let is_helm = |step: &Step| matches!(step, Step::Helm { .. });
-    let is_release = is_helm(steps[0]);
-    let corrected = Box::pin(corrected_by(ledger, &view)).await?;
-    for older in &corrected {
-        steps.extend(steps_to_undo(older).into_iter().flatten().filter(|step| is_helm(step) == is_release));
-    }
+    let is_release = matches!(steps[0], Step::Helm { .. });
     let mut plan = match is_release {
-        true => Box::pin(roll_back_release(context, &steps)).await?,
+        true => Box::pin(roll_back_release(context, steps[0])).await?,
         false => Box::pin(restore_objects(context, ledger, &view, &steps)).await?,
     };
     plan.summary = format!("undo request {} ({})", id.short(), view.request.plan.summary);
@@ -167,26 +163,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     Ok(plan)
 }
 
-/// Returns the requests for its target that a request has replaced, and those that they have
-/// replaced, newest first. Their changes belong to its undo: nobody wants a typing error back.
-async fn corrected_by(ledger: &Ledger, view: &RequestView) -> Result<Vec<RequestView>> {
-    let mut open: Vec<RequestId> = view.others(Relation::Replaces).collect();
-    let mut all: Vec<RequestView> = Vec::new();
-    while let Some(id) = open.pop().filter(|_| all.len() < MAX_CORRECTED) {
-        let older = ledger.requests().view(id).await?;
-        if let Some(older) = older.filter(|older| older.request.ask.target == view.request.ask.target) {
-            open.extend(older.others(Relation::Replaces));
-            all.push(older);
-        }
-    }
-    all.sort_by_key(|older| std::cmp::Reverse(older.request.created_at));
-    Ok(all)
-}
-
-/// Plans the rollback of a Helm release. `steps` are the undo steps of the earlier plans.
-async fn roll_back_release(context: PlanContext<'_>, steps: &[&Step]) -> Result<Plan> {
-    let step = steps[0];
-    let parameters = json!({ "to": steps.iter().filter_map(|step| revision_to_restore(step)).min() });
+/// Plans the rollback of a Helm release. `step` is the undo step of the earlier plan.
+async fn roll_back_release(context: PlanContext<'_>, step: &Step) -> Result<Plan> {
+    let parameters = json!({ "to": revision_to_restore(step) });
     let rollback = PlanContext { parameters: &parameters, risk: Risk::High, ..context };
     let mut plan = super::helm::ROLLBACK.plan(rollback).await?;
     plan.parameters = context.parameters.clone();

@@ -8,9 +8,7 @@ use super::secret::MaskedValue;
 use super::value::require_value;
 use super::{Precondition, Runbook, Statement};
 use crate::catalogue::effect::{Diff, Impact, rights::rights_of_step};
-use crate::catalogue::{
-    Definition, Kind, PlanContext, PlanError, Result, check_overlap, counted, loss, select_objects,
-};
+use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, counted, loss, select_objects};
 use cluster::ClusterError;
 use cluster::objects::text;
 use futures::future::BoxFuture;
@@ -100,9 +98,6 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         },
         verify: Verify { conditions: Vec::new(), within_s: UNREACHABLE_TIMEOUT_S },
     };
-    if runbook.lasts.is_some() {
-        check_overlap(&context, &plan).await?;
-    }
     Ok(plan)
 }
 

@@ -338,6 +338,7 @@ impl Environment {
             person: &Person("ann".into()),
             approved: None,
             corrects: &[],
+            premises: Default::default(),
             may_name_all: true,
             ledger: Some(&self.ledger),
         };

@@ -4,6 +4,7 @@
 pub mod changes;
 pub mod course;
 pub mod environment;
+mod people;
 mod plans;
 pub mod releases;
 mod scenario;

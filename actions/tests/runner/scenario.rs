@@ -1,10 +1,12 @@
 //! Runs the files in `tests/scenarios`. Each has objects, a command, what others do meanwhile, and
 //! the expected outcome. Events and expected fields concern the object of the plan's first write.
+//! Requests have numbers in the order of the file, and the first has the number 1.
 
 use crate::runner::environment::{Environment, NAMESPACE, deployment, eventually};
+use crate::runner::people::{Command, ExpectedCard, RULES, end_early, undo};
 use crate::runner::plans::paused;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
-use model::{ObjectRef, RequestState, StepState, api_group};
+use model::{LayeredObject, ObjectRef, RequestId, RequestState, StepState, api_group};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -16,9 +18,17 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/scenarios");
 #[serde(deny_unknown_fields)]
 struct Scenario {
     objects: Vec<Object>,
-    command: String,
+    command: FirstCommand,
     events: Vec<Event>,
     expect: Expected,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum FirstCommand {
+    /// Is approved without asking the policy.
+    Line(String),
+    Typed(Command),
 }
 
 #[derive(Deserialize)]
@@ -28,6 +38,12 @@ enum Object {
     Deployment {
         deployment: String,
         replicas: u32,
+    },
+    /// An HPA with these bounds for the Deployment of its name.
+    Autoscaler {
+        hpa: String,
+        min: u32,
+        max: u32,
     },
     Manifest(Value),
 }
@@ -54,6 +70,15 @@ enum Event {
     Recreate,
     /// Another command, which must succeed.
     Request(String),
+    /// Sends another command through the gate, and does not wait for it.
+    Ask(Command),
+    /// Waits until all of this holds.
+    Check(Expected),
+    /// Moves the clock, for example by `1h`.
+    Advance(jiff::SignedDuration),
+    /// Types `undo` for a request. If that has ended, the undo gets the next number.
+    Undo(usize),
+    EndEarly(usize),
     Cancel,
     /// Kills the worker after the cluster has stored the first write, before the worker knows that.
     CrashAfterFirstWrite,
@@ -76,10 +101,16 @@ enum Moment {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Expected {
-    state: String,
+    /// The state of the first request.
+    state: Option<String>,
     /// Values by their JSON pointers. `null` stands for a missing field.
     #[serde(default)]
     fields: BTreeMap<String, Value>,
+    /// Like `fields`, for the lasting values.
+    #[serde(default)]
+    lasting: BTreeMap<String, Value>,
+    #[serde(default)]
+    cards: Vec<ExpectedCard>,
     /// The fields, authors and people that the result must name.
     #[serde(default)]
     names: Vec<String>,
@@ -87,19 +118,67 @@ struct Expected {
     writes: Option<Vec<String>>,
 }
 
+impl Expected {
+    /// Returns the first difference between this and what the requests have done to `live`.
+    async fn compare(
+        &self,
+        env: &Environment,
+        ids: &[RequestId],
+        live: impl Fn() -> Value,
+    ) -> Result<(), String> {
+        let request = env.view(ids[0]).await.request;
+        let note = request.note.unwrap_or_default();
+        let ensure = |holds: bool, what: String| if holds { Ok(()) } else { Err(format!("{what}: {note}")) };
+        let state = request.state.as_str();
+        ensure(self.state.as_ref().is_none_or(|wanted| wanted == state), format!("the state is {state}"))?;
+        for card in &self.cards {
+            card.compare(env, ids).await?;
+        }
+        let (layers, live) =
+            (env.ledger.layers().of(&request.ask.target.cluster, None).await.unwrap(), live());
+        let layered = LayeredObject::find(&layers, &ObjectRef::of(&live));
+        let lasting = layered.map_or(live.clone(), |layered| cluster::footprint::lasting(layered, &live));
+        for (object, fields) in [(&live, &self.fields), (&lasting, &self.lasting)] {
+            for (pointer, value) in fields {
+                let found = object.pointer(pointer).unwrap_or(&Value::Null);
+                ensure(found == value, format!("{pointer} is {found} instead of {value}"))?;
+            }
+        }
+        for name in &self.names {
+            ensure(note.contains(name), format!("no {name}"))?;
+        }
+        let keys =
+            |writes: &Vec<String>| Vec::from_iter(writes.iter().map(|step| format!("{}/1/{step}", ids[0])));
+        let written = env.step_keys();
+        ensure(self.writes.as_ref().is_none_or(|writes| keys(writes) == written), format!("{written:?}"))
+    }
+}
+
 async fn run(name: &str) {
     let text = std::fs::read_to_string(format!("{FOLDER}/{name}.yaml")).expect("a file");
     let scenario: Value = serde_saphyr::from_str(&text).expect("YAML");
     let Scenario { objects, command, events, expect } = serde_json::from_value(scenario).expect("a scenario");
-    let env = Environment::new(&format!("scenario_{name}")).await;
+    let env = Environment::new(&format!("scenario_{name}")).await.with_rules(RULES);
     for object in objects {
         env.practice.apply(match object {
             Object::Deployment { deployment: name, replicas } => deployment(&name, replicas, "shop/app:1"),
+            Object::Autoscaler { hpa: name, min, max } => json!({
+                "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+                "metadata": {"name": name, "namespace": NAMESPACE},
+                "spec": {
+                    "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name},
+                    "minReplicas": min, "maxReplicas": max,
+                },
+            }),
             Object::Manifest(manifest) => manifest,
         });
     }
     env.practice.settled().await;
-    let id = env.ask(&command).await;
+    let id = match command {
+        FirstCommand::Line(line) => env.ask(&line).await,
+        FirstCommand::Typed(command) => command.send(&env).await.expect("a request"),
+    };
+    let mut ids = vec![id];
     let plan = env.view(id).await.request.plan;
     let object = plan.steps.iter().find_map(|step| step.for_display().object()).expect("a write");
     let ObjectRef { api_version, kind, name, .. } = object;
@@ -146,7 +225,17 @@ async fn run(name: &str) {
                 assert!(env.practice.delete(api_version, kind, Some(NAMESPACE), name));
                 env.practice.apply(copy);
             }
-            Event::Request(line) => drop(env.ends(env.ask(&line).await, RequestState::Succeeded).await),
+            Event::Request(line) => {
+                ids.push(env.ask(&line).await);
+                env.ends(ids[ids.len() - 1], RequestState::Succeeded).await;
+            }
+            Event::Ask(command) => ids.push(command.send(&env).await.expect("a request")),
+            Event::Check(expected) => {
+                eventually("a check", async || expected.compare(&env, &ids, live).await).await
+            }
+            Event::Advance(time) => env.advance(time.unsigned_abs()),
+            Event::Undo(number) => ids.extend(undo(&env, ids[number - 1]).await.expect("an undo")),
+            Event::EndEarly(number) => end_early(&env, ids[number - 1]).await,
             Event::Cancel => env.cancel(id).await,
             Event::CrashAfterFirstWrite => {
                 eventually("the write", async || !env.step_keys().is_empty()).await;
@@ -158,17 +247,11 @@ async fn run(name: &str) {
             Event::Start => drop(runner.replace(env.runner("second").await)),
         }
     }
-    let (state, note) = env.end(id).await;
-    assert_eq!(state.as_str(), expect.state, "{note}");
-    for (pointer, value) in &expect.fields {
-        assert_eq!(live().pointer(pointer).unwrap_or(&Value::Null), value, "{pointer}: {note}");
+    for id in &ids {
+        env.end(*id).await;
     }
-    for name in expect.names {
-        assert!(note.contains(&name), "{name}: {note}");
-    }
-    if let Some(writes) = expect.writes {
-        assert_eq!(env.step_keys(), writes.iter().map(|step| format!("{id}/1/{step}")).collect::<Vec<_>>());
-    }
+    assert_eq!(expect.compare(&env, &ids, live).await, Ok(()));
+    assert_eq!(env.ledger.layers().of(&plan.target.cluster, None).await.unwrap(), [], "no layer is left");
 }
 
 macro_rules! scenarios {
@@ -194,6 +277,27 @@ scenarios! {
     drill_new_first_container,
     drill_renamed_container,
     drill_scaled,
+    layers_break_glass_undo,
+    layers_corrected_request,
+    layers_correction_during_the_check,
+    layers_failed_lasting_request,
+    layers_lasting_after_temporary,
+    layers_lasting_same_value,
+    layers_newest_wins,
+    layers_older_ends_first,
+    layers_one_of_two_fields,
+    layers_planned_there_and_back,
+    layers_planned_with_an_autoscaler,
+    layers_prepare,
+    layers_temporary_repair,
+    layers_undo_of_a_repair,
+    layers_undone_request,
+    scale_down_cap_ends,
+    scale_down_corrected,
+    scale_down_lasting_cap,
+    scale_down_undone,
+    scale_to_zero_lasts,
+    scale_up_during_a_cap,
     temporary_beside_an_autoscaler,
     temporary_overwritten,
     temporary_overwritten_in_part,

@@ -47,6 +47,7 @@ pub async fn advise_plan(
         person: &Person("petrel".into()),
         approved: None,
         corrects: &[],
+        premises: Default::default(),
         may_name_all: true,
         ledger,
     };

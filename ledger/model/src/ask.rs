@@ -47,6 +47,11 @@ pub struct Ask {
 }
 
 impl Ask {
+    /// Returns the request that this one undoes.
+    pub fn undoes(&self) -> Option<crate::RequestId> {
+        self.parameters["request"].as_str().filter(|_| self.action == crate::action_name::UNDO)?.parse().ok()
+    }
+
     /// Returns the name of the person who started the pipeline that asks for an approval.
     pub fn started_by(&self) -> Option<&str> {
         self.parameters["started_by"].as_str()

@@ -22,6 +22,11 @@ model::names! {
         FollowedBy = "followed_by",
         /// Neither corrects the other, so people must decide.
         Conflicts = "conflicts",
+        /// The request has written fields of a temporary change, which goes on.
+        Overrides = "overrides",
+        OverriddenBy = "overridden_by",
+        Undoes = "undoes",
+        UndoneBy = "undone_by",
     }
 }
 
@@ -33,6 +38,10 @@ impl Relation {
             Relation::Follows => Relation::FollowedBy,
             Relation::FollowedBy => Relation::Follows,
             Relation::Conflicts => Relation::Conflicts,
+            Relation::Overrides => Relation::OverriddenBy,
+            Relation::OverriddenBy => Relation::Overrides,
+            Relation::Undoes => Relation::UndoneBy,
+            Relation::UndoneBy => Relation::Undoes,
         }
     }
 }
@@ -62,11 +71,12 @@ impl Requests<'_> {
         Ok(ids.into_iter().map(RequestId).collect())
     }
 
-    /// Returns the requests that a request [follows](Relation::Follows).
-    pub async fn followed(self, request: RequestId) -> Result<Vec<RequestId>> {
+    /// Returns the requests with which a request has this relation, the newest first.
+    pub async fn related(self, request: RequestId, relation: Relation) -> Result<Vec<RequestId>> {
         let query = sqlx::query_scalar!(
-            "select other from related_request where request = $1 and relation = 'follows'",
-            request.0
+            "select other from related_request where request = $1 and relation = $2 order by other desc",
+            request.0,
+            relation.as_str()
         );
         let ids = query.fetch_all(&self.pool).await.map_err(sql("read related requests"))?;
         Ok(ids.into_iter().map(RequestId).collect())
@@ -95,8 +105,7 @@ impl Requests<'_> {
 
     /// Updates a request's card. Call this outside of transactions that lock another request's card.
     pub(crate) async fn redraw(self, request: RequestId) -> Result<()> {
-        let query = sqlx::query!("update card set version = version + 1 where request = $1", request.0);
-        query.execute(&self.pool).await.map_err(sql("update a card"))?;
+        redraw(&self.pool, request).await?;
         self.wake(Wake::Request(request));
         Ok(())
     }
@@ -112,7 +121,12 @@ impl Requests<'_> {
     }
 }
 
-pub(super) async fn insert(
+pub(crate) async fn redraw(database: impl sqlx::PgExecutor<'_>, request: RequestId) -> Result<()> {
+    let query = sqlx::query!("update card set version = version + 1 where request = $1", request.0);
+    query.execute(database).await.map(drop).map_err(sql("update a card"))
+}
+
+pub(crate) async fn insert(
     connection: &mut DbConnection,
     request: RequestId,
     relation: Relation,

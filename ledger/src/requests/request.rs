@@ -124,13 +124,12 @@ impl Requests<'_> {
             Err(refusal) => return Ok(DecisionOutcome::Refused(refusal)),
         };
         write_cancellation(&mut tx, &self.keys, &request, then == AfterCancel::Undo).await?;
-        temporary::end_early(
-            &mut tx,
-            &self,
-            &request,
-            person.map_or(by.as_str(), |person| person.0.as_str()),
-        )
-        .await?;
+        let name = person.map_or(by.as_str(), |person| person.0.as_str());
+        let delay = match then {
+            AfterCancel::ReplacedBy(_) => temporary::WAIT_FOR_CORRECTION,
+            _ => jiff::SignedDuration::ZERO,
+        };
+        temporary::end_early(&mut tx, &self, &request, name, request.updated_at + delay).await?;
         remove_from_queue(&mut tx, &request).await?;
         // Only a worker can end a run that has started.
         wake_paused(&mut tx, id).await?;

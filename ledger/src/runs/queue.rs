@@ -194,7 +194,7 @@ impl Runs<'_> {
         let plan = encrypted
             .ok_or(KeyError::Forged)
             .and_then(|it| encrypted_plan::decrypt(&self.keys, &request, &it));
-        let mut plan = match plan {
+        let plan = match plan {
             Ok(plan) => plan,
 
             Err(error) => {
@@ -212,10 +212,6 @@ impl Runs<'_> {
         let Some(steps) = trusted_steps(rows, way_back) else {
             return self.end_forged(id, UNSIGNED_STEP, now).await;
         };
-        if temporary.as_ref().is_some_and(|row| row.has_taken_effect()) {
-            plan.complete_takeover();
-        }
-        let is_taken_over = temporary.as_ref().is_some_and(|row| row.taken_over_by.is_some());
         let temporary = temporary.map(|row| row.change(None));
         let answers = match &run.question {
             Some(question) => self.answers_to(id, &question.digest()).await?,
@@ -231,7 +227,6 @@ impl Runs<'_> {
             ready_since,
             steps,
             temporary,
-            is_taken_over,
             has_forged_step,
             answers,
         }))

@@ -4,19 +4,21 @@
 //! Each write locks the run and compares its fencing token, so a worker without the lease cannot
 //! write. Workers can safely repeat a write whose answer was lost.
 
-use super::{encrypted_plan, standing, temporary};
+use super::{encrypted_plan, layers, standing, temporary};
 use crate::audit::entry_body::body_text;
 use crate::database::connection::DbConnection;
 use crate::database::error::corrupt;
 use crate::database::time::{timestamp, utc};
 use crate::requests::change::{queue_run, record, write_state};
 use crate::requests::limit;
+use crate::requests::related::{self, Relation};
 use crate::requests::request::{insert_vote, signed_votes};
 use crate::requests::request_row::{PlanColumns, Success};
 use crate::runs::lock::{Locked, LockedRun, lock_run, lock_run_and_request};
 use crate::signed::Document;
 use crate::{ConcurrencyLimit, LedgerError, LimitReached, Result, Runs, Wake, sql};
 use jiff::Timestamp;
+use model::outcome::Ending;
 use model::{
     Actor, Decision, Digest, Fence, Keys, MaskedPlanWithDigest, Outcome, Plan, ProgressLine, Request,
     RequestId, RequestState, RunFailure, RunId, UndoCause, Vote, entry_kind,
@@ -224,7 +226,7 @@ impl Runs<'_> {
         if let Some(by) = &previous.cancel {
             return Ok(ReplanOutcome::Cancelled(by.clone()));
         }
-        let (old_digest, was_short_lived) = (previous.digest, previous.plan.is_short_lived());
+        let (old_digest, had_layers) = (previous.digest, previous.plan.has_layers());
         let had_approvers = matches!(previous.decision, Decision::Needs { .. });
         let mut request = previous
             .replan(masked.clone(), decision.clone(), policy.into(), now)
@@ -233,7 +235,8 @@ impl Runs<'_> {
         if let Some(reached) = limit::lock_and_check(&mut tx, limits, &request).await? {
             return Ok(ReplanOutcome::LimitReached(reached));
         }
-        if was_short_lived {
+        if had_layers {
+            layers::remove(&mut tx, &self, &request, None).await?;
             temporary::close(&mut tx, request.id, now).await?;
         }
         end_replaced_run(&mut tx, run.id, now).await?;
@@ -278,6 +281,7 @@ impl Runs<'_> {
         let request = previous
             .replan(masked.clone(), decision, policy, now)
             .map_err(|refusal| corrupt(WHAT, refusal))?;
+        layers::remove(&mut tx, &self, &request, None).await?;
         temporary::close(&mut tx, request.id, now).await?;
         end_replaced_run(&mut tx, run.id, now).await?;
         // The database accepts votes only while the request waits for them.
@@ -308,8 +312,19 @@ impl Runs<'_> {
             Locked::Ended(request) => return Ok(request),
         };
         let request = request.end(outcome.clone(), now).map_err(|refusal| corrupt("end a run", refusal))?;
-        if request.plan.is_short_lived() {
+        let mut others = Vec::new();
+        if request.plan.has_layers() {
+            let keeps = keeps_lasting_layers(&request, outcome);
+            if keeps && !request.plan.is_short_lived() {
+                others = layers::take_effect(&mut tx, &self, run.id, &request, &runner, now).await?;
+            }
+            layers::remove(&mut tx, &self, &request, keeps.then_some(run.id)).await?;
             temporary::close(&mut tx, request.id, now).await?;
+        }
+        if let Some(undone) = request.ask.undoes().filter(|_| request.state.is_carried_out()) {
+            related::insert(&mut tx, request.id, Relation::Undoes, undone).await?;
+            related::redraw(&mut *tx, undone).await?;
+            others.push(undone);
         }
         let begins_plans = request.state.is_carried_out() && !request.plan.flow.standing.is_empty();
         if begins_plans {
@@ -320,6 +335,7 @@ impl Runs<'_> {
         let is_target_awaited = write_end(&mut tx, &self.keys, run.id, &request, &runner, &body).await?;
         tx.commit().await.map_err(db_error)?;
         self.requests().wake_for(&request);
+        others.into_iter().for_each(|other| self.wake(Wake::Request(other)));
         if begins_plans {
             self.wake(Wake::Plan);
         }
@@ -350,6 +366,17 @@ impl Runs<'_> {
         self.wake(Wake::Run);
         Ok(())
     }
+}
+
+/// Returns true if a run that ends in this way leaves the lasting part of its change in the cluster.
+fn keeps_lasting_layers(ended: &Request, outcome: &Outcome) -> bool {
+    let is_stopped = matches!(
+        outcome.ending,
+        Ending::Cancelled { .. }
+            | Ending::Stopped { changes: Some(_), .. }
+            | Ending::Replaced { by: Some(_) }
+    );
+    ended.state.is_carried_out() || is_stopped && !ended.plan.is_short_lived()
 }
 
 /// Ends a run whose plan is replaced.

@@ -10,13 +10,12 @@ use crate::database::record::{JsonText, row};
 use crate::database::time::{Time, utc};
 use crate::requests::change::record;
 use crate::requests::request_row::RequestRow;
-use crate::runs::lock::{Locked, lock_request, lock_run, lock_run_and_request};
+use crate::runs::layers;
+use crate::runs::lock::{Locked, lock_run, lock_run_and_request};
 use crate::signed::{Document, Signed};
 use crate::{Ledger, LedgerError, Result, TemporaryChanges, Wake, sql};
 use jiff::{SignedDuration, Timestamp};
-use model::{
-    Actor, Fence, Layer, LayerKind, Request, RequestId, RunId, StepRecord, TemporaryChange, entry_kind,
-};
+use model::{Actor, Fence, Request, RequestId, RunId, StepRecord, TemporaryChange, entry_kind};
 use serde::Serialize;
 use serde_json::json;
 use sqlx::PgExecutor;
@@ -26,18 +25,19 @@ use uuid::Uuid;
 pub const GIVE_BACK_WITHIN: SignedDuration = SignedDuration::from_hours(24);
 /// How long before the end of a temporary change Petrel warns about it.
 const WARN_BEFORE: SignedDuration = SignedDuration::from_mins(15);
+/// How long a replaced change leaves its target to its correction, before Petrel gives it back.
+pub(crate) const WAIT_FOR_CORRECTION: SignedDuration = SignedDuration::from_secs(30);
 const WAITS_FOR: &str = "the time is over";
 
 row! {
     #[derive(Serialize)]
     pub(crate) struct TemporaryColumns {
         run: Uuid,
-        request: Uuid,
+        pub request: Uuid,
         began_at: Time,
         ends_at: Option<Time>,
         way_back: Option<JsonText>,
         ended_by: Option<String>,
-        pub taken_over_by: Option<Uuid>,
     }
 }
 
@@ -53,15 +53,7 @@ impl Document for TemporaryColumns {
 impl TemporaryColumns {
     fn new(run: RunId, request: RequestId, now: Timestamp) -> TemporaryColumns {
         let (run, request, began_at) = (run.0, request.0, Time::of(now));
-        TemporaryColumns {
-            run,
-            request,
-            began_at,
-            ends_at: None,
-            way_back: None,
-            ended_by: None,
-            taken_over_by: None,
-        }
+        TemporaryColumns { run, request, began_at, ends_at: None, way_back: None, ended_by: None }
     }
 
     /// Returns the records of the run's steps at the time when the change took effect.
@@ -71,17 +63,6 @@ impl TemporaryColumns {
 
     pub fn has_taken_effect(&self) -> bool {
         self.way_back.is_some()
-    }
-
-    /// Returns the end of a layer of this change. A drill's fault is due until its run removes it.
-    pub fn end_of(&self, layer: &Layer) -> Option<Timestamp> {
-        let is_open_ended = match layer.kind {
-            LayerKind::Drill => true,
-            LayerKind::Lasting => self.has_taken_effect(),
-            _ => false,
-        };
-        let end = if self.ended_by.is_some() { Some(self.began_at) } else { self.ends_at };
-        end.filter(|_| self.request == layer.request.0 && !is_open_ended).map(Time::get)
     }
 
     pub fn change(&self, ended_at: Option<Timestamp>) -> TemporaryChange {
@@ -114,6 +95,8 @@ impl TemporaryRow {
 pub enum LeftToSweep<'a> {
     /// The change is complete, and stays for its time. `way_back` has the records of all steps.
     InEffect { until: Timestamp, way_back: &'a [StepRecord] },
+    /// Somebody has cancelled the run. If a correction has done that, the run makes way for it.
+    Cancelled,
     /// The run cannot go on, so the change is due at once. The card shows this line meanwhile.
     Overdue { line: &'a str },
 }
@@ -139,8 +122,8 @@ impl TemporaryChanges<'_> {
         tx.commit().await.map_err(db_error)
     }
 
-    /// Releases the worker and the target of a run, and returns `None`. If somebody has cancelled a
-    /// change that is to stay in effect, writes nothing and returns that identity.
+    /// Releases the worker and the target of a run, and returns `None`. If somebody has cancelled the
+    /// change, and it is due, writes nothing and returns that identity.
     pub async fn leave_to_sweep(
         self,
         fence: &Fence,
@@ -154,13 +137,18 @@ impl TemporaryChanges<'_> {
         };
         let stored = read(&mut *tx, &self, request.id).await?;
         let mut columns = stored.unwrap_or_else(|| TemporaryColumns::new(run.id, request.id, now));
+        let mut older = Vec::new();
         let (until, late) = match left {
             LeftToSweep::InEffect { .. } if request.cancel.is_some() => return Ok(request.cancel),
             LeftToSweep::InEffect { until, way_back } => {
                 columns.way_back = Some(JsonText::of(&way_back));
-                take_over(&mut tx, &self, &request, &runner, now).await?;
+                older = layers::take_effect(&mut tx, &self, run.id, &request, &runner, now).await?;
                 (until, None)
             }
+            LeftToSweep::Cancelled => match columns.ends_at.map(Time::get).filter(|end| now < *end) {
+                None if request.cancel.is_some() => return Ok(request.cancel),
+                end => (end.unwrap_or(now), None),
+            },
             LeftToSweep::Overdue { line } => {
                 (columns.ends_at.map_or(now, |until| until.get().min(now)), Some(line))
             }
@@ -187,6 +175,7 @@ impl TemporaryChanges<'_> {
         record(&mut tx, request.id, entry_kind::RUN_WAITING, &runner, body, now).await?;
         tx.commit().await.map_err(db_error)?;
         self.requests().wake_for(&request);
+        older.into_iter().for_each(|other| self.wake(Wake::Request(other)));
         Ok(None)
     }
 
@@ -271,60 +260,41 @@ pub(crate) async fn read(
 async fn write(tx: &mut DbConnection, ledger: &Ledger, columns: &TemporaryColumns) -> Result<()> {
     let query = sqlx::query!(
         "/* temporary.write */ insert into temporary_change
-             (run, request, began_at, ends_at, way_back, ended_by, taken_over_by, signature)
-         values ($1, $2, $3, $4, $5::text::json, $6, $7, $8)
+             (run, request, began_at, ends_at, way_back, ended_by, signature)
+         values ($1, $2, $3, $4, $5::text::json, $6, $7)
          on conflict (run) do update
          set began_at = excluded.began_at, ends_at = excluded.ends_at, way_back = excluded.way_back,
-             ended_by = excluded.ended_by, taken_over_by = excluded.taken_over_by, signature = excluded.signature",
+             ended_by = excluded.ended_by, signature = excluded.signature",
         columns.run,
         columns.request,
         columns.began_at.0,
         columns.ends_at.map(|at| at.0),
         columns.way_back.as_ref().map(|text| text.0.as_str()),
         columns.ended_by,
-        columns.taken_over_by,
         columns.sign(&ledger.keys)
     );
     query.execute(tx).await.map(drop).map_err(sql("write a temporary change"))
 }
 
-/// Ends the temporary change of a locked request now, unless its time is already over.
+/// Moves the end of a locked request's temporary change forward to `at`. Keeps the name of the person
+/// who has done that first.
 pub(crate) async fn end_early(
     tx: &mut DbConnection,
     ledger: &Ledger,
     request: &Request,
     by: &str,
+    at: Timestamp,
 ) -> Result<()> {
     if !request.plan.is_short_lived() {
         return Ok(());
     }
-    let now = Time::of(request.updated_at);
+    let at = Time::of(at);
     let stored = read(&mut *tx, ledger, request.id).await?;
-    let Some(columns) = stored.filter(|columns| columns.ends_at.is_none_or(|end| now < end)) else {
+    let Some(mut columns) = stored.filter(|columns| columns.ends_at.is_none_or(|end| at < end)) else {
         return Ok(());
     };
-    write(tx, ledger, &TemporaryColumns { ends_at: Some(now), ended_by: Some(by.into()), ..columns }).await
-}
-
-/// Ends the temporary change that the locked request `newer` replaces. The run of `newer` has held
-/// the target since the check of its plan, so the earlier change has not been undone meanwhile.
-async fn take_over(
-    tx: &mut DbConnection,
-    ledger: &Ledger,
-    newer: &Request,
-    runner: &str,
-    now: Timestamp,
-) -> Result<()> {
-    let Some(earlier) = newer.plan.flow.takes_over.as_ref().map(|takeover| takeover.request) else {
-        return Ok(());
-    };
-    lock_request(tx, ledger, earlier).await?;
-    let Some(mut columns) = read(&mut *tx, ledger, earlier).await? else { return Ok(()) };
-    if columns.ends_at.is_none_or(|end| now < end.get()) {
-        (columns.ends_at, columns.ended_by) = (Some(Time::of(now)), Some(newer.ask.person.to_string()));
-    }
-    write(tx, ledger, &TemporaryColumns { taken_over_by: Some(newer.id.0), ..columns }).await?;
-    record(tx, earlier, entry_kind::RUN_TAKEN_OVER, runner, json!({"by": newer.id}), now).await
+    columns.ended_by.get_or_insert_with(|| by.into());
+    write(tx, ledger, &TemporaryColumns { ends_at: Some(at), ..columns }).await
 }
 
 /// Ends the active record of a request, in the transaction that stores the result of its run.

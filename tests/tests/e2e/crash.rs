@@ -64,7 +64,9 @@ async fn die_everywhere(env: &mut Environment, changes: &[&str], line: impl Fn(u
         .filter(|(label, count)| before.get(label).unwrap_or(&0) < count)
         .map(|(label, _)| label)
         .filter(|label| {
-            ["request.", "run.", "step.", "temporary."].iter().any(|family| label.starts_with(family))
+            ["request.", "run.", "step.", "temporary.", "layers.lock", "layers.write"]
+                .iter()
+                .any(|family| label.starts_with(family))
         })
         .collect();
     assert!(boundaries.len() >= 5, "too few named commit boundaries: {boundaries:?}");

@@ -1,12 +1,12 @@
 //! A person's last word counts: a new request replaces or follows their older one for the same
-//! fields. Other requests for these fields conflict with it. The module `same_fields` decides.
+//! fields. Other requests for these fields conflict with it. [`actions::relation`] decides.
 
 use super::plan::Submission;
-use super::same_fields::{
-    Progress, has_only_other_values, is_repetition, is_writing, may_correct, progress, relation,
-};
 use super::{Gate, repeated};
 use actions::policy::Policy;
+use actions::relation::{
+    Progress, has_only_other_values, is_repetition, is_writing, may_correct, progress, relation,
+};
 use jiff::Timestamp;
 use ledger::{AfterCancel, Ledger, LedgerError, Relation, RequestFilter, RequestView};
 use model::{Ask, Request, RequestId, RequestState, Target, Timing};
@@ -33,7 +33,7 @@ pub(crate) async fn corrected_by(
 }
 
 fn corrected_ids(request: &Request) -> impl Iterator<Item = RequestId> {
-    request.plan.flow.corrects.iter().flat_map(|correction| correction.requests.iter().copied())
+    request.plan.corrected().iter().copied()
 }
 
 /// Reads the first [`MAX_CORRECTED`] of these requests, and returns the newest first.
@@ -100,7 +100,7 @@ impl Gate {
 
     /// Ends the verification of the runs that a correction follows, now that it is approved.
     pub(super) async fn stop_followed(&self, approved: &Request) -> Result<(), LedgerError> {
-        for id in self.ledger.requests().followed(approved.id).await? {
+        for id in self.ledger.requests().related(approved.id, Relation::Follows).await? {
             if let Some(older) = self.ledger.requests().view(id).await? {
                 self.apply_relation(approved, &older, true).await?;
             }

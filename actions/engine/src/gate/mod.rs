@@ -12,7 +12,7 @@ mod plan;
 mod pull_request;
 mod repeated;
 mod rights;
-mod same_fields;
+mod scheduled;
 mod stored;
 mod submit;
 mod temporary;

@@ -5,8 +5,9 @@ use super::stored::check_read_access;
 use super::{Gate, Rejection};
 use crate::identity;
 use actions::catalogue;
-use actions::catalogue::{Definition, Kind, PlanContext, PlanError, share_fields};
+use actions::catalogue::{Definition, Kind, PlanContext, PlanError, Premises};
 use actions::policy::{ExplainedDecision, Facts, Obstacle, Policy, Principal, RequestFacts, suggestion};
+use actions::relation::share_fields;
 use cluster::{Cluster, ClusterError, gitops};
 use jiff::Timestamp;
 use ledger::{Activity, LedgerError, RequestView};
@@ -70,6 +71,7 @@ impl Submission<'_> {
         }
         let as_requester =
             identity::cluster_for(&who.person, policy, &cluster).map_err(Unplanned::no_plan)?;
+        let expected = Box::pin(self.predict()).await?;
         let context = PlanContext {
             action: action.name(),
             catalogue: &gate.catalogue,
@@ -83,6 +85,11 @@ impl Submission<'_> {
             person: &who.person,
             approved: None,
             corrects: self.corrects,
+            premises: Premises {
+                is_break_glass: ask.break_glass,
+                without: &expected.without,
+                after: &expected.after,
+            },
             may_name_all: policy.allows_all_queries(),
             ledger: Some(&gate.ledger),
         };
@@ -98,6 +105,7 @@ impl Submission<'_> {
             ))));
         };
         let mut plan = planned?;
+        plan.blast.notes.extend(expected.note.clone());
         cluster::add_warnings(&mut plan, warnings);
         gitops::warn(&as_requester, &mut plan).await;
         let mut masked = catalogue::masked_plan(&plan, gate.ledger.keys());

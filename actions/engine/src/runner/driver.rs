@@ -11,6 +11,7 @@ use super::release::outcome::with_helm_leftovers;
 use super::rescue::usable_cluster;
 use super::start::recheck;
 use super::steps::{act, question};
+use super::temporary;
 use super::undo::{cleanup, phase};
 use super::verify::end::WatchEnd;
 use super::verify::watch::verify;
@@ -19,7 +20,8 @@ use cluster::Cluster;
 use cluster::readiness::Readiness;
 use cluster::views::Workload;
 use connect::trace;
-use model::outcome::Reason;
+use ledger::Relation;
+use model::outcome::{Ending, Reason};
 use model::{Claim, Condition, Outcome, Phase, Plan, PodChange, StepState};
 use std::ops::ControlFlow::{Break, Continue};
 
@@ -56,8 +58,21 @@ async fn drive(attempt: &mut Attempt<'_>) -> Result<Halt> {
         }
     };
     let outcome = Box::pin(with_helm_leftovers(&attempt.access, attempt.history(), outcome)).await?;
+    let outcome = name_successor(attempt.lease, attempt.claim, outcome).await?;
     Box::pin(hand_back(&attempt.access, attempt.history(), &outcome)).await?;
     Ok(Halt::ended(outcome))
+}
+
+/// If a correction has stopped the run after its change, lets the outcome say only that.
+async fn name_successor(lease: &RunLease, claim: &Claim, mut outcome: Outcome) -> Result<Outcome> {
+    if matches!(outcome.ending, Ending::Cancelled { was_verifying: true, .. } | Ending::Replaced { .. }) {
+        let newer =
+            lease.write(|| lease.ledger.requests().related(claim.request.id, Relation::ReplacedBy)).await?;
+        if let Some(by) = newer.first() {
+            outcome.ending = Ending::Replaced { by: Some(*by) };
+        }
+    }
+    Ok(outcome)
 }
 
 /// Adds what people have decided since the last command.
@@ -130,6 +145,12 @@ async fn perform(
             seen.cleanup_failure = Box::pin(cleanup::clean_up(attempt)).await?;
         }
         Command::Undo { why, is_planned_end } => {
+            if attempt.plan().is_temporary()
+                && seen.cancelled_by.is_some()
+                && attempt.claim.run.phase != Phase::Undo
+            {
+                or_halt!(Box::pin(temporary::make_way(attempt.lease)).await?);
+            }
             seen.has_undone = true;
             seen.stop = Some(Stop::end(or_halt!(Box::pin(phase::undo(attempt, why, is_planned_end)).await?)));
         }

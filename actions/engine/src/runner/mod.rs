@@ -29,6 +29,7 @@ mod start;
 mod attempt;
 
 mod formulas;
+mod layers;
 mod permit;
 mod temporary;
 

@@ -263,7 +263,13 @@ impl Run<'_> {
         Break(match verification {
             // Cancelling a temporary change only ends it early, so that counts as its normal end.
             WatchEnd::Checked(Readiness::Current) | WatchEnd::Cancelled(_) if is_temporary => {
-                Stop::Undo(Reason::TimeIsOver)
+                // That end would keep the lasting part, which an undo must take back too.
+                let undoer = self
+                    .seen
+                    .cancelled_by
+                    .clone()
+                    .filter(|_| self.seen.wants_undo && plan.has_lasting_part());
+                Stop::Undo(undoer.map_or(Reason::TimeIsOver, |by| Reason::Cancelled { by }))
             }
             WatchEnd::Checked(Readiness::Current) => return Continue(Command::Confirm),
             WatchEnd::Interfered(found) if !plan.is_short_lived() => self.after_interference(found),

@@ -30,7 +30,8 @@ pub(crate) async fn record(lease: &RunLease, plan: &Plan) -> Result<()> {
 /// somebody has ended it early.
 pub(crate) async fn keep_until(journal: &Journal<'_>, until: Timestamp) -> Result<OrHalt> {
     let (ledger, now) = (&journal.lease.ledger, journal.lease.now());
-    if now < until && !journal.claim.is_taken_over {
+    let is_ended = journal.claim.temporary.as_ref().is_some_and(|change| change.ended_by.is_some());
+    if now < until && !is_ended {
         let left = LeftToSweep::InEffect { until, way_back: journal.history().records };
         let leave = || ledger.temporary().leave_to_sweep(journal.lease.fence(), left, now);
         if journal.lease.write(leave).await?.is_none() {
@@ -38,4 +39,12 @@ pub(crate) async fn keep_until(journal: &Journal<'_>, until: Timestamp) -> Resul
         }
     }
     Ok(Continue(()))
+}
+
+/// Leaves the target of a cancelled change to its correction, if it has one. An undo in between would
+/// make the correction's plan outdated, and could remove pods that it needs.
+pub(crate) async fn make_way(lease: &RunLease) -> Result<OrHalt> {
+    let leave =
+        || lease.ledger.temporary().leave_to_sweep(lease.fence(), LeftToSweep::Cancelled, lease.now());
+    Ok(if lease.write(leave).await?.is_none() { Break(Halt::Waits) } else { Continue(()) })
 }

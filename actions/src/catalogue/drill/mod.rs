@@ -92,12 +92,7 @@ impl Action for Drill {
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(async move {
-            // Plan first, because planning checks the requester's rights in the cluster.
-            let plan = retry_on_conflict(move || plan(context)).await?;
-            super::overlap::check_drill(&context).await?;
-            Ok(plan)
-        })
+        Box::pin(retry_on_conflict(move || plan(context)))
     }
 }
 

@@ -4,7 +4,7 @@ use super::{EditOrigin, manifest};
 use crate::catalogue::effect::{CONCURRENT_CALLS, Diff, Effect, Impact, Warning, count_objects, label};
 use crate::catalogue::run_job::{keep_result, verify_job};
 use crate::catalogue::workload::bounds::replicas_stay;
-use crate::catalogue::{change::undo_patch, draft::unblock, overlap, prelude::*};
+use crate::catalogue::{change::undo_patch, draft::unblock, planning, prelude::*};
 use crate::listed::{ListedObjects, version_of_all};
 use crate::policy::{Access, Scope};
 use cluster::objects::{can_adopt, configured, listed, text, would_adopt};
@@ -269,7 +269,7 @@ async fn ensure_none_is_being_applied(context: &PlanContext<'_>) -> Result<()> {
             is_same_scope && one.kind == object.kind && one.name == object.name
         })
     };
-    let others = overlap::running_in_cluster(context, ledger::RequestFilter::default()).await?;
+    let others = planning::running_in_cluster(context, ledger::RequestFilter::default()).await?;
     // Temporary changes and drills last long, and end by themselves.
     let lasting =
         others.iter().filter(|other| other.plan.flow.undo != UndoWhen::Always && !other.plan.is_drill());

@@ -4,8 +4,8 @@
 use super::compare::{Comparison, Transition, compare};
 use super::predict::{ApplyMethod, HelmOperation};
 use super::render::{busy_error, render};
-use crate::catalogue::correction;
 use crate::catalogue::definition::RELEASE;
+use crate::catalogue::origin;
 use crate::catalogue::prelude::*;
 use crate::catalogue::undo::revision_to_restore;
 use cluster::memory_of;
@@ -95,7 +95,7 @@ pub async fn plan(context: PlanContext<'_>, operation: HelmOperation) -> Result<
             *command = rollback_arguments(before.number, ApplyMethod::of(&before.content));
         }
         plan.flow.corrects = Some(Box::new(Correction { requests: vec![request], own_undo }));
-        plan.blast.notes.push(correction::note(request));
+        plan.blast.notes.push(origin::note(request));
     }
     Ok(plan)
 }

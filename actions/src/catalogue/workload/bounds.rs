@@ -1,9 +1,10 @@
 //! Plans a change of the HPA or ScaledObject that owns the replicas of a workload.
 
 use crate::catalogue::prelude::*;
-use crate::catalogue::{correction, loss};
+use crate::catalogue::{loss, origin, temporary};
+use cluster::footprint::lasting_without;
 use cluster::views::{ReplicaOwner, ReplicaRange, Replicas, Scaler, WithJson};
-use model::Request;
+use model::{LayeredObject, Layers, Request, RequestId};
 
 /// Returns a text such as `2 to 10 replicas`.
 pub fn range_in_words(ReplicaRange { min, max }: ReplicaRange) -> String {
@@ -14,15 +15,101 @@ pub fn range_in_words(ReplicaRange { min, max }: ReplicaRange) -> String {
     }
 }
 
-/// Returns the bounds of an autoscaler before the corrected requests that `counts` selects, and the
-/// first of these requests. Returns `None` if they have not changed the autoscaler.
-pub fn before_correction<'a>(
-    context: PlanContext<'a>,
-    scaler: &WithJson<Scaler>,
-    counts: impl Fn(&Request) -> bool,
-) -> Option<(ReplicaRange, &'a Request)> {
-    let before = correction::before(context, &scaler.reference(), &scaler.json, counts)?;
-    Some((Scaler::read(&before.object).ok()?.range, before.first))
+/// An autoscaler as a plan expects it, and the bounds from which that plan starts.
+pub struct Bounds<'a> {
+    pub scaler: WithJson<Scaler>,
+    /// The lasting bounds without the changes of the corrected requests.
+    pub origin: ReplicaRange,
+    /// The oldest of the corrected requests that have written the autoscaler.
+    pub first_corrected: Option<&'a Request>,
+    /// The minimum in the cluster, whatever the plan expects.
+    pub live_min: u32,
+    corrected: Vec<RequestId>,
+    layered: Option<LayeredObject>,
+    is_temporary: bool,
+}
+
+impl<'a> Bounds<'a> {
+    /// `corrects` selects the requests whose bounds were a mistake. Gives `subject` the replicas that
+    /// the expected bounds lead to.
+    pub async fn read(
+        context: PlanContext<'a>,
+        subject: &mut LiveTarget,
+        live: WithJson<Scaler>,
+        corrects: impl Fn(&Request) -> bool,
+    ) -> Result<Bounds<'a>> {
+        let read = |object: &Value| {
+            WithJson::<Scaler>::read(object).map_err(|why| PlanError::Invalid(why.to_string()))
+        };
+        let (reference, live_min) = (live.reference(), live.range.min);
+        let scaler = read(&context.premises.expect(live.json.clone(), &mut subject.assumed))?;
+        if scaler.range != live.range && subject.replicas() > 0 {
+            subject.workload.declared_replicas = Some(scaler.range.apply(subject.replicas()));
+        }
+        let mut older = Vec::from_iter(context.corrects.iter().filter(|older| corrects(&older.request)));
+        older.retain(|older| crate::catalogue::undo::footprint(older, &reference).is_some());
+        let corrected = Vec::from_iter(older.iter().map(|older| older.request.id));
+        let layered = LayeredObject::find(&origin::layers(context).await?, &reference).cloned();
+        let lasting = layered.as_ref().map(|layered| lasting_without(layered, &corrected, &scaler.json));
+        let lasting = lasting.unwrap_or_else(|| scaler.json.clone());
+        Ok(Bounds {
+            origin: read(&origin::without(context, older.iter().copied(), &reference, lasting))?.range,
+            first_corrected: older.last().copied().map(|older| &older.request),
+            is_temporary: temporary::time_limit_s(context.parameters).is_some(),
+            scaler,
+            live_min,
+            corrected,
+            layered,
+        })
+    }
+
+    /// Returns the JSON pointers of the minimum and the maximum.
+    pub fn pointers(&self) -> [String; 2] {
+        self.scaler.range_fields().map(|field| format!("/spec/{field}"))
+    }
+
+    fn layers(&self) -> [Option<&Layers>; 2] {
+        self.pointers().map(|pointer| self.layered.as_ref()?.at(&pointer))
+    }
+
+    /// Returns whether a temporary change that goes on holds the minimum and the maximum.
+    pub fn is_held(&self) -> [bool; 2] {
+        let goes_on = |layers: &Layers| layers.temporary().any(|one| !self.corrected.contains(&one.request));
+        self.layers().map(|layers| layers.is_some_and(goes_on))
+    }
+
+    /// Returns the new bounds and their patch, if a request makes `wanted` of [`Bounds::origin`].
+    /// `named` says whether it asks for the minimum and the maximum. The other bound stays with the
+    /// layer that holds it, unless the minimum could then exceed the maximum, now or later.
+    pub fn change(&self, wanted: ReplicaRange, named: [bool; 2]) -> (ReplicaRange, Value) {
+        let (live, layers, is_held) = (self.scaler.range, self.layers(), self.is_held());
+        let counts = |bound: usize| {
+            layers[bound].into_iter().flat_map(Layers::active).filter_map(|layer| layer.value.as_u64())
+        };
+        let must_move = [
+            wanted.min != self.origin.min || counts(0).any(|min| min > u64::from(wanted.max)),
+            wanted.max != self.origin.max || counts(1).any(|max| max < u64::from(wanted.min)),
+        ];
+        let writes = [0, 1].map(|bound| named[bound] || must_move[bound] || !is_held[bound]);
+        let min = if writes[0] { wanted.min } else { live.min };
+        let max = match writes[1] {
+            // A temporary minimum takes no room away.
+            true if self.is_temporary && is_held[1] && !named[1] => wanted.max.max(live.max),
+            true => wanted.max,
+            false => live.max,
+        };
+        let mut patch = self.scaler.range_patch(ReplicaRange { min, max });
+        for (bound, (field, count)) in self.scaler.range_fields().into_iter().zip([min, max]).enumerate() {
+            // A bound that keeps its value still gets a new owner.
+            if writes[bound]
+                && layers[bound].is_some()
+                && (named[bound] || is_held[bound] || !self.corrected.is_empty())
+            {
+                patch["spec"][field] = count.into();
+            }
+        }
+        (ReplicaRange { min, max }, patch)
+    }
 }
 
 /// A change of the autoscaler of `subject`.

@@ -13,6 +13,7 @@ pub(super) mod set_resources;
 use super::action::{PlanContext, PlanError};
 use super::pod_impact::{warn_of_lost_pods, warn_of_rollout};
 use super::room::budgets::budgets;
+use cluster::footprint::{FieldPath, changed_by};
 use cluster::objects::WORKLOADS;
 use cluster::views::core::{PodSpec, Probe};
 use cluster::views::{Pod, ReplicaOwner, Strategy, View, Workload, WorkloadKind, count, with_template_of};
@@ -56,6 +57,8 @@ pub struct LiveTarget {
     pub holder: Option<Box<LiveTarget>>,
     /// Has the inventory, which saves listing the nodes and pods of the cluster.
     pub ledger: Option<ledger::Ledger>,
+    /// The fields whose values come from [`PlanContext::premises`], here or in an object beside it.
+    pub assumed: Vec<FieldPath>,
 }
 
 impl LiveTarget {
@@ -70,6 +73,7 @@ impl LiveTarget {
             target,
             holder: None,
             ledger: None,
+            assumed: Vec::new(),
         }
     }
 
@@ -77,6 +81,7 @@ impl LiveTarget {
     pub fn beside(&self, object: Value) -> LiveTarget {
         let mut other = LiveTarget::new(&self.cluster, ObjectRef::of(&object), object, self.target.clone());
         other.reference.uid.clone_from(&other.workload.metadata.uid);
+        other.assumed.clone_from(&self.assumed);
         other
     }
 
@@ -103,7 +108,9 @@ impl LiveTarget {
             _ => context.cluster.get(&reference).await?,
         };
         let target = Target { kind: kind.kind.into(), ..target.clone() };
-        let mut live = LiveTarget::new(context.cluster, reference, object, target);
+        let mut assumed = Vec::new();
+        let object = context.premises.expect(object, &mut assumed);
+        let mut live = LiveTarget { assumed, ..LiveTarget::new(context.cluster, reference, object, target) };
         if WORKLOADS.contains(&kind.kind) && live.workload.is_terminating() {
             return Err(PlanError::Invalid(format!(
                 "{} {name} is being deleted, so a change would have no effect",
@@ -113,6 +120,7 @@ impl LiveTarget {
         live.reference.uid.clone_from(&live.workload.metadata.uid);
         live.target.uid.clone_from(&live.workload.metadata.uid);
         if let Some(holder) = context.cluster.template_holder(&live.object).await? {
+            let holder = context.premises.expect(holder, &mut live.assumed);
             live = live.beside(with_template_of(live.object.clone(), &holder));
             live.holder = Some(Box::new(live.beside(holder)));
         }
@@ -183,6 +191,12 @@ impl LiveTarget {
         let mut body = change.clone();
         body["metadata"]["resourceVersion"] = self.resource_version().into();
         let mut after = self.cluster.try_patch(&self.reference, kind, &body).await?;
+        if !self.assumed.is_empty() {
+            let step = model::Step::Patch { object: self.reference.clone(), kind, body: change.clone() };
+            let changed = changed_by(&step, &self.object);
+            let others = self.assumed.iter().filter(|path| !changed.iter().any(|one| one.overlaps(path)));
+            others.for_each(|path| path.copy(&self.object, &mut after));
+        }
         if kind == PatchKind::Apply || !WORKLOADS.contains(&self.reference.kind.as_str()) {
             return Ok(after);
         }

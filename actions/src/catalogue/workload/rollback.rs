@@ -2,7 +2,7 @@
 
 use super::rolled_back::was_rolled_back;
 use crate::catalogue::change::{is_empty_collection, strategic_patch};
-use crate::catalogue::overlap::running_on_target;
+use crate::catalogue::planning::running_on_target;
 use crate::catalogue::prelude::*;
 use crate::catalogue::previous_release::{
     OwnChanges, RollbackTarget, is_uncertain, own_changes, patches_template, previous_release,

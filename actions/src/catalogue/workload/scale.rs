@@ -1,9 +1,7 @@
 //! `scale` sets or changes the number of replicas. If an autoscaler owns them, it changes the bounds
 //! of that autoscaler, or the number at which a pause of KEDA holds the workload.
 
-use super::bounds::{
-    ScalerChange, before_correction, range_in_words, takes_over_later, warn_of_one_way_pause,
-};
+use super::bounds::{Bounds, ScalerChange, range_in_words, takes_over_later, warn_of_one_way_pause};
 use crate::catalogue::effect;
 use crate::catalogue::pod_impact::waits_for_deletion;
 use crate::catalogue::prelude::*;
@@ -123,32 +121,56 @@ fn range_for(range: ReplicaRange, now: u32, wanted: u32, at_least: bool) -> Repl
     }
 }
 
+/// Returns the new bounds of an active autoscaler, their patch, and whether they cap its maximum.
+fn new_bounds(bounds: &Bounds<'_>, now: u32, wanted: u32, at_least: bool) -> (ReplicaRange, Value, bool) {
+    let from = bounds.first_corrected.map_or(now, |first| first.plan.blast.total_pods);
+    // The workload has these replicas only because of a temporary minimum.
+    let at_least = at_least || wanted == from && bounds.live_min == wanted && bounds.origin.min < wanted;
+    let has_enough = at_least && bounds.is_held()[0] && bounds.scaler.range.min >= wanted;
+    if has_enough || wanted == from && !at_least && bounds.first_corrected.is_none() {
+        return (bounds.scaler.range, Value::Null, false);
+    }
+    let (range, lowers) = (range_for(bounds.origin, from, wanted, at_least), wanted < from && !at_least);
+    let caps = range.max < bounds.origin.max;
+    let (range, patch) = bounds.change(range, [!lowers, lowers]);
+    (range, patch, caps)
+}
+
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let subject = LiveTarget::read(&context).await?;
-    let now = subject.replicas();
+    let mut subject = LiveTarget::read(&context).await?;
     let ScaleParameters { replicas, at_least, min, max, for_s } = read_parameters(context.parameters)?;
-    let wanted = wanted(&replicas, now, min, max)
-        .map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.kind_and_name())))?;
-    let owners = subject.autoscalers().await?;
+    let wanted_for = |subject: &LiveTarget| {
+        wanted(&replicas, subject.replicas(), min, max)
+            .map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.kind_and_name())))
+    };
+    let (stops, owners) = (wanted_for(&subject)? == 0, subject.autoscalers().await?);
     // Several HPAs of one workload are all inactive.
-    let (scaler, has_hpa) = match owners.items.as_slice() {
-        [owner] if wanted > 0 || owner.hpa().is_none() => {
-            (Some(Scaler::of(&subject.cluster, owner).await?), owner.hpa().is_some())
+    let (owned, has_hpa) = match owners.items.as_slice() {
+        [owner] if !stops || owner.hpa().is_none() => {
+            let scaler = Scaler::of(&subject.cluster, owner).await?;
+            let corrects = |older: &model::Request| older.ask.action == action_name::SCALE;
+            (
+                Some(Box::pin(Bounds::read(context, &mut subject, scaler, corrects)).await?),
+                owner.hpa().is_some(),
+            )
         }
         _ => (None, false),
     };
-    let active = scaler.as_ref().filter(|scaler| has_hpa && !scaler.is_paused);
-    let bounds = active.map(|scaler| {
-        let before = before_correction(context, scaler, |older| older.ask.action == action_name::SCALE);
-        let (range, from) =
-            before.map_or((scaler.range, now), |(range, first)| (range, first.plan.blast.total_pods));
-        (scaler, range_for(range, from, wanted, at_least))
-    });
+    let (now, wanted, scaler) =
+        (subject.replicas(), wanted_for(&subject)?, owned.as_ref().map(|one| &one.scaler));
+    let active = owned.as_ref().filter(|owned| has_hpa && !owned.scaler.is_paused);
+    let bounds = active.map(|owned| (owned, new_bounds(owned, now, wanted, at_least)));
     let wanted = if at_least { wanted.max(now) } else { wanted };
-    let holder = scaler.as_ref().filter(|scaler| scaler.held_at.is_some_and(|count| count != wanted));
-    let mut plan = match (bounds.filter(|(scaler, range)| scaler.range != *range), holder) {
+    let holder = scaler.filter(|scaler| scaler.held_at.is_some_and(|count| count != wanted));
+    let mut plan = match (bounds.filter(|(owned, (range, ..))| owned.scaler.range != *range), holder) {
         (_, Some(scaler)) => Box::pin(plan_hold(context, &subject, scaler, wanted)).await?,
-        (Some((scaler, range)), _) => Box::pin(plan_bounds(context, &subject, scaler, range, wanted)).await?,
+        (Some((owned, (range, patch, caps))), _) => {
+            let mut plan =
+                Box::pin(plan_bounds(context, &subject, &owned.scaler, (range, patch), wanted)).await?;
+            let [_, max] = owned.pointers();
+            plan.flow.cap = (caps && for_s.is_none()).then_some(max);
+            plan
+        }
         _ if wanted == now => {
             return Err(PlanError::Nothing(format!(
                 "{} has {}",
@@ -158,7 +180,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         }
         _ => {
             let mut plan = plan_replicas(context, &subject, wanted).await?;
-            match &scaler {
+            match scaler {
                 Some(scaler) if active.is_none() => plan.blast.notes.push(takes_over_later(scaler)),
                 Some(_) => {}
                 None => plan.blast.notes.extend(super::autoscaler_warnings(owners, wanted)),
@@ -166,7 +188,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             plan
         }
     };
-    if let Some(scaler) = &scaler {
+    if let Some(scaler) = scaler {
         warn_of_one_way_pause(scaler, &mut plan);
     }
     if wanted < now && for_s.is_some() {
@@ -195,7 +217,7 @@ async fn plan_bounds(
     context: PlanContext<'_>,
     subject: &LiveTarget,
     scaler: &WithJson<Scaler>,
-    range: ReplicaRange,
+    (range, patch): (ReplicaRange, Value),
     wanted: u32,
 ) -> Result<Plan> {
     let (now, name, title) = (subject.replicas(), subject.kind_and_name(), scaler.title());
@@ -214,7 +236,6 @@ async fn plan_bounds(
     let (mut blast, risk) = impact(subject, now, wanted, context.cluster.now()).await?;
     let bounds = format!("{title}: {}, before {}", range_in_words(range), range_in_words(scaler.range));
     blast.facts.push(("Autoscaler".into(), bounds));
-    let patch = scaler.range_patch(range);
     if now > 0 || scaler.starts_stopped_workload() {
         return ScalerChange { subject, scaler, patch, summary, blast, risk }.plan(context).await;
     }

@@ -80,6 +80,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     for (container, image) in &images {
         let (list, index, now) = find_container(&subject, container)?;
         fields.push(format!("/spec/template/spec/{list}/{index}/image"));
+        // Also name an image that stays, because it may be a temporary one.
+        changed.insert((list, index), json!({"name": container, "image": image}));
         if now.image.as_ref() == Some(image) {
             continue;
         }
@@ -87,7 +89,6 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             notes.push(format!("{image} can change at any time: it has neither a fixed tag nor a digest"));
         }
         words.push(format!("{container} to {image}"));
-        changed.insert((list, index), json!({"name": container, "image": image}));
     }
     if words.is_empty() {
         return Err(PlanError::Nothing(format!("{} already runs these images", subject.kind_and_name())));

@@ -51,9 +51,14 @@ async fn scale_changes_the_bounds_of_the_owner_of_the_replicas() {
     for owner in [HPA, KEDA] {
         let env = environment("owned_scale", owner, 3).await;
         let _runner = env.runner("first").await;
-        for (replicas, expected) in [("5", [5, 5, 10]), ("-1", [4, 4, 4]), ("6", [6, 6, 6]), ("0", [6, 0, 6])]
+        for (replicas, expected) in
+            [("5", [5, 5, 10]), ("-1", [4, 4, 4]), ("6", [6, 6, 10]), ("0", [6, 0, 10])]
         {
-            env.ends(env.ask(&format!("scale deploy/web {replicas}")).await, Succeeded).await;
+            let id = env.ask(&format!("scale deploy/web {replicas}")).await;
+            match replicas {
+                "-1" => drop(paused(&env, id).await),
+                _ => drop(env.ends(id, Succeeded).await),
+            }
             assert_eq!(state(&env).await, expected, "{owner:?} {replicas}");
         }
     }

@@ -83,9 +83,6 @@ async fn the_undo_of_a_repair_does_not_leave_the_fault_of_a_drill_behind() {
     let (env, id, before) = broken("drill_late_undo", "drill bad-image deploy/checkout --for 10m").await;
     let _runner = env.runner("w1").await;
     env.until(id, &[RequestState::Verifying]).await;
-    let why = env.refused("set-image deploy/checkout app=shop/app:2 --for 1h").await;
-    assert!(why.contains("request a lasting change"), "{why}");
-
     let repair = env.ask("set-image deploy/checkout app=crash").await;
     env.until(repair, &[RequestState::Verifying]).await;
     env.cancel(id).await;

@@ -2,7 +2,7 @@
 
 use crate::runner::changes::apply::ask_to_apply;
 use crate::runner::changes::autoscaled::{HPA, KEDA, environment, state};
-use crate::runner::environment::{Environment, deployment};
+use crate::runner::environment::{Environment, deployment, eventually};
 use crate::runner::releases::release::{Helm, WORKLOAD};
 use engine::gate::SubmitOutcome;
 use jiff::Timestamp;
@@ -95,7 +95,13 @@ async fn a_correction_moves_the_bounds_that_the_autoscaler_had_before() {
         // No verification ends by itself.
         parts.stable_for = Duration::from_hours(1);
         let _runner = parts.runner("w1", Duration::from_secs(5)).await;
-        verifying(&env, typed(&env, wrong).await).await;
+        // A cap is checked in a step of its run.
+        let id = typed(&env, wrong).await;
+        let is_checking = async || {
+            let view = env.view(id).await;
+            view.request.state == Verifying || view.steps.len() > 1
+        };
+        eventually("the check", is_checking).await;
         env.practice.settled().await;
         let id = verifying(&env, typed(&env, right).await).await;
         let [min, _, max] = state(&env).await;

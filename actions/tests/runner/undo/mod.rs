@@ -4,6 +4,7 @@ pub mod apply;
 pub mod correction;
 pub mod dead_node;
 pub mod ended;
+mod random;
 pub mod rollout;
 pub mod setting;
 pub mod signals;

@@ -2,6 +2,7 @@
 
 use crate::runner::environment::eventually;
 use crate::runner::plans::{ask, environment, has_replicas, paused, wait};
+use crate::runner::undo::correction::typed;
 use ledger::testing::{forge_steps, set_attempts};
 use model::{Flow, RequestState, UndoWhen};
 
@@ -71,7 +72,7 @@ async fn a_correction_takes_over_a_temporary_change_and_restores_the_original_va
     let mut id = env.ask("scale deploy/checkout 4 --for 1h").await;
     paused(&env, id).await;
     for replicas in [5, 3] {
-        let correction = env.ask(&format!("scale deploy/checkout {replicas} --for 1h")).await;
+        let correction = typed(&env, &format!("scale deploy/checkout {replicas} --for 1h")).await;
         env.ends(std::mem::replace(&mut id, correction), RequestState::Succeeded).await;
         assert_eq!(env.replicas("checkout"), replicas);
     }

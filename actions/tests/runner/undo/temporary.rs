@@ -9,6 +9,7 @@ use engine::gate::SubmitOutcome;
 use ledger::RequestView;
 use ledger::testing::PATIENCE;
 use model::{Condition, Flow, RequestState, Step, UndoWhen};
+use serde_json::{Value, json};
 use std::time::Duration;
 
 #[tokio::test]
@@ -299,51 +300,39 @@ async fn a_temporary_change_outlasts_a_gateway_that_answers_404() {
 }
 
 #[tokio::test]
-async fn a_second_temporary_change_of_the_same_field_is_refused() {
-    let env = environment("steps_temporary_twice").await;
-    let _runner = env.runner("w1").await;
-    let id = env.ask_as_bob("scale deploy/checkout 4 --for 1h", |_| {}).await;
-    paused(&env, id).await;
-    for line in
-        ["scale deploy/checkout 6 --for 2h", "drill bad-image deploy/checkout", "scale deploy/checkout 4"]
-    {
-        let why = env.refused(line).await;
-        assert!(why.contains(&format!("request {}", id.short())), "{line}: {why}");
-    }
-    env.planned("set-image deploy/checkout app=shop/app:2 --for 2h", |_| {}).await;
-
-    // A lasting change may overwrite the temporary one. Petrel must not advise people to revert it.
-    let later = env.ask("scale deploy/checkout +1").await;
-    env.ends(later, RequestState::Succeeded).await;
-    env.cancel(id).await;
-    let note = env.ends(id, RequestState::Failed).await;
-    assert!(!note.contains("remains in effect") && !note.contains("kubectl"), "{note}");
-}
-
-#[tokio::test]
-async fn a_second_temporary_change_cannot_rely_on_a_value_of_the_first() {
+async fn a_second_temporary_change_keeps_a_value_that_it_shares_with_the_first() {
     let env = environment("steps_temporary_same_value").await;
     let _runner = env.runner("w1").await;
-    paused(&env, env.ask("set-resources deploy/checkout --limits cpu=2 --for 1h").await).await;
-    let why = env.refused("set-resources deploy/checkout --limits cpu=2,memory=1Gi --for 4h").await;
-    assert!(why.contains("has already changed this temporarily"), "{why}");
+    let limits = || {
+        let mut object = env.get("Deployment", "checkout").expect("it");
+        object["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"].take()
+    };
+    let first = env.ask_as_bob("set-resources deploy/checkout --limits cpu=2 --for 1h", |_| {}).await;
+    paused(&env, first).await;
+    let second = env.ask("set-resources deploy/checkout --limits cpu=2,memory=1Gi --for 4h").await;
+    paused(&env, second).await;
+    for (id, left) in [(first, json!({"cpu": "2", "memory": "1Gi"})), (second, Value::Null)] {
+        env.cancel(id).await;
+        env.ends(id, RequestState::Succeeded).await;
+        assert_eq!(limits(), left);
+    }
 }
 
 #[tokio::test]
-async fn a_lasting_change_warns_that_a_temporary_value_will_not_stay() {
+async fn a_plan_names_only_the_temporary_changes_of_its_own_fields() {
     let env = environment("steps_temporary_warning").await;
     let _runner = env.runner("w1").await;
     let id = env.ask("set-image deploy/checkout app=shop/app:2 --for 1h").await;
     paused(&env, id).await;
-    let warning = format!("request {} (set-image) has changed Deployment checkout temporarily", id.short());
-
-    let why = env.refused("set-image deploy/checkout app=shop/app:2").await;
-    assert!(why.starts_with("nothing to do") && why.contains(&warning), "{why}");
-    for (line, warns) in [("scale deploy/checkout 3", true), ("scale deploy/cart 3", false)] {
+    for (line, is_named) in
+        [("set-image deploy/checkout app=shop/app:2", true), ("scale deploy/checkout 3", false)]
+    {
         let notes = env.planned(line, |_| {}).await.plan.blast.notes.join("; ");
-        assert_eq!(notes.contains(&warning), warns, "{line}: {notes}");
+        assert_eq!(notes.contains(&id.short()), is_named, "{line}: {notes}");
     }
     let outcome = apply(&env, &[deployment("checkout", 3, "shop/app:2")]).await;
     let SubmitOutcome::Request { request, .. } = outcome else { panic!("{outcome:?}") };
-    assert!(request.plan.blast.notes.join("; ").contains(&warning), "{:?}", request.plan.blast.notes);
+    env.ends(request.id, RequestState::Succeeded).await;
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(env.image("checkout"), "shop/app:2");
 }

@@ -93,9 +93,9 @@ async fn a_warning_does_not_name_a_request_that_concerns_other_namespaces() {
     let id =
         env.ask_as_bob("scale deploy/checkout 4 --for 1h", |plan| plan.flow.reads.extend([elsewhere])).await;
     crate::runner::plans::paused(&env, id).await;
-    for line in ["scale deploy/checkout 4", "scale deploy/checkout 5 --for 1h", "drill oom deploy/checkout"] {
-        let why = env.refused(line).await;
-        assert!(why.contains("another request has") && !why.contains(&id.short()), "{line}: {why}");
+    for line in ["scale deploy/checkout 4", "scale deploy/checkout 5 --for 1h"] {
+        let why = env.planned(line, |_| {}).await.plan.blast.notes.join("; ");
+        assert!(why.contains("of another request") && !why.contains(&id.short()), "{line}: {why}");
     }
 }
 

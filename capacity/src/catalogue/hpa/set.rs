@@ -2,7 +2,7 @@
 
 use super::standing::find_scaler;
 use actions::catalogue::prelude::*;
-use actions::catalogue::workload::bounds::{ScalerChange, before_correction, range_in_words, why_not_zero};
+use actions::catalogue::workload::bounds::{Bounds, ScalerChange, range_in_words, why_not_zero};
 use actions::catalogue::workload::scale;
 use cluster::views::{KedaReport, ReplicaRange};
 use model::{Quantity, Request};
@@ -54,7 +54,7 @@ impl SetParameters {
 
 pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let asked: SetParameters = read_parameters(context.parameters)?;
-    let subject = LiveTarget::read(&context).await?;
+    let mut subject = LiveTarget::read(&context).await?;
     let scaler = find_scaler(&subject).await?.ok_or_else(|| {
         let advice = "`hpa propose` creates one, and `scale` sets the replicas";
         PlanError::Invalid(format!("{} has no autoscaler; {advice}", subject.kind_and_name()))
@@ -65,12 +65,14 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             && read_parameters::<SetParameters>(&older.ask.parameters)
                 .is_ok_and(|older| older.named() == asked.named())
     };
-    let before = before_correction(context, &scaler, names_same_bounds);
-    let (title, range) = (scaler.title(), asked.range(before.map_or(scaler.range, |(range, _)| range)));
+    let bounds = Box::pin(Bounds::read(context, &mut subject, scaler, names_same_bounds)).await?;
+    let (range, mut patch) = bounds.change(asked.range(bounds.origin), asked.named());
+    let scaler = bounds.scaler;
+    let title = scaler.title();
     if let Some(why) = why_not_zero(&scaler).filter(|_| range.min == 0 && scaler.range.min > 0) {
         return Err(PlanError::Invalid(why));
     }
-    let (mut patch, mut changes) = (scaler.range_patch(range), Vec::new());
+    let mut changes = Vec::new();
     if range != scaler.range {
         changes.push(format!("from {} to {}", range_in_words(scaler.range), range_in_words(range)));
     }

@@ -14,7 +14,7 @@ pub use reason::{Advice, Decided, Reason};
 pub use veto::{Loss, Veto};
 pub use words::{Headline, describe_command, plain, without_console};
 
-use crate::{RequestState, Target, UndoCause};
+use crate::{RequestId, RequestState, Target, UndoCause};
 use serde::{Deserialize, Serialize};
 
 /// How a run ended, or who ended a request before its run.
@@ -47,6 +47,8 @@ pub enum Ending {
     Stopped { why: Reason, changes: Option<Changes>, advice: Option<Advice>, is_incomplete: bool },
     /// Somebody has cancelled the run after a change, which stays.
     Cancelled { by: String, changes: Changes, was_verifying: bool, advice: Advice },
+    /// A later request has stopped the run after its change, and writes the same fields.
+    Replaced { by: Option<RequestId> },
     /// The changes are undone. `problem` is what is wrong with an object since.
     Undone { why: Reason, problem: Option<Problem>, is_drill: bool, has_lost_claims: bool },
     /// Somebody else has already deleted or restored the objects, as `found` says.
@@ -208,6 +210,7 @@ impl Outcome {
             | Ending::Withdrawn(_)
             | Ending::Succeeded { .. }
             | Ending::Cancelled { .. }
+            | Ending::Replaced { .. }
             | Ending::StepUnknown(_) => None,
         }
     }
@@ -245,7 +248,9 @@ impl Ending {
             Ending::Denied(_) => RequestState::Denied,
             Ending::Succeeded { .. } => RequestState::Succeeded,
             Ending::NothingDone { why, .. } if why.withdraws() => RequestState::Cancelled,
-            Ending::Withdrawn(_) | Ending::Cancelled { .. } => RequestState::Cancelled,
+            Ending::Withdrawn(_) | Ending::Cancelled { .. } | Ending::Replaced { .. } => {
+                RequestState::Cancelled
+            }
             Ending::NothingDone { .. } | Ending::Stopped { .. } | Ending::NothingToUndo { .. } => {
                 RequestState::Failed
             }

@@ -30,7 +30,7 @@ pub enum UndoObstacle {
     },
     /// The pull request of a temporary change was merged.
     Merged,
-    /// A later temporary change restores the old values.
+    /// A later request has taken the fields.
     TakenOver,
     Unreadable {
         object: String,
@@ -85,7 +85,7 @@ impl Display for UndoObstacle {
             SettingRestored { step } => {
                 write!(f, "the service already has the values that \"{step}\" would set")
             }
-            TakenOver => f.write_str("a later temporary change has taken this one over"),
+            TakenOver => f.write_str("a later request has taken these fields over"),
             Merged => f.write_str("the manifests contain the change now"),
             Unreadable { object, error } => write!(f, "{object} cannot be read ({error})"),
             MayHaveAdopted { object, error } => {

@@ -79,11 +79,15 @@ impl Outcome {
 
     /// Whether the note begins with the state of its request, as `denied by bob` does.
     pub fn names_state(&self) -> bool {
-        use Ending::{Cancelled, Denied, Undone, Withdrawn};
+        use Ending::{Cancelled, Denied, Replaced, Undone, Withdrawn};
         self.state() == self.ending.grade().0
             && matches!(
                 self.ending,
-                Denied(_) | Withdrawn(_) | Cancelled { .. } | Undone { why: Reason::UndoChosen(_), .. }
+                Denied(_)
+                    | Withdrawn(_)
+                    | Cancelled { .. }
+                    | Replaced { .. }
+                    | Undone { why: Reason::UndoChosen(_), .. }
             )
     }
 
@@ -144,6 +148,10 @@ impl Outcome {
             | Ending::Cancelled { .. } => {
                 let (result, details) = self.ending.headline().unwrap_or_default();
                 details.map_or(result.clone(), |details| format!("{result}: {details}"))
+            }
+            Ending::Replaced { by } => {
+                let newer = by.map_or("a later request".into(), |id| format!("request {}", id.short()));
+                format!("replaced by {newer} after it had made its change")
             }
             Ending::Stopped { why, changes, advice, .. } => maybe(maybe(why.to_string(), changes), advice),
             Ending::Undone { why, problem, is_drill, has_lost_claims } => {

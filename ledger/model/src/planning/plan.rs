@@ -79,8 +79,12 @@ pub struct Flow {
     pub restarts_readers: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub requirements: Vec<StepRequirement>,
+    /// Whether a step names a field that has [`crate::Layers`] of other requests.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_above_layers: bool,
+    /// The JSON pointer of an autoscaler's maximum, if that is the only field whose change ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub takes_over: Option<Box<Takeover>>,
+    pub cap: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub corrects: Option<Box<Correction>>,
     /// The standing plans that begin when the request succeeds.
@@ -93,22 +97,14 @@ pub struct Flow {
     pub basis: Option<Value>,
 }
 
-/// A plan corrects earlier requests of its requester. [`Plan::undo`] also takes back their changes.
+/// [`Plan::undo`] goes further back than to the values that the planner has found, because these are
+/// temporary, unverified or mistyped.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Correction {
-    /// Newest first.
+    /// The earlier requests of the requester that the plan corrects, newest first.
     pub requests: Vec<crate::RequestId>,
-    /// The undo steps without these changes.
+    /// The undo steps to the values that the planner has found.
     pub own_undo: Vec<Step>,
-}
-
-/// A temporary change replaces an earlier one of the same fields once it is in effect. Until then,
-/// its undo restores the values of the earlier change, which goes on.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Takeover {
-    pub request: crate::RequestId,
-    /// The body of the plan's one undo patch from then on. It has the values from before both changes.
-    pub way_back: Value,
 }
 
 impl Flow {
@@ -177,6 +173,22 @@ impl<S> Plan<S> {
     /// Whether the plan is a temporary change or a drill. Its changes must never stay (G6).
     pub fn is_short_lived(&self) -> bool {
         self.is_temporary() || self.is_drill()
+    }
+
+    /// Whether the run records its patches as [`crate::Layers`].
+    pub fn has_layers(&self) -> bool {
+        self.is_short_lived() || self.flow.is_above_layers
+    }
+
+    /// Whether a change stays after the planned end of the run.
+    pub fn has_lasting_part(&self) -> bool {
+        let has_more_than_cap = || self.effects.iter().any(|effect| effect.fields().len() > 1);
+        !self.is_short_lived() || self.flow.cap.is_some() && has_more_than_cap()
+    }
+
+    /// Returns the earlier requests that the plan corrects.
+    pub fn corrected(&self) -> &[crate::RequestId] {
+        self.flow.corrects.as_ref().map_or(&[], |correction| &correction.requests)
     }
 
     /// Whether a Helm hook of the plan runs at this event.
@@ -426,16 +438,6 @@ impl MaskedPlan {
 }
 
 impl Plan {
-    /// Makes the undo restore the values from before the change that this plan has taken over.
-    pub fn complete_takeover(&mut self) {
-        if let (Some(takeover), Some(Step::Patch { body, .. })) =
-            (&self.flow.takes_over, self.undo.first_mut())
-        {
-            body.clone_from(&takeover.way_back);
-            self.prior.clone_from(&takeover.way_back);
-        }
-    }
-
     /// Returns the parts of the plan that may be stored unencrypted. `hide` replaces the secrets in
     /// a JSON value and keeps its structure.
     pub fn masked(&self, keys: &Keys, hide: impl Fn(&mut Value)) -> MaskedPlanWithDigest {
@@ -449,7 +451,6 @@ impl Plan {
         });
         let (old, mask) = (Mask(&hide_old), Mask(&hide_new));
         let mut flow = Flow { basis: None, ..self.flow.clone() };
-        flow.takes_over.iter_mut().for_each(|one| one.way_back = old.value(one.way_back.clone()));
         flow.corrects.iter_mut().flat_map(|one| &mut one.own_undo).for_each(|step| *step = old.step(step));
         flow.requirements.iter_mut().for_each(|one| one.condition = mask.formula(&one.condition));
         let without_copies =

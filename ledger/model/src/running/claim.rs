@@ -20,8 +20,6 @@ pub struct Claim {
     pub steps: Vec<StepRecord>,
     /// The record of a temporary change or a drill that has begun.
     pub temporary: Option<TemporaryChange>,
-    /// True if a later temporary change restores the old values instead of this one.
-    pub is_taken_over: bool,
     /// True if a step has no valid signature, so that `steps` come from the way back of `temporary`.
     pub has_forged_step: bool,
     /// People's answers to the question of the run, oldest first.

@@ -152,7 +152,7 @@ impl Layers {
             }
             layer.clone()
         };
-        older.iter_mut().filter(|layer| layer.is_active()).map(replace).collect()
+        older.iter_mut().filter(|layer| layer.state != LayerState::Replaced).map(replace).collect()
     }
 
     /// Returns what a request must do to take back its layer, if the field has the value `live`.
@@ -330,6 +330,16 @@ mod tests {
         let second = field.succeed(For, 8, &[]);
         assert_eq!(*field.end(second), 7);
         assert_eq!(field.layers.end_of(first, &field.live, at(1)), None);
+    }
+
+    #[test]
+    fn a_lasting_request_also_replaces_a_layer_that_somebody_has_overwritten() {
+        let mut field = Field::new(3);
+        let first = field.succeed(For, 6, &[]);
+        field.live = 7.into();
+        field.layers.overwrite();
+        field.succeed(Lasting, 6, &[]);
+        assert_eq!(field.layers.end_of(first, &field.live, at(1)), Some(LayerEnd::Leave));
     }
 
     #[test]

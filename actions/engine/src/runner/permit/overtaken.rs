@@ -3,12 +3,11 @@
 //! because the rebuild before it was stopped.
 
 use crate::runner::lease::{Result, RunLease};
-use actions::catalogue::write_the_same;
+use actions::relation::may_overwrite;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ledger, LedgerError, RequestFilter, RequestView};
 use model::outcome::Veto;
-use model::{Decision, PatchKind, Phase, Plan, Request, RequestState, Step, StepState, action_name};
-use serde_json::json;
+use model::{Decision, Phase, Plan, Request, RequestState, Step, StepState, action_name};
 
 /// Maximum number of requests of each kind that Petrel compares with a plan.
 const MAX_COMPARED: u32 = 1_000;
@@ -150,40 +149,9 @@ fn steps_executed_after(view: &RequestView, time: Timestamp) -> impl Iterator<It
         .filter_map(|record| Some(view.request.plan.steps.get(record.index as usize)?.for_display()))
 }
 
-/// Returns true if two steps may write the same field. A server-side apply removes fields that it
-/// does not name. So it counts as writing all fields, like Helm, a creation and a deletion.
-fn may_overwrite(one: &Step, other: &Step) -> bool {
-    let writes_all = |step: &Step| {
-        matches!(
-            step,
-            Step::Patch { kind: PatchKind::Apply, .. }
-                | Step::Helm { .. }
-                | Step::Create { .. }
-                | Step::Delete { .. }
-        )
-    };
-    let share_an_object =
-        || one.changes().iter().any(|ours| other.changes().iter().any(|theirs| ours.is_same(theirs)));
-    write_the_same(one, other)
-        || (writes_all(one) || writes_all(other)) && share_an_object()
-        || needed_cordons(other).any(|cordon| may_overwrite(one, &cordon))
-}
-
-/// Returns the cordons that a drain relies on.
-/// A plan has no cordon step for a node that is already cordoned.
-fn needed_cordons(step: &Step) -> impl Iterator<Item = Step> {
-    let nodes = if let Step::Drain { nodes, .. } = step { nodes.as_slice() } else { &[] };
-    nodes.iter().map(|node| Step::Patch {
-        object: node.clone(),
-        kind: PatchKind::Merge,
-        body: json!({"spec": {"unschedulable": true}}),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::ObjectRef;
 
     #[test]
     fn commands_are_compared_only_by_the_same_clock() {
@@ -192,19 +160,5 @@ mod tests {
         assert!(is_clearly_later((None, at(3_000)), (None, at(1_000))));
         assert!(!is_clearly_later((Some(at(1_700)), at(1_700)), (Some(at(1_000)), at(1_800))));
         assert!(!is_clearly_later((None, at(20_000)), (Some(at(6_000)), at(26_000))));
-    }
-
-    #[test]
-    fn an_uncordon_overwrites_a_drain_of_a_node_that_was_already_cordoned() {
-        let node = |name| ObjectRef::new("v1", "Node", None, name);
-        let drain = Step::Drain { nodes: vec![node("a")], within_s: 60, force: false };
-        let patch = |name, spec| Step::Patch {
-            object: node(name),
-            kind: PatchKind::Merge,
-            body: json!({ "spec": spec }),
-        };
-        assert!(may_overwrite(&patch("a", json!({"unschedulable": null})), &drain));
-        assert!(!may_overwrite(&patch("b", json!({"unschedulable": null})), &drain));
-        assert!(!may_overwrite(&patch("a", json!({"taints": []})), &drain));
     }
 }

@@ -5,9 +5,10 @@
 use crate::runner::worker::Runner;
 use crate::{gate, identity};
 use actions::catalogue::{self, Catalogue, PlanContext, PlanError, relative};
+use actions::relation::{is_lasting_patch, is_superseded, may_cancel};
 use ledger::{LedgerError, RequestFilter};
 use model::outcome::{Advice, Outcome, Reason};
-use model::{MaskedPlan, MaskedStep, Request, RequestState, Step, UndoWhen};
+use model::{MaskedPlan, Request, RequestState, UndoWhen};
 
 /// Cancels waiting requests that the finished request `done` has made obsolete.
 pub(crate) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), LedgerError> {
@@ -31,30 +32,10 @@ pub(crate) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), L
     Ok(())
 }
 
-/// Returns true if a plan only patches its target, for good. Planning it again is cheap, and needs
-/// no secret parameter.
-fn is_lasting_patch(plan: &MaskedPlan) -> bool {
-    let mut changes = plan.steps.iter().map(MaskedStep::for_display).filter(|step| step.is_change());
-    catalogue::is_built_in(&plan.action)
-        && !plan.flow.policy_per_object
-        && plan.flow.undo != UndoWhen::Always
-        && !plan.is_drill()
-        && changes.all(|step| matches!(step, Step::Patch { .. }))
-}
-
 /// Returns true if a plan goes back one release, for good.
 fn is_relative(actions: &Catalogue, plan: &MaskedPlan) -> bool {
     plan.flow.undo != UndoWhen::Always
         && actions.action(&plan.action).is_some_and(|action| action.is_relative(&plan.parameters))
-}
-
-/// Returns true if `waiting` asks for exactly the change of `done`.
-fn is_superseded(waiting: &Request, done: &Request) -> bool {
-    let plan = &waiting.plan;
-    may_cancel(waiting, done)
-        && plan.action == done.plan.action
-        && plan.parameters == done.plan.parameters
-        && plan.steps == done.plan.steps
 }
 
 /// Returns why the request `done` has made `waiting` obsolete, or `None` if it may still be needed.
@@ -84,6 +65,7 @@ async fn why_obsolete(runner: &Runner, waiting: &Request, done: &Request) -> Opt
         person: &ask.person,
         approved: None,
         corrects: &[],
+        premises: catalogue::Premises::default(),
         may_name_all: policy.allows_all_queries(),
         ledger: Some(&runner.ledger),
     };
@@ -108,41 +90,5 @@ async fn why_obsolete(runner: &Runner, waiting: &Request, done: &Request) -> Opt
             })
         }
         _ => None,
-    }
-}
-
-/// Returns true if `waiting` has the target of `done`, is not automatic and has no planned start.
-fn may_cancel(waiting: &Request, done: &Request) -> bool {
-    let ask = &waiting.ask;
-    // Leave requests of healing rules and schedules alone. They withdraw their own requests, and
-    // would mistake a cancellation for a person's refusal.
-    let is_automatic = ask.actor.is_alert() || matches!(ask.actor.kind(), "schedule" | "forecast");
-    !is_automatic && ask.not_before.is_none() && waiting.plan.target == done.plan.target
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use model::examples;
-    use serde_json::json;
-
-    #[test]
-    fn a_request_that_could_still_have_an_effect_keeps_waiting() {
-        let done = examples::request("checkout", examples::allow());
-        let waiting = examples::request("checkout", examples::needs(2));
-        assert!(is_lasting_patch(&done.plan) && is_superseded(&waiting, &done));
-        let mut temporary = done.plan.clone();
-        temporary.flow.undo = UndoWhen::Always;
-        assert!(!is_lasting_patch(&temporary));
-
-        let mut others = vec![waiting; 5];
-        others[0].ask.not_before = Some(examples::at(3600));
-        others[1].ask.actor = "schedule:night".parse().unwrap();
-        others[2].plan.target.uid = Some("another".into());
-        others[3].plan.parameters = json!({"replicas": "+3"});
-        others[4].plan.steps.clear();
-        for other in others {
-            assert!(!is_superseded(&other, &done), "{other:?}");
-        }
     }
 }

@@ -4,7 +4,9 @@
 use super::effect::{self, Intent, StepOutcome};
 use super::failure::Failure;
 use super::history::History;
-use cluster::footprint::{AppliedFields, Comparison, FieldPath, Footprint, Foreign, writes_template};
+use cluster::footprint::{
+    AppliedFields, Comparison, FieldPath, Footprint, Foreign, changed_by, writes_template,
+};
 use cluster::objects::{RESTARTED_AT, RolloutControls, WORKLOADS};
 use cluster::{gitops, readiness};
 use model::{Keys, ObjectRef, RequestId, Step, StepRecord, StepState};
@@ -57,8 +59,8 @@ impl Footprints<'_> {
         }
     }
 
-    /// Returns the footprint before the run's first write of an object. That of a correction has the
-    /// fields of the corrected requests, because its undo restores them.
+    /// Returns the footprint before the run's first write of an object. It has the fields of earlier
+    /// requests that the run's undo restores.
     fn inherited(self, step: &Step, live: &Value) -> Footprint {
         let plan = self.history.plan;
         let own = plan.own_undo();
@@ -72,7 +74,13 @@ impl Footprints<'_> {
     /// change of a pod template also stays if somebody has halted its rollout.
     pub fn compare_for_undo(self, undo: &Step, live: &Value) -> Option<Comparison> {
         let object = undo.object()?;
-        let comparison = self.of(object, live)?.compare_for_undo(self.keys, undo, live);
+        let mut written = self.of(object, live)?;
+        // The layers have replaced the planned step, and left the fields of other requests out.
+        if is_computed(self.history.plan, undo) {
+            let changed = changed_by(undo, live);
+            written = written.only(|path| changed.iter().any(|one| one.overlaps(path)));
+        }
+        let comparison = written.compare_for_undo(self.keys, undo, live);
         let left =
             self.history.changes_of(object).next().and_then(|record| StepOutcome::of(record)?.controls);
         let halt = RolloutControls::of(live).zip(left).and_then(|(now, left)| now.halted_since(left));
@@ -134,6 +142,11 @@ impl Footprints<'_> {
             && is_workload(object)
             && seen.is_none_or(readiness::is_terminating)
     }
+}
+
+fn is_computed(plan: &model::Plan, undo: &Step) -> bool {
+    let is_plain_patch = matches!(undo, Step::Patch { kind, .. } if *kind != model::PatchKind::Json);
+    plan.has_layers() && is_plain_patch && !plan.undo.contains(undo)
 }
 
 fn is_workload(object: &ObjectRef) -> bool {

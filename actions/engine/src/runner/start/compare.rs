@@ -98,6 +98,7 @@ pub(crate) async fn check_plan(attempt: &mut Attempt<'_>, step: &Step) -> Result
         person: &request.ask.person,
         approved,
         corrects: &corrects,
+        premises: catalogue::Premises::of(request),
         may_name_all: policy.allows_all_queries(),
         ledger: Some(&attempt.runner.ledger),
     };

@@ -11,6 +11,7 @@ use crate::runner::access::retry::{Retry, Setback};
 use crate::runner::attempt::Attempt;
 use crate::runner::formulas::answers::with_answers;
 use crate::runner::halt::{OrHalt, or_halt};
+use crate::runner::layers;
 use crate::runner::lease::Result;
 use crate::runner::permit::permits::Sending;
 use crate::runner::records::effect::{self, ChangeEvidence, Intent, StepOutcome};
@@ -123,6 +124,9 @@ async fn execute_step(attempt: &mut Attempt<'_>, index: u32, step: &Step) -> Res
                 }
                 Err(error) => break attempt.journal.give_up(index, Failure::reported(error)).await?,
             }
+        }
+        if let Some(seen) = &seen {
+            Box::pin(layers::add(attempt.lease, attempt.claim, index, step, seen)).await?;
         }
         let why = match start_step(attempt, Phase::Act, index, step, seen.as_ref(), machines).await? {
             StepResult::Conflict(why) => why,

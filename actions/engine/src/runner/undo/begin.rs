@@ -15,6 +15,10 @@ impl<'a> UndoStart<'a> {
     pub fn new(reason: &'a Reason, stored_phase: Phase) -> UndoStart<'a> {
         UndoStart { reason, is_stored: stored_phase == Phase::Undo }
     }
+
+    pub fn is_planned_end(&self) -> bool {
+        *self.reason == Reason::TimeIsOver
+    }
 }
 
 /// Stores that the run is undoing its changes, unless that is already stored.

@@ -55,6 +55,8 @@ struct UndoResults {
     /// Why steps were refused or have failed.
     obstacles: Vec<UndoObstacle>,
     has_failed: bool,
+    /// True if later requests have taken all fields of a step.
+    is_taken_over: bool,
 }
 
 /// An undo step that has neither succeeded nor failed.
@@ -83,8 +85,13 @@ pub(crate) async fn undo(
         results.obstacles.push(or_halt!(ask_to_overwrite(&attempt.journal, index, why).await?));
         results.has_failed = true;
     }
+    let has_restored = results.done.iter().any(|step| !matches!(step, Step::Suspend { .. }));
+    let is_complete = results.first_unknown.is_none() && results.obstacles.is_empty();
+    if is_complete && results.is_taken_over && !has_restored && !is_planned_end {
+        return Ok(Continue(results.outcome(Ending::Replaced { by: None })));
+    }
     let has_reached_goal = is_planned_end || !results.done.is_empty();
-    if results.first_unknown.is_none() && results.obstacles.is_empty() && has_reached_goal {
+    if is_complete && has_reached_goal {
         Box::pin(verify_undo(attempt, why, is_planned_end, on_cancel, &results)).await.map(Continue)
     } else {
         Box::pin(finish_incomplete_undo(attempt, why, on_cancel, results)).await.map(Continue)
@@ -273,10 +280,6 @@ async fn execute_undo_steps(
             results.why_needless.push(UndoObstacle::Merged);
             continue;
         }
-        if attempt.claim.is_taken_over && step.object().is_some() {
-            results.why_needless.push(UndoObstacle::TakenOver);
-            continue;
-        }
         // Keep the order of a setting's undo steps, because only the last restores its value.
         let undecided = results.undecided.iter().map(|earlier| &plan.undo[earlier.index as usize]);
         let mut waiting = undecided.chain(held_back.iter().copied());
@@ -328,7 +331,7 @@ async fn wait_for_copies(
     for (index, step) in missing {
         let result = loop {
             let is_last_check = access.lease.instant() - began >= config.stable_for;
-            match check_restorable(access, footprints, step).await? {
+            match check_restorable(access, footprints, step, false).await? {
                 RestoreCheck::Stuck(why) => break UndoStepResult::Failed(why),
                 RestoreCheck::ChangedInPart(why) => break UndoStepResult::ChangedInPart(why),
                 RestoreCheck::Missing if !is_last_check => access.lease.pause(backoff.next()).await?,
@@ -400,6 +403,7 @@ impl UndoResults {
                 self.gone_or_restored.extend(step.object().cloned());
                 self.why_needless.push(UndoObstacle::Gone { object: object_name(step) });
             }
+            UndoStepResult::TakenOver => self.is_taken_over = true,
             UndoStepResult::MayHaveData => self.kept_for_data.push(object_name(step)),
             UndoStepResult::Refused(why) => self.obstacles.push(why),
             UndoStepResult::ChangedByOthers(why) => {

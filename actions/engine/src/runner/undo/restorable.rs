@@ -3,6 +3,7 @@
 use crate::runner::access::client::ClusterAccess;
 use crate::runner::access::read::{ObjectState, read_object_of};
 use crate::runner::access::retry::{Retry, Setback};
+use crate::runner::layers::due_undo;
 use crate::runner::lease::Result;
 use crate::runner::records::footprints::{Footprints, object_name};
 use cluster::footprint::Comparison;
@@ -15,8 +16,10 @@ use serde_json::Value;
 
 /// Whether an undo step may restore its object.
 pub(crate) enum RestoreCheck {
-    /// Nobody else has changed the run's fields, so the undo step may run.
-    AsLeftByRun(Value),
+    /// Nobody else has changed the run's fields, so this step may restore them.
+    AsLeftByRun(Value, Box<Step>),
+    /// Later requests have taken all the run's fields.
+    TakenOver,
     Missing,
     /// Somebody else has already done what the undo step does.
     Restored,
@@ -38,6 +41,7 @@ pub(crate) async fn check_restorable(
     access: &ClusterAccess<'_>,
     footprints: Footprints<'_>,
     undo: &Step,
+    is_planned_end: bool,
 ) -> Result<RestoreCheck> {
     let Some(object) = undo.object() else { return Ok(RestoreCheck::Missing) };
     let name = object_name(undo);
@@ -48,6 +52,11 @@ pub(crate) async fn check_restorable(
             return Ok(RestoreCheck::Stuck(UndoObstacle::Unreadable { object: name, error: why }));
         }
     };
+    let run = (footprints.request, footprints.history.plan);
+    let Some(undo) = Box::pin(due_undo(access.lease, run, undo, &seen, is_planned_end)).await? else {
+        return Ok(RestoreCheck::TakenOver);
+    };
+    let undo = &*undo;
     let Some(comparison) = footprints.compare_for_undo(undo, &seen) else {
         return Ok(RestoreCheck::NotChangedByRun);
     };
@@ -56,9 +65,9 @@ pub(crate) async fn check_restorable(
         _ if step_loses_data(undo, &seen) && readiness::is_terminating(&seen) => RestoreCheck::Restored,
         _ if step_loses_data(undo, &seen) => RestoreCheck::MayHaveData,
         Comparison::Intact if matches!(undo, Step::Delete { .. }) && can_adopt(&object.kind) => {
-            Box::pin(check_new_workload(access, object, seen)).await?
+            Box::pin(check_new_workload(access, undo, object, seen)).await?
         }
-        Comparison::Intact => RestoreCheck::AsLeftByRun(seen),
+        Comparison::Intact => RestoreCheck::AsLeftByRun(seen, Box::new(undo.clone())),
         // People uncordon a node to stop its drain.
         Comparison::Restored if object.kind == "Node" && !access.must_undo() => RestoreCheck::Restored,
         Comparison::Restored => RestoreCheck::HasOldValues,
@@ -80,13 +89,14 @@ pub(crate) async fn check_restorable(
 /// Checks that a new workload has adopted no pods that its plan did not foresee.
 async fn check_new_workload(
     access: &ClusterAccess<'_>,
+    undo: &Step,
     object: &ObjectRef,
     seen: Value,
 ) -> Result<RestoreCheck> {
     let mut retry = Retry::new(access);
     loop {
         let error = match has_adopted(&access.cluster, object, &seen).await {
-            Ok(false) => return Ok(RestoreCheck::AsLeftByRun(seen)),
+            Ok(false) => return Ok(RestoreCheck::AsLeftByRun(seen, Box::new(undo.clone()))),
             Ok(true) => None,
             Err(error) if access.may_retry(&error, retry.began) && !retry.is_over() => {
                 retry.wait(access, Setback::Outage).await?;

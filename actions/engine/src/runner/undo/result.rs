@@ -11,6 +11,8 @@ pub(crate) enum UndoStepResult {
     HasOldValues,
     /// There is nothing to restore, because the object no longer exists.
     Gone,
+    /// Later requests have taken all fields.
+    TakenOver,
     /// Petrel keeps the new object, because it may contain data.
     MayHaveData,
     Refused(UndoObstacle),

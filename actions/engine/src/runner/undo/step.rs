@@ -121,14 +121,15 @@ async fn restore_object(
     let result = loop {
         let is_under_repair = is_drill_under_repair(attempt.lease, attempt.claim).await?;
         let can_arrive = can_arrive_until.is_some_and(|until| attempt.lease.now() < until);
-        match check_restorable(&attempt.access, attempt.footprints(), step).await? {
+        match check_restorable(&attempt.access, attempt.footprints(), step, start.is_planned_end()).await? {
             // Wait for the deletion. An undo now would hide that a copy has the change.
-            RestoreCheck::AsLeftByRun(seen)
+            RestoreCheck::AsLeftByRun(seen, _)
                 if attempt.access.must_undo()
                     && matches!(step, Step::Patch { .. })
                     && is_terminating(&seen)
                     && attempt.lease.now() < deleted_by => {}
-            RestoreCheck::AsLeftByRun(seen) => {
+            RestoreCheck::AsLeftByRun(seen, due) => {
+                let step = &*due;
                 if let Some(nodes) = GiveBack::of(attempt.history(), attempt.request().id, step, &seen) {
                     begin_undo(attempt.lease, start).await?;
                     let permit = cleanup_permit(attempt.lease)?;
@@ -177,6 +178,8 @@ async fn restore_object(
                     break UndoStepResult::Failed(UndoObstacle::UnderRepair { object: object_name(step) });
                 }
             }
+            RestoreCheck::TakenOver if is_under_repair && attempt.lease.now() < give_up_at => {}
+            RestoreCheck::TakenOver => break UndoStepResult::TakenOver,
             RestoreCheck::Changed(why) => break UndoStepResult::ChangedByOthers(why),
             RestoreCheck::ChangedInPart(why) => break UndoStepResult::ChangedInPart(why),
             // The unconfirmed change can still arrive, and would then stay (G6).
@@ -231,12 +234,10 @@ fn result_for_missing_object(plan: &Plan, step: &Step) -> UndoStepResult {
     }
 }
 
-/// Returns true if this run is a drill, and another request is running on its target.
+/// Returns true if this run is a drill, and another run holds its target.
 async fn is_drill_under_repair(lease: &RunLease, claim: &Claim) -> Result<bool> {
     if !claim.plan.is_drill() {
         return Ok(false);
     }
-    let (ledger, request) = (&lease.ledger, &claim.request);
-    let others = lease.write(|| ledger.requests().running_beside(request.id, &request.plan.target)).await?;
-    Ok(!others.is_empty())
+    lease.write(|| lease.ledger.requests().is_locked(&claim.plan.target)).await
 }

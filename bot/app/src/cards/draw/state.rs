@@ -46,6 +46,9 @@ pub(super) fn end_of_temporary(view: &RequestView) -> Option<String> {
     if view.pull_request.as_ref().is_some_and(|pull| pull.state == PullState::Merged) {
         return Some("ended, and its pull request is merged".into());
     }
+    if let Some(newer) = view.others(Relation::ReplacedBy).next() {
+        return Some(format!("ended, because request {} has replaced it", newer.short()));
+    }
     let by = view.temporary.as_ref().and_then(|change| change.ended_by.as_ref());
     Some(by.map_or("ended".into(), |by| without_console(&format!("ended early by {by}"))))
 }
@@ -53,6 +56,22 @@ pub(super) fn end_of_temporary(view: &RequestView) -> Option<String> {
 /// Returns the request that has taken the place of a cancelled one.
 pub(super) fn replaced_by(view: &RequestView) -> Option<RequestId> {
     view.others(Relation::ReplacedBy).next().filter(|_| view.request.state == RequestState::Cancelled)
+}
+
+/// Returns the request that has taken back the change of an ended one.
+fn undone_by(view: &RequestView) -> Option<RequestId> {
+    view.others(Relation::UndoneBy).next()
+}
+
+/// Says until when a temporary change is in effect, and what its end does.
+fn in_effect(view: &RequestView, until: Timestamp) -> String {
+    let newer = view.others(Relation::OverriddenBy).next();
+    let except = newer.map(|id| format!(", except where request {} overrides it", id.short()));
+    let then = match view.request.plan.flow.cap {
+        Some(_) => "Petrel then restores only the maximum. For a lasting cap, use `hpa set --max`.",
+        None => "Petrel then undoes this change.",
+    };
+    format!("In effect until {}{}. {then}", time(until), except.unwrap_or_default())
 }
 
 /// Whether a run has stopped after a change, which stays.
@@ -63,13 +82,14 @@ fn was_stopped(request: &Request) -> bool {
 
 /// Whether somebody has stopped a run and kept its change, which nothing has verified.
 pub(super) fn is_left_in_effect(view: &RequestView) -> bool {
-    was_stopped(&view.request) && replaced_by(view).is_none()
+    was_stopped(&view.request) && replaced_by(view).or(undone_by(view)).is_none()
 }
 
 /// Says who has cancelled a request, and what is in effect.
 fn after_cancellation(view: &RequestView, note: String) -> String {
     let request = &view.request;
     match (replaced_by(view).map(|newer| newer.short()), request.outcome.as_deref()) {
+        (_, Some(Outcome { ending: Ending::Replaced { .. }, .. })) => note,
         (Some(newer), _) if was_stopped(request) => {
             format!("Replaced by request {newer} after it had made its change.")
         }
@@ -87,7 +107,7 @@ fn after_cancellation(view: &RequestView, note: String) -> String {
 pub fn view_tone(view: &RequestView, now: Timestamp) -> Tone {
     let request = &view.request;
     match request.state {
-        _ if has_expired(request, now) || replaced_by(view).is_some() => Tone::Neutral,
+        _ if has_expired(request, now) || replaced_by(view).or(undone_by(view)).is_some() => Tone::Neutral,
         _ if view.asks().is_some() => Tone::Waiting,
         state if request.ask.break_glass && !state.is_final() => Tone::Urgent,
         _ => request_tone(request),
@@ -138,6 +158,7 @@ pub fn status(view: &RequestView, now: Timestamp) -> String {
         (RequestState::Approved, _) if waits(view) => "Waiting".into(),
         (RequestState::Approved, _) => "Queued".into(),
         _ if view.asks().is_some() => "Needs a decision".into(),
+        _ if undone_by(view).is_some() => "Undone".into(),
         (RequestState::Running | RequestState::Verifying, _) if request.cancel.is_some() => "Stopping".into(),
         (RequestState::Running | RequestState::Verifying, _) if is_undoing(view) => "Undoing".into(),
         (RequestState::Running, _) if temporary_until(view).is_some() => "In effect".into(),
@@ -153,6 +174,9 @@ pub fn status(view: &RequestView, now: Timestamp) -> String {
 
 pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
     let request = &view.request;
+    if let Some(undo) = undone_by(view) {
+        return Some(format!("Undone by request {}.", undo.short()));
+    }
     if let Some(change) = request.outcome.as_deref().and_then(Outcome::foreign_change) {
         let offer = steps_to_undo(view)
             .map(|_| format!(" To undo this request anyway, type `undo {}`.", request.id.short()));
@@ -211,7 +235,7 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
                 Some(until) if until < now => {
                     "The time is over. Petrel undoes this change as soon as the target is free.".into()
                 }
-                Some(until) => format!("In effect until {}. Petrel then undoes this change.", time(until)),
+                Some(until) => in_effect(view, until),
                 None => progress().unwrap_or_default(),
             },
         },
@@ -223,6 +247,9 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
         RequestState::Succeeded => {
             let is_complete = outcome.is_none_or(|outcome| *outcome == Outcome::SUCCEEDED);
             let done = match end_of_temporary(view) {
+                Some(end) if is_complete && request.plan.flow.cap.is_some() => {
+                    format!("The cap on the maximum has {end}. ")
+                }
                 Some(end) if is_complete => format!("Temporary change {end}. "),
                 Some(end) => format!("Temporary change {end}. {note}"),
                 None => match view.others(Relation::ReplacedBy).next().filter(|_| is_complete) {

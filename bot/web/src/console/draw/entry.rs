@@ -38,7 +38,7 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
             format!("{who} answered “{}” about {request}.", entry.body["choice"].as_str()?)
         }
         entry_kind::RUN_VERIFYING => format!("Petrel began to verify {request}."),
-        entry_kind::RUN_TAKEN_OVER => format!("A later temporary change took over {request}."),
+        entry_kind::RUN_TAKEN_OVER => format!("A later request took over fields of {request}."),
         entry_kind::RUN_UNDOING => format!("Petrel began to undo {request}."),
         entry_kind::RUN_ENDED => format!("The run of {request} ended."),
         entry_kind::STEP_INTENDED => format!("Petrel started {step} of {request}."),

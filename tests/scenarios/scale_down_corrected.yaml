@@ -1,0 +1,14 @@
+# A correction replaces both mistyped bounds.
+objects:
+  - {deployment: web, replicas: 6}
+  - {hpa: web, min: 2, max: 10}
+command: {line: scale deploy/web 1}
+events:
+  - until: waiting
+  - ask: {line: scale deploy/web 4}
+  - check:
+      fields: {/spec/minReplicas: 2, /spec/maxReplicas: 4}
+      cards: [{request: 1, status: Ended, says: ["{2}"], offers_undo: false}, {request: 2, status: In effect}]
+  - advance: 1h
+expect:
+  fields: {/spec/minReplicas: 2, /spec/maxReplicas: 10}
