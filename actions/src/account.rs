@@ -11,7 +11,7 @@ use cluster::{
     Cluster, ClusterConfig, ClusterError, Clusters, KubernetesUser, MergedKubeconfig, Permit, Result,
 };
 use kube::config::{AuthInfo, Context, Kubeconfig, NamedAuthInfo, NamedCluster, NamedContext};
-use model::{ObjectRef, PatchKind};
+use model::{Kind, ObjectRef, PatchKind};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -55,7 +55,7 @@ pub struct Account {
 pub async fn create(admin: &ClusterConfig, roles: Roles, built_in: BuiltIn) -> Result<Account> {
     let Roles { is_read_only, replaces, people } = roles;
     let cluster = Clusters::new(vec![admin.clone()]).get(&admin.name)?;
-    let is_new = match cluster.get(&ObjectRef::new("v1", "ServiceAccount", Some(NAME), NAME)).await {
+    let is_new = match cluster.get(&Kind::ServiceAccount.object(Some(NAME), NAME)).await {
         Ok(_) => false,
         Err(ClusterError::NotFound { .. }) => true,
         Err(error) => return Err(error),
@@ -140,7 +140,7 @@ pub async fn token(admin: &ClusterConfig) -> Result<String> {
 /// Keeps the account and its namespace, because Petrel itself may run there.
 pub async fn disable(admin: &ClusterConfig) -> Result<()> {
     let cluster = Clusters::new(vec![admin.clone()]).get(&admin.name)?;
-    let token = ObjectRef::new("v1", "Secret", Some(NAME), TOKEN);
+    let token = Kind::Secret.object(Some(NAME), TOKEN);
     delete(&cluster, token).await?;
     for role in ["petrel-read", "petrel-change", "petrel-impersonate", PORT_FORWARD] {
         delete(&cluster, rbac("ClusterRoleBinding", role)).await?;
@@ -231,7 +231,7 @@ pub async fn config_map_text(
 /// Returns a value of a Secret, or an empty text if the Secret or its key does not exist.
 pub async fn secret_text(cluster: &ClusterConfig, namespace: &str, name: &str, key: &str) -> Result<String> {
     let cluster = Clusters::new(vec![cluster.clone()]).get(&cluster.name)?;
-    let secret = cluster.find(&ObjectRef::new("v1", "Secret", Some(namespace), name)).await?;
+    let secret = cluster.find(&Kind::Secret.object(Some(namespace), name)).await?;
     let bytes = secret.and_then(|secret| data_of(&secret).remove(key));
     Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned())
 }
@@ -239,7 +239,7 @@ pub async fn secret_text(cluster: &ClusterConfig, namespace: &str, name: &str, k
 /// Returns the keys of a Secret, or no keys if the Secret does not exist.
 pub async fn secret_keys(cluster: &ClusterConfig, namespace: &str, name: &str) -> Result<Vec<String>> {
     let cluster = Clusters::new(vec![cluster.clone()]).get(&cluster.name)?;
-    let secret = cluster.find(&ObjectRef::new("v1", "Secret", Some(namespace), name)).await?;
+    let secret = cluster.find(&Kind::Secret.object(Some(namespace), name)).await?;
     Ok(secret.iter().flat_map(|secret| data_of(secret).into_keys()).collect())
 }
 

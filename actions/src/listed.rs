@@ -2,7 +2,7 @@
 
 use cluster::objects::resource_version;
 use cluster::{Cluster, Result, by_kind, memory_of};
-use model::{Digest, ObjectRef};
+use model::{Digest, ObjectRef, kinds};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -66,8 +66,8 @@ pub fn version_of_all<'a>(objects: impl Iterator<Item = &'a Value>) -> String {
 /// Lists can shorten custom resources, omit the `managedFields` of pods, and would reveal the
 /// Secrets of others.
 fn may_list(object: &ObjectRef) -> bool {
-    by_kind(&object.api_version, &object.kind).is_some_and(|kind| kind.namespaced && !kind.is_add_on())
-        && !matches!(object.kind.as_str(), "Secret" | "Pod" | "Event")
+    by_kind(&object.api_version, &object.kind).is_some_and(|kind| kind.is_namespaced() && !kind.is_add_on())
+        && !kinds![Secret, Pod, Event].contains(&object.kind)
 }
 
 /// Returns false if the list may have emptied parts of `managedFields`, which a run writes back.

@@ -9,7 +9,7 @@ use cluster::{
     Cluster, ClusterError, KubernetesUser, RbacResource, Right, Verb, gitops, host, is_served, may, names_of,
 };
 use connect::endpoint::Endpoint;
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
@@ -118,7 +118,7 @@ impl NeededRights {
             missing.push(MissingRights { commands: vec!["requests and queries of these people"], rights });
         }
         for (namespace, name) in &self.secrets {
-            let secret = ObjectRef::new("v1", "Secret", Some(namespace), name);
+            let secret = Kind::Secret.object(Some(namespace), name);
             if !cluster.may_do(Verb::Get, &secret, "").await? {
                 let rights = vec![format!("get the Secret {namespace}/{name}")];
                 missing.push(MissingRights { commands: vec![CALLS], rights });

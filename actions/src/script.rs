@@ -8,7 +8,7 @@ use cluster::{Cluster, ClusterError, Permit, host};
 use connect::host::{ExecLimits, ExecOutput};
 use connect::outside::CallError;
 use ledger::{Ledger, LedgerError};
-use model::{Actor, ObjectRef, entry_kind};
+use model::{Actor, Kind, ObjectRef, entry_kind};
 use sandbox::{LayerState, RunReport, Sandbox, ScriptEnd};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -81,7 +81,7 @@ pub async fn run_in_pod(
 ) -> Result<String, ScriptError> {
     let words = shell_words::split(line)?;
     let (now, began) = (ledger.now(), Instant::now());
-    let pod = ObjectRef::new("v1", "Pod", Some(place.namespace), place.pod);
+    let pod = Kind::Pod.object(Some(place.namespace), place.pod);
     // The API server chooses a container itself only if the pod has no other.
     let seen = if place.container.is_none() { Some(place.cluster.view::<Pod>(&pod).await?) } else { None };
     let container = place.container.or_else(|| seen.as_ref()?.default_container());
@@ -110,7 +110,7 @@ pub async fn run_on_host(
     let run = async {
         host::check(cluster, node, &words)?;
         // An alert can name any machine, and SSH may also reach those of other clusters.
-        let machine = host::machine(cluster, &ObjectRef::new("v1", "Node", None, node)).await;
+        let machine = host::machine(cluster, &Kind::Node.object(None, node)).await;
         machine.map_err(|error| CallError::NotSent(error.to_string()))?;
         host::run(cluster, &Permit::for_command(), node, &words, BOUNDS, None).await
     };

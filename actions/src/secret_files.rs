@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use cluster::{Cluster, ClusterError, Clusters, Permit, Result};
-use model::{ObjectRef, PatchKind};
+use model::{Kind, ObjectRef, PatchKind};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,7 +22,7 @@ impl SecretFiles {
         const OWN: &str = "of Petrel";
         let config = serde_json::from_value(json!({"name": OWN, "kubeconfig": kubeconfig}));
         let config = config.map_err(|error| ClusterError::Invalid { message: error.to_string() })?;
-        let object = ObjectRef::new("v1", "Secret", Some(namespace), name);
+        let object = Kind::Secret.object(Some(namespace), name);
         Ok(SecretFiles { cluster: Clusters::new(vec![config]).get(OWN)?, object })
     }
 

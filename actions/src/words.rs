@@ -1,6 +1,5 @@
 //! Describes the steps of plans for approvers, cards and messages, without secrets.
 
-use cluster::objects::WORKLOADS;
 use model::{
     Condition, Formula, FormulaOperation, ObjectRef, PatchKind, Phase, Read, Step, Target, has_placeholder,
 };
@@ -66,7 +65,7 @@ pub fn masked_step(step: &Step, target: &Target) -> String {
     match step {
         // The title of a request already says what changes in a workload.
         Step::Patch { object, kind: PatchKind::Merge, body }
-            if !WORKLOADS.contains(&object.kind.as_str()) && !has_placeholder(body) =>
+            if !WORKLOADS.contains(&object.kind) && !has_placeholder(body) =>
         {
             match only_field(body) {
                 Some((field, value)) if is_harmless(&[], body) => {

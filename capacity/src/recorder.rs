@@ -5,11 +5,10 @@
 
 use crate::load::{LoadError, last_full_hour};
 use cluster::Cluster;
-use cluster::objects::WORKLOADS;
 use connect::metric::pod_group;
 use jiff::Timestamp;
 use ledger::Ledger;
-use model::{LoadDay, LoadSummary};
+use model::{LoadDay, LoadSummary, WORKLOADS};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -42,7 +41,7 @@ impl LoadRecorder {
         if !inventory.watched_clusters().await?.iter().any(|watched| watched.cluster == name) {
             return Ok(false);
         }
-        let names = inventory.object_names(name, &WORKLOADS.map(String::from)).await?;
+        let names = inventory.object_names(name, &WORKLOADS.to_strings()).await?;
         let workloads: BTreeSet<String> = names.iter().map(pod_group).collect();
         let stored = inventory.load_period(name).await?;
         let mut recorded = stored.filter(|period| period.end > end - LoadDay::KEPT).unwrap_or(end..end);

@@ -2,21 +2,16 @@
 //! operators. The inventory and the check before a deletion share these rules.
 
 use crate::views::core::{PersistentVolumeClaim, PodSpec};
-use crate::views::{
-    Listing, ObjectMeta, OfKind, Pod, Unreadable, View, Workload, WorkloadKind, pod_spec, typed,
-};
+use crate::views::{Listing, ObjectMeta, OfKind, Pod, Unreadable, View, Workload, pod_spec, typed};
 use crate::{
     ARGO_ROLLOUTS, CRON_JOBS, Cluster, ClusterError, DAEMON_SETS, DEPLOYMENTS, JOBS, PODS, RbacResource,
     Result, STATEFUL_SETS,
 };
 use futures::future::try_join_all;
+use model::WORKLOADS_AND_JOBS;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-const WORKLOADS: [WorkloadKind; 6] = {
-    use WorkloadKind::{CronJob, DaemonSet, Deployment, Job, Rollout, StatefulSet};
-    [Deployment, StatefulSet, DaemonSet, Rollout, CronJob, Job]
-};
 /// The resources whose objects can name a claim.
 pub const USERS: [RbacResource; 7] =
     [PODS, DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, ARGO_ROLLOUTS, CRON_JOBS, JOBS];
@@ -80,7 +75,7 @@ impl ClaimUsers {
     pub async fn read(cluster: &Cluster, namespace: Option<&str>) -> Result<ClaimUsers> {
         let listing = Listing::of(namespace);
         let mut kinds = vec![(Pod::API_VERSION, Pod::KIND)];
-        kinds.extend(WORKLOADS.map(|kind| (kind.api_version(), kind.name())));
+        kinds.extend(WORKLOADS_AND_JOBS.iter().map(|kind| (kind.api_version(), kind.name())));
         let mut lists = Vec::new();
         for &(api_version, kind) in &kinds {
             lists.push(list_users(cluster, api_version, kind, listing));

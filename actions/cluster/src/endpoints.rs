@@ -4,7 +4,7 @@ use crate::objects::Selector;
 use crate::views::core::Service;
 use crate::views::{Listing, Pod, View};
 use crate::{Cluster, Result};
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use text::json::items;
@@ -37,7 +37,7 @@ impl Endpoints {
         let lasting = pods.iter().filter(|pod| pod.is_live() && !pod.is_terminating());
         let selected: BTreeSet<&str> = lasting.map(Pod::name).collect();
 
-        let object = ObjectRef::new("v1", "Endpoints", namespace, &service.name);
+        let object = Kind::Endpoints.object(namespace, &service.name);
         let endpoints = cluster.find(&object).await?.unwrap_or_default();
         let addresses = items(&endpoints["subsets"]).flat_map(|subset| items(&subset["addresses"]));
         let targets: BTreeSet<&str> = addresses

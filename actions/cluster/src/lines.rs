@@ -7,6 +7,7 @@ use crate::views::{Container, Pod, View, Workload};
 use crate::{Cluster, ClusterError, Result};
 use futures::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
+use model::Kind;
 use regex::Regex;
 use std::time::Duration;
 use text::mask::redact;
@@ -193,7 +194,7 @@ pub async fn pods(cluster: &Cluster, namespace: &str, kind: &str, name: &str) ->
     let seen = cluster.get(&reference).await?;
     match Workload::at(&reference, &seen) {
         Some(workload) => workload.pods_with_logs(cluster).await?.complete(),
-        None => Ok(Vec::from_iter((reference.kind == "Pod").then(|| Pod::from(&seen)))),
+        None => Ok(Vec::from_iter((reference.kind == Kind::Pod).then(|| Pod::from(&seen)))),
     }
 }
 

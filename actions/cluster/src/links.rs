@@ -1,10 +1,11 @@
 //! Reads what connects the objects in alerts to workloads and nodes: owners, selectors, the targets
 //! of autoscalers, and addresses.
 
-use crate::objects::{SCALABLE, Selector};
+use crate::objects::Selector;
 use crate::owner::placement;
-use crate::views::{Budget, Hpa, Node, ObjectMeta, Pod, WorkloadKind, typed};
+use crate::views::{Budget, Hpa, Node, ObjectMeta, Pod, typed};
 use crate::{Cluster, Result, by_word};
+use model::{Kind, SCALABLE};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +37,7 @@ pub async fn list(cluster: &Cluster, kind: &str, namespace: Option<&str>) -> Res
     let Some(known) = by_word(kind) else { return Ok(LinkList::default()) };
     let part = |object| read(kind, &object);
     let mut list = LinkList::default();
-    for (names, links) in cluster.list_parts(known.api_version, kind, namespace, None, None, part).await? {
+    for (names, links) in cluster.list_parts(known.api_version(), kind, namespace, None, None, part).await? {
         for name in names {
             list.0.entry(name).or_default().push(links.clone());
         }
@@ -61,8 +62,8 @@ fn read(kind: &str, object: &Value) -> (BTreeSet<String>, ObjectLinks) {
         }
         AUTOSCALER => {
             let target = Hpa::from(object).target();
-            let kind = WorkloadKind::of(&target.api_version, &target.kind);
-            let is_workload = kind.is_some_and(|kind| SCALABLE.contains(&kind.name()));
+            let kind = Kind::of_workload(&target.api_version, &target.kind);
+            let is_workload = kind.is_some_and(|kind| SCALABLE.contains(kind));
             links.workload = is_workload.then_some((target.kind, target.name));
         }
         SERVICE => links.selector = Selector::of_service(&typed(object)),

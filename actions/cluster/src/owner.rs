@@ -1,8 +1,8 @@
 //! Finds facts that alerts do not contain: a pod's workload and node, and a workload's replicas.
 
-use crate::views::{Pod, StatusCondition, View, Workload, WorkloadKind};
+use crate::views::{Pod, StatusCondition, View, Workload};
 use crate::{Cluster, ClusterError, Result, by_word};
-use model::ObjectRef;
+use model::{Kind, ObjectRef, WORKLOADS_AND_JOBS};
 
 /// The workload and the node of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,13 +16,11 @@ pub struct PodPlacement {
 
 pub fn placement(pod: &Pod) -> PodPlacement {
     let workload =
-        pod.controller().and_then(|owner| match WorkloadKind::of(&owner.api_version, &owner.kind)? {
-            WorkloadKind::ReplicaSet => {
+        pod.controller().and_then(|owner| match Kind::of_workload(&owner.api_version, &owner.kind)? {
+            Kind::ReplicaSet => {
                 pod.owner_of_replica_set().map(|(kind, name)| (kind.name().into(), name.into()))
             }
-            WorkloadKind::StatefulSet | WorkloadKind::DaemonSet | WorkloadKind::Job => {
-                Some((owner.kind.clone(), owner.name.clone()))
-            }
+            Kind::StatefulSet | Kind::DaemonSet | Kind::Job => Some((owner.kind.clone(), owner.name.clone())),
             _ => None,
         });
     PodPlacement { workload, node: pod.node().map(String::from) }
@@ -34,9 +32,8 @@ pub async fn workload_kinds_named(
     namespace: Option<&str>,
     name: &str,
 ) -> Result<Vec<&'static str>> {
-    const KINDS: [&str; 6] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout", "CronJob", "Job"];
-    let asked = KINDS.into_iter().map(|kind| async move {
-        let Some(object) = object(namespace, kind, name) else { return Ok(None) };
+    let asked = WORKLOADS_AND_JOBS.iter().map(|kind| async move {
+        let object = kind.object(namespace, name);
         match cluster.view::<Workload>(&object).await {
             Ok(workload) => Ok(Some(workload)),
             // Skip kinds that Petrel may not read, because it cannot change them either.
@@ -76,7 +73,7 @@ pub async fn replicas(
     name: &str,
 ) -> Result<Option<u32>> {
     let Some(object) = object(namespace, kind, name) else { return Ok(None) };
-    if !WorkloadKind::of(&object.api_version, &object.kind).is_some_and(WorkloadKind::has_replicas) {
+    if !Kind::of_workload(&object.api_version, &object.kind).is_some_and(Kind::has_replicas) {
         return Ok(None);
     }
     Ok(Some(cluster.view::<Workload>(&object).await?.replicas()))
@@ -98,7 +95,7 @@ pub async fn status(
 
 pub fn object(namespace: Option<&str>, kind: &str, name: &str) -> Option<ObjectRef> {
     let kind = by_word(&kind.to_ascii_lowercase())?;
-    Some(ObjectRef::new(kind.api_version, kind.kind, namespace.filter(|_| kind.namespaced), name))
+    Some(kind.object(namespace, name))
 }
 
 #[cfg(test)]

@@ -179,7 +179,8 @@ pub fn check_places(release: &Release) -> Result<(), HelmError> {
     // Allow only CustomResourceDefinitions in the folder `crds/`, because `helm` does not check who
     // owns the objects there.
     let is_definition = |document: Value| {
-        document["kind"] == "CustomResourceDefinition" && document["apiVersion"] == "apiextensions.k8s.io/v1"
+        document["kind"] == Kind::CustomResourceDefinition
+            && document["apiVersion"] == "apiextensions.k8s.io/v1"
     };
     if !without_lists(parsed(&release.definitions).collect()).into_iter().all(is_definition) {
         return Err(HelmError::Failed(

@@ -7,7 +7,7 @@ use cluster::objects::{label, text};
 use cluster::{Cluster, ClusterError, Result, memory_of};
 use flate2::read::GzDecoder;
 use jiff::Timestamp;
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -205,7 +205,7 @@ impl Revision {
 
     pub(super) async fn secret(&self, cluster: &Cluster) -> Result<Value> {
         let name = secret_name(&self.release, self.number);
-        cluster.get(&ObjectRef::new("v1", "Secret", Some(&self.namespace), name)).await
+        cluster.get(&Kind::Secret.object(Some(&self.namespace), name)).await
     }
 
     pub(super) fn unreadable(&self, why: &str) -> ClusterError {

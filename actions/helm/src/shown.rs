@@ -5,6 +5,7 @@ use super::secret_values::{SecretValues, quotes_value};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster::objects::yaml;
 use cluster::{Result, memory_of, without_objects};
+use model::Kind;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use text::compute::mask_or_omit;
@@ -66,7 +67,7 @@ impl Release {
         let hooks = self.hooks.iter().map(|hook| hook.manifest.as_str());
         let manifests: Vec<&str> = hooks.chain([self.manifest.as_str()]).collect();
         let objects = parse_objects(&manifests.join("\n---\n"))?.into_iter().map(|(_, object)| object);
-        Ok(objects.filter(|object| object["kind"] != "CustomResourceDefinition").collect())
+        Ok(objects.filter(|object| object["kind"] != Kind::CustomResourceDefinition).collect())
     }
 }
 
@@ -96,7 +97,7 @@ pub(super) fn secret_texts(release: &Release) -> Vec<String> {
 }
 
 fn data_of_secrets(objects: &[Value]) -> Vec<String> {
-    let secrets = objects.iter().filter(|object| object["kind"] == "Secret");
+    let secrets = objects.iter().filter(|object| object["kind"] == Kind::Secret);
     let data = secrets
         .flat_map(|secret| decoded(&secret["data"]).chain(texts(&secret["stringData"]).map(String::from)));
     data.collect()

@@ -4,11 +4,9 @@
 use super::names::{DEPLOYED, UNINSTALLED, UNINSTALLING};
 use super::release::{Revision, newest, secret_name};
 use cluster::footprint::ObjectManifests;
-use cluster::objects::WORKLOADS;
-use cluster::views::WorkloadKind;
 use cluster::{Cluster, ClusterError};
 use http::Method;
-use model::ObjectRef;
+use model::{Kind, Kinds, ObjectRef, WORKLOADS, kinds};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
@@ -17,15 +15,15 @@ use tokio::sync::OnceCell;
 
 /// The kinds that people repair by hand, apart from [`WORKLOADS`]. Controllers routinely rewrite
 /// other kinds, such as webhook configurations, and that must not prevent a rollback.
-const OTHER_PROTECTED_KINDS: [&str; 8] = [
-    "ConfigMap",
-    "CronJob",
-    "HorizontalPodAutoscaler",
-    "Ingress",
-    "NetworkPolicy",
-    "PodDisruptionBudget",
-    "Secret",
-    "Service",
+const OTHER_PROTECTED_KINDS: Kinds = kinds![
+    ConfigMap,
+    CronJob,
+    HorizontalPodAutoscaler,
+    Ingress,
+    NetworkPolicy,
+    PodDisruptionBudget,
+    Secret,
+    Service
 ];
 
 /// After this many conflicts, patches of an object no longer require its resource version. Frequent
@@ -35,9 +33,9 @@ const MAX_CONFLICTS: usize = 3;
 /// Returns true if somebody else's change of this object prevents a rollback.
 pub fn is_protected(object: &ObjectRef) -> bool {
     let is_custom = object.api_version.contains('.') && !object.api_version.contains(".k8s.io/");
-    let is_rollout = WorkloadKind::of(&object.api_version, &object.kind) == Some(WorkloadKind::Rollout);
+    let is_rollout = Kind::of_workload(&object.api_version, &object.kind) == Some(Kind::Rollout);
     (!is_custom || is_rollout)
-        && WORKLOADS.iter().chain(&OTHER_PROTECTED_KINDS).any(|kind| *kind == object.kind)
+        && (WORKLOADS.contains(&object.kind) || OTHER_PROTECTED_KINDS.contains(&object.kind))
 }
 
 /// The step of a run for which `helm` runs.
@@ -265,7 +263,7 @@ impl ReleaseSnapshots {
     /// Sets `kept_workload` if the object is a workload with somebody else's pod template.
     async fn check_workload(&self, cluster: &Cluster, snapshot: &ObjectSnapshot) -> Result<(), ClusterError> {
         let ObjectSnapshot { object, manifests, last, .. } = snapshot;
-        if WORKLOADS.contains(&object.kind.as_str())
+        if WORKLOADS.contains(&object.kind)
             && let Some(known) = last.get()
             && let Some(live) = cluster.find(object).await?
             && let Some(fields) = manifests.differing(&known, &live)

@@ -9,8 +9,8 @@ use super::vocabulary::{ONLY_FOR_CHANGES, VARIABLES, WEEKDAYS};
 use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, SelectExpr, SourceInfo, operators};
 use cel::common::types::CelBool;
 use cel::{Context, Env, ExecutionError, IdedExpr, Value};
-use cluster::{KINDS, by_word, short_kind};
-use model::{EffectVerb, MaskedEffect, pack};
+use cluster::{by_word, known_kinds, short_kind};
+use model::{EffectVerb, Kind, MaskedEffect, pack};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use text::shorten::truncate_chars;
@@ -471,7 +471,7 @@ impl<'a> ConditionChecker<'a> {
             short_kind(text)
         } else {
             let singular =
-                KINDS.iter().find(|kind| kind.plural.eq_ignore_ascii_case(text)).map(|kind| kind.kind);
+                known_kinds().find(|kind| kind.plural().eq_ignore_ascii_case(text)).map(Kind::name);
             singular
                 .or_else(|| known.iter().copied().find(|kind| is_similar(kind)))
                 .unwrap_or(text)
@@ -494,7 +494,7 @@ fn target_kinds(of_actions: &[&'static str]) -> BTreeSet<&'static str> {
     let mut kinds =
         BTreeSet::from(["Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding", "ServiceAccount"]);
     kinds.extend(of_actions);
-    kinds.extend(KINDS.iter().map(|known| known.kind));
+    kinds.extend(known_kinds().map(Kind::name));
     kinds
 }
 

@@ -1,8 +1,8 @@
 //! What conditions learn from the effects of a plan: the variable `effects`, and a pod's workload.
 
 use super::vocabulary::{Boxed, list, number, owned, record, text};
-use cluster::views::{Replicas, Scaler, WorkloadKind};
-use model::{EffectVerb, MaskedEffect, MaskedPlan, ObjectRef, Target, action_name};
+use cluster::views::{Replicas, Scaler};
+use model::{EffectVerb, Kind, MaskedEffect, MaskedPlan, ObjectRef, Target, action_name};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -57,7 +57,7 @@ fn is_on(effect: &MaskedEffect, target: &Target) -> bool {
 
 pub(super) fn variable<'v>(effect: &MaskedEffect) -> Boxed<'v> {
     let object = effect.object.clone().unwrap_or_else(|| ObjectRef::new("", "", None, ""));
-    let is_workload = WorkloadKind::of(&object.api_version, &object.kind).is_some();
+    let is_workload = Kind::of_workload(&object.api_version, &object.kind).is_some();
     let workload = effect.workload.as_ref().or(is_workload.then_some(&object));
     let texts = |all: BTreeSet<String>| list(all.into_iter().map(owned).collect());
     let known = [
@@ -84,8 +84,7 @@ pub(super) fn is_autoscaler(object: &ObjectRef) -> bool {
 
 /// Returns `None` if only the run computes the replicas. The stricter outcome then applies.
 fn replicas(effect: &MaskedEffect, object: &ObjectRef) -> Option<i64> {
-    let has_replicas =
-        WorkloadKind::of(&object.api_version, &object.kind).is_some_and(WorkloadKind::has_replicas);
+    let has_replicas = Kind::of_workload(&object.api_version, &object.kind).is_some_and(Kind::has_replicas);
     let written = match effect.verb {
         EffectVerb::Create | EffectVerb::Change if is_autoscaler(object) => Scaler::most_in(&effect.new),
         EffectVerb::Create | EffectVerb::Change if has_replicas => Replicas::of(&effect.new),

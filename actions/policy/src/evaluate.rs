@@ -4,6 +4,7 @@ use super::condition::{CelCondition, holds};
 use super::effects::workload_of;
 use super::vocabulary::Variables;
 use cel::{Context, Env};
+use model::Kind;
 use std::sync::Arc;
 
 /// Evaluates conditions with the variables of one request, and records a trace of the results.
@@ -26,7 +27,7 @@ struct PodContexts<'v> {
 
 impl<'v> PodContexts<'v> {
     fn new(variables: &Variables<'v>, env: &Arc<Env>) -> Option<PodContexts<'v>> {
-        let change = variables.change.as_ref().filter(|change| change.target.kind == "Pod")?;
+        let change = variables.change.as_ref().filter(|change| change.target.kind == Kind::Pod)?;
         let with_target = |kind, name| {
             let mut context = variables.bind(env);
             context.add_variable_as_val("target", change.target_as(kind, name));

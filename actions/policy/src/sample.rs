@@ -2,7 +2,7 @@
 
 use super::types::Principal;
 use super::vocabulary::{ChangeVariables, Variables};
-use model::{Actor, BlastRadius, Flow, MaskedPlan, Person, Risk, Target, Verify};
+use model::{Actor, BlastRadius, Flow, Kind, MaskedPlan, Person, Risk, Target, Verify};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -45,7 +45,7 @@ pub(super) static SAMPLE: LazyLock<SampleRequest> = LazyLock::new(|| SampleReque
     plan: MaskedPlan {
         action: "restart".to_string(),
         parameters: serde_json::json!({}),
-        target: Target::new("prod", Some("shop"), "Deployment", "checkout"),
+        target: Target::new("prod", Some("shop"), Kind::Deployment, "checkout"),
         resource_version: String::new(),
         summary: "restart Deployment checkout".to_string(),
         steps: Vec::new(),

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use ledger::Activity;
-use model::{Ask, Decision, MaskedPlan, ObjectRef, Person, Step, Target, action_name};
+use model::{Ask, Decision, Kind, MaskedPlan, ObjectRef, Person, Step, Target, action_name};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 
@@ -88,7 +88,7 @@ impl Facts<'_> {
     /// which for `apply` is only the default namespace of the file.
     pub(super) fn each_and_target(&self) -> Vec<Ask> {
         let (mut asks, ask) = (self.each(), self.asked.ask);
-        if ask.target.kind != "Namespace" && !asks.contains(ask) {
+        if ask.target.kind != Kind::Namespace && !asks.contains(ask) {
             asks.push(ask.clone());
         }
         asks

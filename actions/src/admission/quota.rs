@@ -4,8 +4,8 @@
 
 use cluster::objects::{Requirement, Selector};
 use cluster::views::core::{PodSpec, ResourceQuota};
-use cluster::views::{Amounts, Bound, View, WorkloadKind, requests, units};
-use model::{KnownObject, QuotaRoom, Resource, SizeRule, WorkloadSize};
+use cluster::views::{Amounts, Bound, View, requests, units};
+use model::{Kind, KnownObject, QuotaRoom, Resource, SizeRule, WorkloadSize};
 use std::collections::BTreeMap;
 
 pub type Scopes = BTreeMap<String, String>;
@@ -104,7 +104,7 @@ impl QuotaUsage {
     }
 
     /// Returns what the quota leaves for a workload whose pods are in these scopes.
-    pub fn rooms(&self, kind: WorkloadKind, size: &WorkloadSize, scopes: &Scopes) -> Vec<QuotaRoom> {
+    pub fn rooms(&self, kind: Kind, size: &WorkloadSize, scopes: &Scopes) -> Vec<QuotaRoom> {
         // A rollout stops if it cannot start a new pod before it removes an old one.
         let pods = size.replicas.saturating_add(kind.has_replica_sets().into()).max(1);
         let room = |(line, hard): (&String, &f64)| {

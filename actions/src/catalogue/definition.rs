@@ -3,7 +3,7 @@
 //! Petrel derives everything else from the [`Definition`]: the command with help and completion,
 //! the step in healing rules, the JSON schema of the HTTP API, and the Kubernetes permissions.
 
-use super::parameter::{Kind, Parameter, ParameterPosition};
+use super::parameter::{Parameter, ParameterPosition, ValueKind};
 use crate::query::selector;
 use cluster::argument::ArgumentError;
 use cluster::objects::{KindAndName, accept, listed, split_target};
@@ -88,7 +88,7 @@ impl Definition {
     }
 
     /// Returns the first parameter of this kind with its text, if the request has one.
-    pub fn given<'a>(&self, kind: Kind, parameters: &'a Value) -> Option<(&'static Parameter, &'a str)> {
+    pub fn given<'a>(&self, kind: ValueKind, parameters: &'a Value) -> Option<(&'static Parameter, &'a str)> {
         let parameter = self.parameters.iter().find(|parameter| parameter.kind == kind)?;
         Some((parameter, parameters[parameter.key()].as_str()?))
     }
@@ -167,7 +167,7 @@ impl Definition {
         // A relative number such as `-1` needs no `--`.
         let is_like_option = |one: &Parameter| {
             one.place == ParameterPosition::AfterTarget
-                && one.kind != Kind::Change
+                && one.kind != ValueKind::Change
                 && one.written(&parameters[one.key()]).iter().any(|word| word.starts_with('-'))
         };
         let are_last = self.parameters.iter().any(is_like_option);

@@ -8,9 +8,9 @@ use super::prelude::*;
 use super::room::budgets::budgets;
 use super::room::quota;
 use cluster::views::batch::Job;
-use cluster::views::{OwnerReference, Pod, View, Workload, WorkloadKind};
+use cluster::views::{OwnerReference, Pod, View, Workload};
 use cluster::{Cluster, ClusterError, JOBS, QUOTAS};
-use model::Danger;
+use model::{Danger, WORKLOADS, kinds};
 
 /// Seconds until the new pod must be ready, without the grace period of the old one.
 const WITHIN_S: u32 = 300;
@@ -20,10 +20,10 @@ pub struct DeletePod;
 const DEFINITION: Definition = Definition {
     name: "delete-pod",
     about: "Delete one pod; its controller creates another",
-    targets: Targets { kinds: &["Pod"], refusal: "is not a pod", many: false },
+    targets: Targets { kinds: kinds![Pod].names, refusal: "is not a pod", many: false },
     parameters: &[Parameter::option(
         "force",
-        Kind::Switch,
+        ValueKind::Switch,
         "Delete a ready pod even if its disruption budget forbids that",
     )],
     example: "delete-pod pod/checkout-6d5f9c7b8-x2x4k -n shop -c prod-eu --why \"stuck connection\"",
@@ -156,7 +156,7 @@ async fn plan_replacement(
         plan.verify.conditions.push(Condition::OwnsPods { owner: workload, count: owner.pods.len() as u32 });
         return Ok(());
     }
-    if WORKLOADS.contains(&workload.kind.as_str()) {
+    if WORKLOADS.contains(&workload.kind) {
         // Send an empty patch as a dry run, so that the cluster warns if it would refuse the
         // replacement pod. Ignore errors, because deleting a pod needs no right to patch its
         // workload.
@@ -179,11 +179,11 @@ fn expects_replacement(pod: &Pod, controller: &ObjectRef) -> bool {
 /// Returns true for the built-in workloads, ReplicaSets and Argo Rollouts. Operators can use the same kind names.
 fn has_known_spec(controller: &ObjectRef) -> bool {
     controller.api_version == "apps/v1"
-        || WorkloadKind::of(&controller.api_version, &controller.kind) == Some(WorkloadKind::Rollout)
+        || Kind::of_workload(&controller.api_version, &controller.kind) == Some(Kind::Rollout)
 }
 
 fn is_job(controller: &ObjectRef) -> bool {
-    controller.api_version == "batch/v1" && controller.kind == "Job"
+    controller.api_version == "batch/v1" && controller.kind == Kind::Job
 }
 
 /// Returns the fields of the pod that people see. Its uid binds the approval to this pod.
@@ -205,7 +205,7 @@ async fn owner(cluster: &Cluster, pod: &Pod) -> Result<Option<ObjectRef>, Cluste
         ..ObjectRef::new(&owner.api_version, &owner.kind, pod.namespace(), &owner.name)
     };
     let Some(direct) = pod.controller().map(reference) else { return Ok(None) };
-    let is_set = direct.kind == "ReplicaSet" && has_known_spec(&direct);
+    let is_set = direct.kind == Kind::ReplicaSet && has_known_spec(&direct);
     let set: Option<Workload> = if is_set { if_visible(cluster, &direct).await? } else { None };
     let above = set.and_then(|set| set.controller().map(reference)).filter(has_known_spec);
     Ok(Some(above.unwrap_or(direct)))

@@ -8,10 +8,10 @@ use super::pod_impact::waits_for_deletion;
 use super::workload::LiveTarget;
 use crate::secrets;
 use cluster::ClusterError;
-use cluster::objects::{WORKLOADS, image_change};
+use cluster::objects::image_change;
 use cluster::views::Replicas;
 use helm::{ChartSecretReader, ChartSecrets};
-use model::{BlastRadius, Condition, Danger, PatchKind, Plan, Risk, Step, Verify};
+use model::{BlastRadius, Condition, Danger, PatchKind, Plan, Risk, Step, Verify, WORKLOADS};
 use serde_json::Value;
 
 /// How often to plan again if the object changes between reading it and the dry run.
@@ -92,7 +92,7 @@ impl Draft {
     /// Returns warnings if the dry run changes a workload's pods beyond the requested change.
     fn mutation_warnings(&self, subject: &LiveTarget) -> Vec<Danger> {
         let (old, new) = (&subject.object["spec"], &self.after["spec"]);
-        let is_workload = WORKLOADS.contains(&subject.reference.kind.as_str());
+        let is_workload = WORKLOADS.contains(&subject.reference.kind);
         let is_mutated = |path: &str| {
             is_workload
                 && self.change["spec"].pointer(path).is_none()

@@ -8,7 +8,7 @@ use super::support::chosen::{counted, nodes_in_words, select_objects};
 use cluster::views::{Node, OfKind, Pod, View};
 use cluster::{ClusterError, ListMemory, NODES, PERSISTENT_VOLUMES, POD_EVICTIONS};
 use futures::future::try_join_all;
-use model::{Flow, Item, Target};
+use model::{Flow, Item, Kind, Target, kinds};
 use std::time::Duration;
 
 pub struct Drain;
@@ -16,15 +16,19 @@ pub struct Drain;
 const DEFINITION: Definition = Definition {
     name: action_name::DRAIN,
     about: "Move the pods off nodes, and keep new ones away",
-    targets: Targets { kinds: &["Node"], refusal: "cannot be drained", many: true },
+    targets: Targets { kinds: kinds![Node].names, refusal: "cannot be drained", many: true },
     parameters: &[
         Parameter::option(
             "within",
-            Kind::Duration(Duration::from_secs(60)..=Duration::from_secs(24 * 3600)),
+            ValueKind::Duration(Duration::from_secs(60)..=Duration::from_secs(24 * 3600)),
             "Time for all pods to move, such as 30m",
         )
         .or("1h"),
-        Parameter::option("force", Kind::Switch, "Also evict pods that have emptyDir data or no controller"),
+        Parameter::option(
+            "force",
+            ValueKind::Switch,
+            "Also evict pods that have emptyDir data or no controller",
+        ),
     ],
     example: "drain node/worker-1 -c prod-eu --why \"replace the disk\"",
     risk: Risk::High,
@@ -57,7 +61,7 @@ impl Action for Drain {
 pub async fn plan(context: PlanContext<'_>, even_if_empty: bool) -> Result<Plan> {
     let PlanContext { cluster, target, parameters, .. } = context;
     let DrainParameters { within_s, force } = read_parameters(parameters)?;
-    let nodes = select_objects(cluster, &ObjectRef::new("v1", "Node", None, &target.name)).await?;
+    let nodes = select_objects(cluster, &Kind::Node.object(None, &target.name)).await?;
     let nodes: Vec<Node> = nodes.iter().map(Node::from).collect();
     let names: Vec<String> = nodes.iter().map(|node| node.name().into()).collect();
     let memory = ListMemory::default();

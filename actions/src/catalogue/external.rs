@@ -2,7 +2,7 @@
 //! The plan has no steps. The request succeeds when it is approved and no freeze is active.
 
 use super::prelude::*;
-use model::{Danger, Decision, MaskedPlan};
+use model::{Danger, Decision, MaskedPlan, kinds};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -18,27 +18,28 @@ const DEFINITION: Definition = Definition {
     name: action_name::EXTERNAL,
     about: "Ask people to approve something that Petrel does not run, such as a step of a pipeline",
     targets: Targets {
-        kinds: &["Namespace"],
+        kinds: kinds![Namespace].names,
         refusal: "cannot be the target of an external approval",
         many: false,
     },
     parameters: &[
-        Parameter::after_target("title", Kind::Text, "What people approve: \"Deploy web 1.4\""),
-        Parameter::option("details", Kind::Text, "What people need to know for the decision"),
+        Parameter::after_target("title", ValueKind::Text, "What people approve: \"Deploy web 1.4\""),
+        Parameter::option("details", ValueKind::Text, "What people need to know for the decision"),
         Parameter::option(
             "labels",
-            Kind::KeyValue("name", "value"),
+            ValueKind::KeyValue("name", "value"),
             "Labels for policy rules: environment=live",
         ),
-        Parameter::option("within", Kind::Duration(WITHIN), "The approval expires after this time").or("1h"),
+        Parameter::option("within", ValueKind::Duration(WITHIN), "The approval expires after this time")
+            .or("1h"),
         Parameter::option(
             "started-by",
-            Kind::Person,
+            ValueKind::Person,
             "The person who started the change and so may not approve it",
         ),
         Parameter::option(
             "callback",
-            Kind::Text,
+            ValueKind::Text,
             "URL that receives the decision. It must start with a URL in [approvals] callbacks",
         ),
     ],

@@ -53,7 +53,7 @@ pub use files::{EditOrigin, restores_settings};
 pub use helm::{helm_undo_differs, is_refusal, with_release_metadata};
 pub use model::action_name::is_built_in;
 pub use origin::Premises;
-pub use parameter::{Kind, Parameter, ParameterPosition};
+pub use parameter::{Parameter, ParameterPosition, ValueKind};
 pub use planning::{check_usual_values, has_temporary_change, plan_with_warnings};
 pub use pod_impact::warn_of_lost_pods;
 pub use previous_release::{CurrentRelease, current_release};

@@ -12,7 +12,7 @@ pub struct Parameter {
     pub name: &'static str,
     /// An earlier name of the parameter that still works.
     pub alias: Option<&'static str>,
-    pub kind: Kind,
+    pub kind: ValueKind,
     /// Explains the value to people, with an example.
     pub help: &'static str,
     /// The place of the parameter in a command.
@@ -35,7 +35,7 @@ pub enum ParameterPosition {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum ValueKind {
     Text,
     /// The name of a person in the policy file.
     Person,
@@ -60,7 +60,7 @@ pub enum Kind {
 const MAX_NUMBER: u32 = 999_999;
 
 impl Parameter {
-    pub const fn option(name: &'static str, kind: Kind, help: &'static str) -> Parameter {
+    pub const fn option(name: &'static str, kind: ValueKind, help: &'static str) -> Parameter {
         Parameter {
             name,
             alias: None,
@@ -73,19 +73,19 @@ impl Parameter {
     }
 
     /// Creates a required parameter after the target.
-    pub const fn after_target(name: &'static str, kind: Kind, help: &'static str) -> Parameter {
+    pub const fn after_target(name: &'static str, kind: ValueKind, help: &'static str) -> Parameter {
         Parameter { place: ParameterPosition::AfterTarget, ..Parameter::option(name, kind, help).required() }
     }
 
     /// Creates a required parameter before the target.
-    pub const fn before_target(name: &'static str, kind: Kind, help: &'static str) -> Parameter {
+    pub const fn before_target(name: &'static str, kind: ValueKind, help: &'static str) -> Parameter {
         Parameter { place: ParameterPosition::BeforeTarget, ..Parameter::option(name, kind, help).required() }
     }
 
     /// Creates a file parameter. It is optional for the command parser, so that planning can report
     /// a missing file with a better message.
     pub const fn file(name: &'static str, help: &'static str) -> Parameter {
-        Parameter { place: ParameterPosition::File, ..Parameter::option(name, Kind::Text, help) }
+        Parameter { place: ParameterPosition::File, ..Parameter::option(name, ValueKind::Text, help) }
     }
 
     pub const fn required(mut self) -> Parameter {
@@ -120,8 +120,8 @@ impl Parameter {
     /// Names of durations end with their unit: `for_s`, `delay_ms`.
     pub fn key(&self) -> String {
         match &self.kind {
-            Kind::Duration(range) if in_millis(range) => format!("{}_ms", self.field()),
-            Kind::Duration(_) => format!("{}_s", self.field()),
+            ValueKind::Duration(range) if in_millis(range) => format!("{}_ms", self.field()),
+            ValueKind::Duration(_) => format!("{}_s", self.field()),
             _ => self.field(),
         }
     }
@@ -140,21 +140,21 @@ impl Parameter {
             None => argument,
         };
         let argument = match &self.kind {
-            Kind::Count(_) if self.place == ParameterPosition::Option => argument.value_name("N"),
-            Kind::Text | Kind::Person | Kind::NextClusters | Kind::Count(_) => {
+            ValueKind::Count(_) if self.place == ParameterPosition::Option => argument.value_name("N"),
+            ValueKind::Text | ValueKind::Person | ValueKind::NextClusters | ValueKind::Count(_) => {
                 argument.value_name(self.name.to_uppercase())
             }
-            Kind::Change => argument.value_name(self.name.to_uppercase()).allow_negative_numbers(true),
-            Kind::Duration(_) => argument.value_name("TIME"),
-            Kind::Choice(words) if words.len() < 4 => argument
+            ValueKind::Change => argument.value_name(self.name.to_uppercase()).allow_negative_numbers(true),
+            ValueKind::Duration(_) => argument.value_name("TIME"),
+            ValueKind::Choice(words) if words.len() < 4 => argument
                 .value_name(words.join("|"))
                 .value_parser(PossibleValuesParser::new(words.iter().copied()))
                 .hide_possible_values(true),
-            Kind::Choice(words) => argument
+            ValueKind::Choice(words) => argument
                 .value_name(self.name.to_uppercase())
                 .value_parser(PossibleValuesParser::new(words.iter().copied())),
-            Kind::Switch => return argument.action(clap::ArgAction::SetTrue),
-            Kind::KeyValue(key, value) => {
+            ValueKind::Switch => return argument.action(clap::ArgAction::SetTrue),
+            ValueKind::KeyValue(key, value) => {
                 let argument = argument.value_name(format!("{key}={value}").to_uppercase());
                 return match self.place {
                     ParameterPosition::Option => {
@@ -172,8 +172,8 @@ impl Parameter {
     pub(super) fn typed(&self, matches: &clap::ArgMatches) -> Option<Value> {
         match self.kind {
             _ if self.place == ParameterPosition::File => None,
-            Kind::Switch => matches.get_flag(self.name).then_some(Value::Bool(true)),
-            Kind::KeyValue(..) => {
+            ValueKind::Switch => matches.get_flag(self.name).then_some(Value::Bool(true)),
+            ValueKind::KeyValue(..) => {
                 let words = matches.get_many::<String>(self.name)?.map(String::as_str);
                 Some(match self.place {
                     ParameterPosition::Option => rejoin_lists(words).into(),
@@ -192,28 +192,28 @@ impl Parameter {
         };
         let wrong = |wanted: String| self.error(&word, format!("'{}' is not {wanted}", excerpt(&word)));
         let read = match &self.kind {
-            Kind::Text | Kind::Person | Kind::NextClusters => {
+            ValueKind::Text | ValueKind::Person | ValueKind::NextClusters => {
                 let may_be_empty = self.default == Some("");
                 value.as_str().filter(|text| !text.is_empty() || may_be_empty).map(Value::from)
             }
-            Kind::Count(range) => digits(&word).filter(|count| range.contains(count)).map(Value::from),
-            Kind::Change => match word.strip_prefix('+').or(word.strip_prefix('-')) {
+            ValueKind::Count(range) => digits(&word).filter(|count| range.contains(count)).map(Value::from),
+            ValueKind::Change => match word.strip_prefix('+').or(word.strip_prefix('-')) {
                 Some(rest) => digits(rest).map(|by| json!(format!("{}{by}", &word[..1]))),
                 None => digits(&word).map(Value::from),
             },
-            Kind::Duration(range) => {
+            ValueKind::Duration(range) => {
                 let time = text::duration::parse(&word).ok();
                 time.filter(|time| range.contains(time)).map(|time| match in_millis(range) {
                     true => json!(time.as_millis() as u64),
                     false => json!(time.as_secs()),
                 })
             }
-            Kind::Choice(words) => words.contains(&word.as_str()).then(|| word.as_str().into()),
-            Kind::Switch => match value {
+            ValueKind::Choice(words) => words.contains(&word.as_str()).then(|| word.as_str().into()),
+            ValueKind::Switch => match value {
                 Value::Bool(false) => return Ok(None),
                 value => value.as_bool().map(Value::Bool),
             },
-            Kind::KeyValue(..) => return self.pairs(value).map(Some),
+            ValueKind::KeyValue(..) => return self.pairs(value).map(Some),
         };
         read.map(Some).ok_or_else(|| wrong(self.kind.wanted()))
     }
@@ -270,7 +270,7 @@ impl Parameter {
             return Vec::new();
         }
         let word = match (&self.kind, stored) {
-            (Kind::Duration(range), time) => {
+            (ValueKind::Duration(range), time) => {
                 let count = time.as_u64().unwrap_or_default();
                 let unit = if in_millis(range) { Duration::from_millis(1) } else { Duration::from_secs(1) };
                 short(unit * u32::try_from(count).unwrap_or(u32::MAX))
@@ -288,7 +288,7 @@ impl Parameter {
             (_, other) => other.to_string(),
         };
         match (self.place, &self.kind) {
-            (ParameterPosition::Option, Kind::Switch) => vec![format!("--{}", self.name)],
+            (ParameterPosition::Option, ValueKind::Switch) => vec![format!("--{}", self.name)],
             // As a word of its own, this value would look like another option.
             (ParameterPosition::Option, _) if word.starts_with('-') => {
                 vec![format!("--{}={word}", self.name)]
@@ -303,22 +303,24 @@ impl Parameter {
 
     pub(super) fn schema(&self) -> Value {
         let mut schema = match &self.kind {
-            Kind::Text | Kind::Person | Kind::NextClusters | Kind::Duration(_) => json!({"type": "string"}),
-            Kind::Count(range) => {
+            ValueKind::Text | ValueKind::Person | ValueKind::NextClusters | ValueKind::Duration(_) => {
+                json!({"type": "string"})
+            }
+            ValueKind::Count(range) => {
                 json!({"type": "integer", "minimum": range.start(), "maximum": range.end()})
             }
-            Kind::Change => json!({"oneOf": [
+            ValueKind::Change => json!({"oneOf": [
                 {"type": "integer", "minimum": 0, "maximum": MAX_NUMBER},
                 {"type": "string", "pattern": "^[+-][0-9]{1,6}$"},
             ]}),
-            Kind::Choice(words) => json!({"type": "string", "enum": words}),
-            Kind::Switch => json!({"type": "boolean"}),
-            Kind::KeyValue(..) => json!({"type": "object", "additionalProperties": {"type": "string"}}),
+            ValueKind::Choice(words) => json!({"type": "string", "enum": words}),
+            ValueKind::Switch => json!({"type": "boolean"}),
+            ValueKind::KeyValue(..) => json!({"type": "object", "additionalProperties": {"type": "string"}}),
         };
         schema["description"] = self.help.into();
         if let Some(default) = self.default {
             schema["default"] = match self.kind {
-                Kind::Count(_) => json!(digits(default)),
+                ValueKind::Count(_) => json!(digits(default)),
                 _ => default.into(),
             };
         }
@@ -341,21 +343,21 @@ pub(super) fn check_name(name: Option<&str>, of: &str) -> Result<(), ArgumentErr
     }
 }
 
-impl Kind {
+impl ValueKind {
     /// Describes valid values. Completes the sentence "this is not ...".
     fn wanted(&self) -> String {
         match self {
-            Kind::Text => "a text".into(),
-            Kind::Person => "the name of a person".into(),
-            Kind::NextClusters => "a list of clusters; write prod-us,prod-ap".into(),
-            Kind::Count(range) => format!("a number from {} to {}", range.start(), range.end()),
-            Kind::Change => "a number; write 6, +2 or -1".into(),
-            Kind::Duration(range) => {
+            ValueKind::Text => "a text".into(),
+            ValueKind::Person => "the name of a person".into(),
+            ValueKind::NextClusters => "a list of clusters; write prod-us,prod-ap".into(),
+            ValueKind::Count(range) => format!("a number from {} to {}", range.start(), range.end()),
+            ValueKind::Change => "a number; write 6, +2 or -1".into(),
+            ValueKind::Duration(range) => {
                 format!("a time from {} to {}", short(*range.start()), short(*range.end()))
             }
-            Kind::Choice(words) => format!("one of {}", words.join(", ")),
-            Kind::Switch => "true or false".into(),
-            Kind::KeyValue(key, value) => format!("{key}={value}").to_uppercase(),
+            ValueKind::Choice(words) => format!("one of {}", words.join(", ")),
+            ValueKind::Switch => "true or false".into(),
+            ValueKind::KeyValue(key, value) => format!("{key}={value}").to_uppercase(),
         }
     }
 }
@@ -403,7 +405,7 @@ mod tests {
     const TIME: RangeInclusive<Duration> = Duration::from_secs(5)..=Duration::from_secs(3600);
     const SHORT: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(60);
 
-    fn read(kind: Kind, value: impl Into<Value>) -> Result<Value, String> {
+    fn read(kind: ValueKind, value: impl Into<Value>) -> Result<Value, String> {
         Parameter::option("it", kind, "")
             .read(&value.into())
             .map(Option::unwrap_or_default)
@@ -412,39 +414,41 @@ mod tests {
 
     #[test]
     fn a_value_that_begins_with_a_dash_is_joined_to_its_option() {
-        let written = |value: &str| Parameter::option("it", Kind::Text, "").written(&value.into());
+        let written = |value: &str| Parameter::option("it", ValueKind::Text, "").written(&value.into());
         assert_eq!(written("- 2 migrations"), ["--it=- 2 migrations"]);
         assert_eq!(written("2 migrations"), ["--it", "2 migrations"]);
     }
 
     #[test]
     fn numbers_in_commands_and_in_json_are_equal() {
-        assert_eq!(read(Kind::Count(1..=9), "7"), Ok(json!(7)));
-        assert_eq!(read(Kind::Count(1..=9), 7), Ok(json!(7)));
-        assert_eq!(read(Kind::Count(1..=9), "0").unwrap_err(), "it: '0' is not a number from 1 to 9");
-        assert_eq!(read(Kind::Change, "6"), Ok(json!(6)));
-        assert_eq!(read(Kind::Change, "+2"), Ok(json!("+2")));
-        assert_eq!(read(Kind::Change, "-1"), Ok(json!("-1")));
+        assert_eq!(read(ValueKind::Count(1..=9), "7"), Ok(json!(7)));
+        assert_eq!(read(ValueKind::Count(1..=9), 7), Ok(json!(7)));
+        assert_eq!(read(ValueKind::Count(1..=9), "0").unwrap_err(), "it: '0' is not a number from 1 to 9");
+        assert_eq!(read(ValueKind::Change, "6"), Ok(json!(6)));
+        assert_eq!(read(ValueKind::Change, "+2"), Ok(json!("+2")));
+        assert_eq!(read(ValueKind::Change, "-1"), Ok(json!("-1")));
         for text in ["", "+", "--1", "+-1", "six", "1.5", "1000000000", "٣", " 6"] {
-            assert!(read(Kind::Change, text).is_err(), "{text}");
+            assert!(read(ValueKind::Change, text).is_err(), "{text}");
         }
     }
 
     #[test]
     fn durations_have_bounds_and_a_unit() {
-        assert_eq!(read(Kind::Duration(TIME), "90s"), Ok(json!(90)));
-        assert_eq!(read(Kind::Duration(TIME), "1h"), Ok(json!(3600)));
-        assert_eq!(read(Kind::Duration(SHORT), "2s"), Ok(json!(2000)));
+        assert_eq!(read(ValueKind::Duration(TIME), "90s"), Ok(json!(90)));
+        assert_eq!(read(ValueKind::Duration(TIME), "1h"), Ok(json!(3600)));
+        assert_eq!(read(ValueKind::Duration(SHORT), "2s"), Ok(json!(2000)));
         for wrong in ["", "4s", "61m", "-5m", "soon"] {
-            assert!(read(Kind::Duration(TIME), wrong).unwrap_err().ends_with("is not a time from 5s to 1h"));
+            assert!(
+                read(ValueKind::Duration(TIME), wrong).unwrap_err().ends_with("is not a time from 5s to 1h")
+            );
         }
-        assert_eq!(Parameter::option("for", Kind::Duration(TIME), "").key(), "for_s");
-        assert_eq!(Parameter::option("delay", Kind::Duration(SHORT), "").key(), "delay_ms");
+        assert_eq!(Parameter::option("for", ValueKind::Duration(TIME), "").key(), "for_s");
+        assert_eq!(Parameter::option("delay", ValueKind::Duration(SHORT), "").key(), "delay_ms");
     }
 
     #[test]
     fn pairs_can_be_typed_or_given_as_an_object() {
-        let pairs = |value: Value| read(Kind::KeyValue("container", "image"), value);
+        let pairs = |value: Value| read(ValueKind::KeyValue("container", "image"), value);
         let both = json!({"app": "nginx:1", "proxy": "envoy:2"});
         assert_eq!(pairs(both.clone()), Ok(both.clone()));
         assert_eq!(pairs(json!(["app=nginx:1", "proxy=envoy:2"])), Ok(both.clone()));

@@ -3,12 +3,10 @@
 use super::effect::Effect;
 pub(crate) use cluster::objects::starts_rollout;
 use cluster::objects::{fits_fewer_nodes, moves_ordinals};
-use cluster::views::{
-    Pod, Replicas, Share, Strategy, View, Workload, WorkloadKind, short_lived_volumes, with_template_of,
-};
+use cluster::views::{Pod, Replicas, Share, Strategy, View, Workload, short_lived_volumes, with_template_of};
 use cluster::{Cluster, ClusterError};
 use jiff::Timestamp;
-use model::{BlastRadius, Condition, Danger, ObjectRef};
+use model::{BlastRadius, Condition, Danger, Kind, ObjectRef};
 use serde_json::Value;
 
 /// Returns the effect on the Rollout that takes its template from a changed Deployment. Such a
@@ -19,7 +17,7 @@ pub(crate) async fn effect_on_rollout(
 ) -> Result<Option<Effect>, ClusterError> {
     let Effect { object, before, after } = effect;
     let has_no_pods = [before, after].map(Replicas::of) == [Replicas::Count(0); 2];
-    if object.kind != "Deployment" || !has_no_pods || !effect.changes("/spec/template") {
+    if object.kind != Kind::Deployment || !has_no_pods || !effect.changes("/spec/template") {
         return Ok(None);
     }
     Ok(cluster.rollout_of(object).await?.map(|rollout| {
@@ -31,7 +29,7 @@ pub(crate) async fn effect_on_rollout(
 /// Warns of the outage and the lost data when a rollout replaces the pods of a workload.
 pub(crate) fn warn_of_rollout(workload: &Workload, blast: &mut BlastRadius) {
     let name = format!("{} {}", workload.kind.name(), workload.name());
-    let (replicas, is_stateful) = (workload.replicas(), workload.kind == WorkloadKind::StatefulSet);
+    let (replicas, is_stateful) = (workload.replicas(), workload.kind == Kind::StatefulSet);
     let stops_all = match workload.strategy {
         Strategy::Rolling { max_surge, max_unavailable, .. } if workload.kind.has_replica_sets() => {
             // Without a surge, the controller stops one pod even if `maxUnavailable` rounds to 0.
@@ -79,7 +77,7 @@ pub fn warn_of_lost_pods(workload: &Workload, pods: &[Pod], now: Timestamp, blas
             blast.approval_reason.get_or_insert_with(|| warning.clone());
         }
         blast.add_serious_warning(warning);
-    } else if workload.kind == WorkloadKind::StatefulSet {
+    } else if workload.kind == Kind::StatefulSet {
         blast.notes.push(format!("{cause}: the rollout of {kind} {name} may stop at that pod and fail"));
     }
 }
@@ -89,19 +87,19 @@ pub fn warn_of_lost_pods(workload: &Workload, pods: &[Pod], now: Timestamp, blas
 pub(crate) fn surplus_condition(workload: &ObjectRef, before: &Value, after: &Value) -> Option<Condition> {
     let [old, new] = [before, after].map(|set| Replicas::of(set).or_default());
     let removes_pods = !before.is_null() && new < old || displacement(workload, before, after).is_some();
-    (workload.kind == "StatefulSet" && removes_pods)
+    (workload.kind == Kind::StatefulSet && removes_pods)
         .then(|| Condition::NoSurplusPods { object: workload.clone() })
 }
 
 /// Returns a warning if a change can remove pods at once, even in a paused or partitioned rollout.
 pub(crate) fn displacement(workload: &ObjectRef, before: &Value, after: &Value) -> Option<Danger> {
     let ObjectRef { kind, name, .. } = workload;
-    match kind.as_str() {
+    match Kind::named(kind) {
         _ if before.is_null() => None,
-        "StatefulSet" if moves_ordinals(before, after) => {
+        Some(Kind::StatefulSet) if moves_ordinals(before, after) => {
             Some(Danger::OtherOrdinals { workload: format!("{kind} {name}") })
         }
-        "DaemonSet" if fits_fewer_nodes(before, after) => {
+        Some(Kind::DaemonSet) if fits_fewer_nodes(before, after) => {
             Some(Danger::OtherPlacement { workload: format!("{kind} {name}") })
         }
         _ => None,
@@ -110,7 +108,7 @@ pub(crate) fn displacement(workload: &ObjectRef, before: &Value, after: &Value) 
 
 /// Returns true if this kind of workload replaces a deleted pod only after that pod is gone.
 pub fn waits_for_deletion(kind: &str) -> bool {
-    WorkloadKind::of("", kind).is_some_and(WorkloadKind::waits_for_each_pod)
+    Kind::of_workload("", kind).is_some_and(Kind::waits_for_each_pod)
 }
 
 #[cfg(test)]
@@ -132,7 +130,7 @@ mod tests {
     fn a_rollout_warns_of_pods_that_stop_without_a_replacement() {
         let blast = |kind: &str, object: Value| {
             let mut blast = BlastRadius::default();
-            warn_of_rollout(&Workload::of(WorkloadKind::of("", kind).unwrap(), &object), &mut blast);
+            warn_of_rollout(&Workload::of(Kind::of_workload("", kind).unwrap(), &object), &mut blast);
             blast
         };
         let alone = |surge: Value| json!({"spec": {"replicas": 1, "strategy": {"rollingUpdate": {"maxSurge": surge, "maxUnavailable": "25%"}}}});
@@ -148,7 +146,7 @@ mod tests {
             let set = json!({"spec": {"updateStrategy": {"rollingUpdate": {"maxUnavailable": most}}},
                 "status": {"desiredNumberScheduled": 3}});
             let mut blast = BlastRadius::default();
-            warn_of_rollout(&Workload::of(WorkloadKind::DaemonSet, &set), &mut blast);
+            warn_of_rollout(&Workload::of(Kind::DaemonSet, &set), &mut blast);
             assert_eq!(blast.serious_warnings.len(), warnings, "{most}");
         }
     }

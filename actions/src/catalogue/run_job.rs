@@ -3,9 +3,9 @@
 use super::effect::{Diff, Effect};
 use super::prelude::*;
 use cluster::objects::text;
-use cluster::views::{Workload, WorkloadKind};
+use cluster::views::Workload;
 use cluster::{CRON_JOBS, ClusterError, JOBS};
-use model::RequestId;
+use model::{Kind, RequestId, kinds};
 use serde_json::Map;
 
 /// Maximum length of a Job's name. The name becomes a pod label, which has this limit.
@@ -23,8 +23,8 @@ pub struct RunJob;
 const DEFINITION: Definition = Definition {
     name: "run-job",
     about: "Run a CronJob now, or a Job again",
-    targets: Targets { kinds: &["CronJob", "Job"], refusal: "is not a job", many: false },
-    parameters: &[Parameter::option("unless-running", Kind::Switch, "Do nothing if it is running")],
+    targets: Targets { kinds: kinds![CronJob, Job].names, refusal: "is not a job", many: false },
+    parameters: &[Parameter::option("unless-running", ValueKind::Switch, "Do nothing if it is running")],
     example: "run-job cj/nightly-report -n shop -c prod-eu --why \"last night's failed\"",
     risk: Risk::Medium,
     rights: &[
@@ -54,11 +54,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     let source = &subject.object;
     let name = job_name(&subject.reference.name, context.request);
-    let object = ObjectRef::new("batch/v1", "Job", subject.reference.namespace.as_deref(), &name);
+    let object = Kind::Job.object(subject.reference.namespace.as_deref(), &name);
     let Parameters { unless_running } = read_parameters(context.parameters)?;
     let original = &subject.workload;
     let cron_job = cron_job_of(&subject.cluster, original).await?;
-    let body = if original.kind == WorkloadKind::CronJob {
+    let body = if original.kind == Kind::CronJob {
         from_cron_job(source, &name)
     } else {
         let mut job = rerun_manifest(source, &name, first_run(original));
@@ -78,9 +78,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     // All Jobs of a CronJob are runs of the same work.
     let (kind, work) =
         cron_job.as_ref().map_or((subject.reference.kind.as_str(), source), |owner| ("CronJob", owner));
-    let owner = cron_job
-        .as_ref()
-        .map_or_else(|| original.clone(), |owner| Workload::of(WorkloadKind::CronJob, owner));
+    let owner =
+        cron_job.as_ref().map_or_else(|| original.clone(), |owner| Workload::of(Kind::CronJob, owner));
     let is_cut = jobs.as_ref().is_ok_and(|jobs| jobs.len() > MAX_JOBS as usize);
     match jobs.map(|jobs| running(&owner, original, &jobs)) {
         Ok(running) if running.is_empty() && is_cut => {
@@ -143,12 +142,10 @@ pub(super) fn keep_result(spec: &mut Value) {
 
 /// Returns the CronJob that owns a Job, if it exists and the requester may read it.
 async fn cron_job_of(cluster: &cluster::Cluster, job: &Workload) -> Result<Option<Value>> {
-    let owner = job.metadata.owner_references.iter().flatten().find(|owner| owner.kind == "CronJob");
+    let owner = job.metadata.owner_references.iter().flatten().find(|owner| owner.kind == Kind::CronJob);
     let Some(owner) = owner else { return Ok(None) };
-    match cluster.find(&ObjectRef::new("batch/v1", "CronJob", job.namespace(), &owner.name)).await {
-        Ok(found) => {
-            Ok(found.filter(|found| Workload::of(WorkloadKind::CronJob, found).uid() == Some(&owner.uid)))
-        }
+    match cluster.find(&Kind::CronJob.object(job.namespace(), &owner.name)).await {
+        Ok(found) => Ok(found.filter(|found| Workload::of(Kind::CronJob, found).uid() == Some(&owner.uid))),
         Err(ClusterError::Forbidden { .. }) => Ok(None),
         Err(error) => Err(error.into()),
     }
@@ -162,10 +159,10 @@ fn running(work: &Workload, source: &Workload, jobs: &[Value]) -> Vec<String> {
         // `kubectl create job --from` makes the CronJob an owner, but not the controller.
         let is_run =
             job.metadata.owner_references.iter().flatten().any(|owner| work.uid() == Some(&owner.uid))
-                || source.kind == WorkloadKind::Job && first_run(job) == first_run(source);
+                || source.kind == Kind::Job && first_run(job) == first_run(source);
         is_run && !has("Complete") && !has("Failed")
     };
-    let jobs = jobs.iter().map(|job| Workload::of(WorkloadKind::Job, job));
+    let jobs = jobs.iter().map(|job| Workload::of(Kind::Job, job));
     jobs.filter(is_running).map(|job| job.name().to_string()).collect()
 }
 

@@ -6,7 +6,7 @@ use super::support::chosen::{counted, nodes_in_words, select_objects};
 use cluster::views::{Node, OfKind};
 use cluster::{Cluster, NODES, host};
 use futures::future::try_join_all;
-use model::{Flow, Item};
+use model::{Flow, Item, Kind, kinds};
 use std::collections::BTreeSet;
 use text::secret::hide;
 
@@ -15,10 +15,10 @@ pub struct RunOn;
 const DEFINITION: Definition = Definition {
     name: action_name::RUN_ON,
     about: "Run a program on the machines of nodes",
-    targets: Targets { kinds: &["Node"], refusal: "has no machine of its own", many: true },
+    targets: Targets { kinds: kinds![Node].names, refusal: "has no machine of its own", many: true },
     parameters: &[Parameter::after_target(
         "command",
-        Kind::Text,
+        ValueKind::Text,
         "A program that the configuration allows, with its arguments, in quotes: \"df -h /data\"",
     )],
     example: "run-on node/pool=gpu \"df -h /data\" -c prod-eu",
@@ -71,7 +71,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let PlanContext { cluster, target, parameters, .. } = context;
     let RunOnParameters { command } = read_parameters(parameters)?;
     let command = words(&command).map_err(PlanError::Invalid)?;
-    let asked = ObjectRef::new("v1", "Node", None, &target.name);
+    let asked = Kind::Node.object(None, &target.name);
     let nodes = machines(cluster, &asked).await?;
     let (mut steps, mut items) = (Vec::new(), Vec::new());
     for (index, node) in (0..).zip(&nodes) {

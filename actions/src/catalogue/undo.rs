@@ -29,8 +29,8 @@ const DEFINITION: Definition = Definition {
     about: "Take back the changes of a request that has ended",
     targets: Targets { kinds: &[], refusal: "is not a request; type `undo ID`", many: false },
     parameters: &[
-        Parameter::after_target("request", Kind::Text, "The id of the request"),
-        Parameter::after_target("reverses", Kind::Text, "The action as which the policy sees the undo"),
+        Parameter::after_target("request", ValueKind::Text, "The id of the request"),
+        Parameter::after_target("reverses", ValueKind::Text, "The action as which the policy sees the undo"),
     ],
     example: "undo 1f3c9a2b",
     risk: Risk::Medium,

@@ -1,10 +1,9 @@
 //! What the watches of a workload have found last.
 
-use cluster::objects::WORKLOADS;
 use cluster::readiness::PresentRelease;
 use jiff::Timestamp;
 use ledger::{Ledger, LedgerError};
-use model::{Occasion, Target, WorkloadWatch};
+use model::{Occasion, Target, WORKLOADS, WorkloadWatch};
 use serde_json::Value;
 use text::duration::duration;
 
@@ -20,7 +19,7 @@ pub async fn latest_watch(ledger: &Ledger, workload: &Target) -> Result<Option<W
 
 /// Describes the last verdict about the present release of a workload, if Petrel has watched it.
 pub async fn last_seen(ledger: &Ledger, workload: &Target, object: &Value, now: Timestamp) -> Option<String> {
-    WORKLOADS.contains(&workload.kind.as_str()).then_some(())?;
+    WORKLOADS.contains(&workload.kind).then_some(())?;
     let watch = latest_watch(ledger, workload).await.ok()??;
     match watch.verdict_about(&PresentRelease::template_of(object)) {
         Some(verdict) => Some(format!(

@@ -6,13 +6,13 @@ use cluster::objects::node_access;
 use cluster::views::core::{LimitRange, Namespace, ResourceQuota, Service};
 use cluster::views::networking::ServiceCIDR;
 use cluster::views::rbac::{ClusterRole, ClusterRoleBinding};
-use cluster::views::{Budget, Hpa, Node, View, Workload, WorkloadKind, typed};
+use cluster::views::{Budget, Hpa, Node, View, Workload, typed};
 use cluster::{Cluster, ClusterError, ListMemory, RbacResource, Right, Verb, may, may_be_shortened};
 use connect::outside::CallError;
 use futures::future::join_all;
 use jiff::Timestamp;
 use ledger::{Drift, DriftFilter, Ledger};
-use model::{AlikePods, ObjectVersion};
+use model::{AlikePods, Kind, ObjectVersion};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -113,7 +113,7 @@ impl ClusterFacts {
 
     fn add_objects(&mut self, kind: &'static str, objects: Vec<Value>) {
         for object in objects {
-            match (kind, WorkloadKind::of("", kind)) {
+            match (kind, Kind::of_workload("", kind)) {
                 (_, Some(kind)) => self.workloads.push(InspectedWorkload {
                     workload: Workload::of(kind, &object),
                     node_access: (!may_be_shortened(&object)).then(|| node_access(&object)),

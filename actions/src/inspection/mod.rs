@@ -21,12 +21,12 @@ pub use drift::UNAPPROVED;
 pub use facts::rights;
 pub use finding::{Advice, InspectionFinding};
 
-use cluster::views::WorkloadKind;
 use cluster::{Cluster, ClusterError, ListMemory};
 use facts::{API_SERVER, ClusterFacts, DRIFT, ENDPOINTS, ETCD_SPACE, OLD_APIS, read};
 use futures::future::join_all;
 use jiff::Timestamp;
 use ledger::Ledger;
+use model::Kind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use text::secret::hide;
@@ -48,7 +48,7 @@ impl Check {
     fn needs(&self) -> impl Iterator<Item = &'static str> {
         let has_workloads = self.needs.contains(&WORKLOADS);
         let kinds = facts::KINDS.into_iter().map(|(kind, ..)| kind);
-        let workloads = kinds.filter(move |kind| has_workloads && WorkloadKind::of("", kind).is_some());
+        let workloads = kinds.filter(move |kind| has_workloads && Kind::of_workload("", kind).is_some());
         self.needs.iter().copied().filter(|need| *need != WORKLOADS).chain(workloads)
     }
 }

@@ -4,8 +4,8 @@ use super::facts::ClusterFacts;
 use super::finding::{Advice, Inspected, InspectionFinding, advice};
 use cluster::objects::{Requirement, Selector};
 use cluster::views::core::Service;
-use cluster::views::{ObjectMeta, ROLLOUT_HASH_LABEL, View, Workload, WorkloadKind};
-use model::KnownObject;
+use cluster::views::{ObjectMeta, ROLLOUT_HASH_LABEL, View, Workload};
+use model::{Kind, KnownObject};
 use std::collections::HashMap;
 
 /// Labels that controllers add to the pods of a template.
@@ -68,8 +68,7 @@ fn is_resting(mut selector: Selector, pods: &[&KnownObject], templates: &[Templa
         .map(|(workload, _)| *workload)
         .collect();
     // A CronJob has pods only while it runs.
-    let wants_none =
-        |workload: &&Workload| workload.kind == WorkloadKind::CronJob || workload.replicas() == 0;
+    let wants_none = |workload: &&Workload| workload.kind == Kind::CronJob || workload.replicas() == 0;
     !selector.0.is_empty()
         && !selected.is_empty()
         && selected.iter().all(wants_none)

@@ -4,8 +4,8 @@ use super::facts::ClusterFacts;
 use super::finding::{Advice, Inspected, InspectionFinding, advice};
 use cluster::objects::Selector;
 use cluster::views::core::Container;
-use cluster::views::{Budget, View, Workload, WorkloadKind};
-use model::{KnownObject, action_name};
+use cluster::views::{Budget, View, Workload};
+use model::{Kind, KnownObject, action_name};
 use std::collections::BTreeMap;
 
 /// Namespaces that the Kubernetes distribution manages. People can change little there.
@@ -85,7 +85,7 @@ fn served(facts: &ClusterFacts) -> impl Iterator<Item = &Workload> {
     }
     workloads(facts).filter(move |workload| {
         let mut selectors = by_namespace.get(&workload.namespace()).into_iter().flatten();
-        workload.kind != WorkloadKind::CronJob && selectors.any(|one| one.selects(&workload.pod_metadata))
+        workload.kind != Kind::CronJob && selectors.any(|one| one.selects(&workload.pod_metadata))
     })
 }
 

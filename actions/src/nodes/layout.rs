@@ -4,7 +4,7 @@ use cluster::views::core::PodSpec;
 use cluster::views::{ObjectMeta, ROLLOUT_HASH_LABEL, View, Workload, pod_rules, requests};
 use forecast::capacity::nodes::Size;
 use jiff::Timestamp;
-use model::{AlikePods, KnownObject, LabelRule, NodeState, PodRules};
+use model::{AlikePods, Kind, KnownObject, LabelRule, NodeState, PodRules};
 use std::collections::{BTreeMap, HashMap};
 
 pub(super) const KARPENTER_LABEL: &str = "karpenter.sh/nodepool";
@@ -82,7 +82,7 @@ pub(super) struct PodGroup {
 impl Layout {
     /// `objects` are the nodes and the PersistentVolumes.
     pub fn new(objects: Vec<KnownObject>, mut pods: Vec<AlikePods>) -> Layout {
-        let (nodes, volumes): (Vec<_>, Vec<_>) = objects.into_iter().partition(|one| one.kind == "Node");
+        let (nodes, volumes): (Vec<_>, Vec<_>) = objects.into_iter().partition(|one| one.kind == Kind::Node);
         let mut nodes: Vec<ClusterNode> = nodes.into_iter().map(ClusterNode::from).collect();
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
         let places: HashMap<&str, usize> =

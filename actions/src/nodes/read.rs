@@ -5,7 +5,7 @@ use crate::watcher::inventory_entry;
 use cluster::{Cluster, ClusterError};
 use futures::future::try_join;
 use ledger::{Inventory, InventoryFilter, Ledger, LedgerError};
-use model::{AlikePods, KnownObject};
+use model::{AlikePods, Kind, KnownObject};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -72,7 +72,7 @@ async fn stored(cluster: &str, inventory: Inventory<'_>) -> Result<Option<Layout
         ..InventoryFilter::default()
     };
     let (objects, pods) = try_join(inventory.list(&filter), inventory.alike_pods(cluster)).await?;
-    let is_whole = objects.iter().all(|one| one.kind != "Node" || one.details.node_state.is_some());
+    let is_whole = objects.iter().all(|one| one.kind != Kind::Node || one.details.node_state.is_some());
     Ok(pods.filter(|_| is_whole).map(|pods| (objects, pods)))
 }
 

@@ -3,15 +3,15 @@
 use super::events;
 use super::question::{Answer, Query, QueryContext, Result, flag, place, reference, scope_of, target, typed};
 use crate::policy::Scope;
-use cluster::objects::{WORKLOADS, events_about, masked_view, yaml};
+use cluster::objects::{events_about, masked_view, yaml};
 use cluster::views::core::{ContainerStateTerminated, PodTemplateSpec};
-use cluster::views::{self, Container, Node, Pod, StatusCondition, View, Workload, WorkloadKind};
+use cluster::views::{self, Container, Node, Pod, StatusCondition, View, Workload};
 use cluster::views::{QueryTable, is_quota_usage};
 use cluster::{Cluster, ClusterError, Right, may_read_all};
 use futures::future::{BoxFuture, OptionFuture, try_join};
 use jiff::Timestamp;
 use ledger::Ledger;
-use model::{ObjectRef, Target};
+use model::{Kind, ObjectRef, Target, WORKLOADS, kinds};
 use serde_json::{Map, Value, json};
 use text::duration::duration;
 use text::json::items;
@@ -109,7 +109,7 @@ async fn newest_revisions(
     workload: Option<&Workload>,
     now: Timestamp,
 ) -> Option<(String, String)> {
-    let text = match workload.filter(|one| WORKLOADS.contains(&one.kind.name()))?.revisions(cluster).await {
+    let text = match workload.filter(|one| WORKLOADS.contains(one.kind))?.revisions(cluster).await {
         Ok(all) if all.len() < 2 => return None,
         Ok(all) => {
             let lines = all.iter().rev().take(REVISIONS).enumerate().map(|(place, revision)| {
@@ -142,7 +142,7 @@ fn commands(target: &ObjectRef, cluster: &str) -> Vec<(String, String)> {
         ("Roll back", "rollback"),
     ];
     let ObjectRef { kind, name, namespace: Some(namespace), .. } = target else { return Vec::new() };
-    let is_workload = WORKLOADS.contains(&kind.as_str());
+    let is_workload = WORKLOADS.contains(kind);
     let object = format!("{}/{name} -n {namespace} -c {cluster}", kind.to_lowercase());
     let usual = USUAL.iter().filter(|_| is_workload);
     usual.map(|(label, command)| (label.to_string(), format!("{command} {object}"))).collect()
@@ -161,7 +161,7 @@ async fn pods(cluster: &Cluster, workload: Option<&Workload>) -> Result<QueryTab
 /// Returns pairs of label and value, without empty values.
 /// `printed` is the row that `get` shows for the object.
 fn fields(kind: &str, object: &Value, printed: &QueryTable, now: Timestamp) -> Vec<(String, String)> {
-    let workload = WorkloadKind::of("", kind).map(|kind| Workload::of(kind, object));
+    let workload = Kind::of_workload("", kind).map(|kind| Workload::of(kind, object));
     // Any kind has the metadata of a pod. Only a pod has the statuses of containers.
     let pod = Pod::from(object);
     let mut fields: Vec<(String, String)> = Vec::new();
@@ -200,7 +200,8 @@ fn fields(kind: &str, object: &Value, printed: &QueryTable, now: Timestamp) -> V
         _ => {
             // Add the columns of `get`, with readable labels.
             for (label, value) in printed.first() {
-                if (kind, label) == ("Deployment", "READY")
+                if kind == Kind::Deployment
+                    && label == "READY"
                     && let Some(rollout) = workload.as_ref().and_then(unfinished_rollout)
                 {
                     add("Ready", format!("{value}, {rollout}"));
@@ -319,7 +320,7 @@ fn capitalised(label: &str) -> String {
 /// Returns YAML with the containers of a masked object, or with the spec of some other kinds.
 /// Never shows the data of a Secret or ConfigMap.
 fn spec_section(kind: &str, object: &Value) -> Option<String> {
-    if matches!(kind, "Secret" | "ConfigMap") {
+    if kinds![Secret, ConfigMap].contains(kind) {
         let data = ["data", "binaryData"].map(|field| object[field].as_object());
         let keys: Vec<&String> = data.into_iter().flatten().flat_map(Map::keys).collect();
         return Some(yaml(&json!({"keys": keys})));

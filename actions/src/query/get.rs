@@ -39,7 +39,7 @@ impl Query for Get {
     fn right(&self, matches: &clap::ArgMatches) -> &'static str {
         // Remove the API group from the word, as in `events.events.k8s.io`.
         let word = typed(matches).0.split('.').next().unwrap_or_default();
-        if cluster::by_word(word).is_some_and(|kind| kind.kind == "Event") { "events" } else { self.name() }
+        if cluster::by_word(word).is_some_and(|kind| kind == Kind::Event) { "events" } else { self.name() }
     }
 
     fn scope(&self, namespace: Option<&str>, matches: &clap::ArgMatches) -> Scope {
@@ -47,8 +47,8 @@ impl Query for Get {
         match cluster::by_word(word) {
             // The scope of `get namespace` is the named namespace. Without a name, the scope is all
             // namespaces, because the list reveals all their names.
-            Some(kind) if kind.kind == "Namespace" => Scope::of(name),
-            Some(kind) if !kind.namespaced => Scope::Cluster,
+            Some(kind) if kind == Kind::Namespace => Scope::of(name),
+            Some(kind) if !kind.is_namespaced() => Scope::Cluster,
             _ => Scope::of(namespace),
         }
     }
@@ -83,7 +83,7 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
     if model::api_group(&what.api_version) == "metrics.k8s.io" {
         return Err(QueryError::Invalid("`get` does not show measured usage; use `top`".into()));
     }
-    if what.kind == "Event" {
+    if what.kind == Kind::Event {
         if name.is_some() || selector.is_some() {
             return Err(QueryError::Invalid("select events by their object: events deploy/checkout".into()));
         }
@@ -138,10 +138,10 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
 pub async fn resolve_kind(cluster: &Cluster, word: &str) -> Result<ResolvedKind> {
     if let Some(kind) = cluster::by_word(word) {
         return Ok(ResolvedKind {
-            api_version: kind.api_version.into(),
-            kind: kind.kind.into(),
-            plural: kind.plural.into(),
-            namespaced: kind.namespaced,
+            api_version: kind.api_version().into(),
+            kind: kind.name().into(),
+            plural: kind.plural().into(),
+            namespaced: kind.is_namespaced(),
         });
     }
     let unknown = || {

@@ -5,12 +5,12 @@ use super::question::{
     since, target, typed,
 };
 use cluster::lines::{LastLines, count_since, tail};
-use cluster::views::{OfKind, Pod, View, Workload, WorkloadKind};
+use cluster::views::{OfKind, Pod, View, Workload};
 use cluster::*;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use jiff::SignedDuration;
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use regex::{Regex, RegexBuilder};
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -252,7 +252,7 @@ async fn pods(cluster: &Cluster, target: &ObjectRef, previous: bool) -> Result<V
     if target.kind == Pod::KIND {
         return Ok(vec![cluster.view(target).await?]);
     }
-    if WorkloadKind::of(&target.api_version, &target.kind).is_none_or(|kind| kind == WorkloadKind::CronJob) {
+    if Kind::of_workload(&target.api_version, &target.kind).is_none_or(|kind| kind == Kind::CronJob) {
         return Err(QueryError::Invalid(format!(
             "a {} writes no logs; name a pod or a workload",
             target.kind

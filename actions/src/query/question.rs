@@ -183,6 +183,6 @@ pub fn reference(typed: &str, namespace: Option<&str>) -> Result<ObjectRef> {
     let named = parse_target(typed).map_err(|why| QueryError::Invalid(why.into()))?;
     let kind = cluster::by_word(&named.kind)
         .ok_or_else(|| QueryError::Invalid(format!("'{typed}' is not a known kind")))?;
-    let namespace = if kind.namespaced { Some(require_namespace(namespace, typed)?) } else { None };
-    Ok(ObjectRef::new(kind.api_version, kind.kind, namespace, named.name))
+    let namespace = if kind.is_namespaced() { Some(require_namespace(namespace, typed)?) } else { None };
+    Ok(kind.object(namespace, named.name))
 }

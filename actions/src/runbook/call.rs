@@ -9,13 +9,13 @@ use super::secret::MaskedValue;
 use super::value::require_value;
 use crate::catalogue;
 use crate::catalogue::effect::{Diff, Effect, workload_of_pod};
-use crate::catalogue::{Definition, Kind, LiveTarget, PlanContext, PlanError, Result};
+use crate::catalogue::{Definition, LiveTarget, PlanContext, PlanError, Result, ValueKind};
 use cluster::objects::{can_adopt, would_adopt};
 use cluster::views::Pod;
 use cluster::{ClusterError, Verb, host};
 use model::{
-    Condition, Danger, Formula, ObjectRef, Plan, Read, Step, Target, UndoWhen, action_name, has_placeholder,
-    readable,
+    Condition, Danger, Formula, Kind, ObjectRef, Plan, Read, Step, Target, UndoWhen, action_name,
+    has_placeholder, readable,
 };
 use serde_json::{Map, Value, json};
 
@@ -118,14 +118,14 @@ impl Planner<'_> {
         let Ok(command) = serde_json::from_value::<Vec<String>>(command) else {
             return invalid("the command of exec(…) must be a list of texts");
         };
-        if object.kind == "Node" && container.is_none() {
+        if object.kind == Kind::Node && container.is_none() {
             host::check(self.scope.context.cluster, &object.name, &command)?;
             let step = Step::OnHost { node: object, command, at_once: 1 };
             return Ok(PlannedStep { diff, ..PlannedStep::new(step) });
         }
         let seen = Pod::from(&value);
         let usual = seen.default_container().map(str::to_string);
-        let Some(container) = container.or(usual).filter(|_| object.kind == "Pod") else {
+        let Some(container) = container.or(usual).filter(|_| object.kind == Kind::Pod) else {
             return invalid(format!("{pod} is not a running pod"));
         };
         // No dry run checks the requester's right to run a command. Its WebSocket needs `get`.
@@ -414,14 +414,14 @@ impl Planner<'_> {
             };
             let value = self.scope.open(formula).await?;
             let parameter = definition.parameters.iter().find(|one| one.field() == *field);
-            let is_time = parameter.is_some_and(|one| matches!(one.kind, Kind::Duration(_)));
+            let is_time = parameter.is_some_and(|one| matches!(one.kind, ValueKind::Duration(_)));
             let seconds = value.as_f64().filter(|_| is_time);
             parameters
                 .insert(field.clone(), seconds.map_or(value, |time| format!("{}ms", time * 1000.0).into()));
         }
         // Runbooks write a pair as two parameters: `container: "app", image: "nginx:1"`.
         for parameter in definition.parameters {
-            if let Kind::KeyValue(key, value) = parameter.kind
+            if let ValueKind::KeyValue(key, value) = parameter.kind
                 && let (Some(Value::String(key)), Some(value)) =
                     (parameters.remove(key), parameters.remove(value))
             {

@@ -4,7 +4,7 @@ mod diff;
 
 use crate::catalogue::change::{MAPS, is_plain_parent};
 use crate::catalogue::{PlanError, Result};
-use model::{ObjectRef, PatchKind, Step};
+use model::{Kind, ObjectRef, PatchKind, Step};
 use serde_json::{Map, Value, json};
 use text::json::{IF_EMPTY, escape};
 
@@ -106,7 +106,7 @@ impl FieldChange {
             |part: &PathSegment, wanted: &str| matches!(part, PathSegment::Field(name) if name == wanted);
         if is_field(&self.path[0], "status") {
             PatchEndpoint::Status
-        } else if object.kind == "Pod" && self.path.iter().any(|part| is_field(part, "resources")) {
+        } else if object.kind == Kind::Pod && self.path.iter().any(|part| is_field(part, "resources")) {
             PatchEndpoint::Resize
         } else {
             PatchEndpoint::Object

@@ -5,7 +5,7 @@ use super::planned::PlannedStep;
 use crate::catalogue::effect::{Diff, Effect};
 use crate::catalogue::{PlanError, Result, replacement_warnings};
 use cluster::views::{Pod, View};
-use model::{EffectVerb, Formula, ObjectRef, Risk, Step};
+use model::{EffectVerb, Formula, Kind, ObjectRef, Risk, Step};
 
 impl Planner<'_> {
     pub(super) async fn delete(&mut self, object: &Formula) -> Result<PlannedStep> {
@@ -24,7 +24,7 @@ impl Planner<'_> {
         if !seen.is_null() && !is_new {
             self.add_effect(&Effect::deletion(&object, &seen)).await?;
         }
-        let pod = (object.kind == "Pod").then(|| Pod::from(&seen));
+        let pod = (object.kind == Kind::Pod).then(|| Pod::from(&seen));
         // A runbook's `delete` ignores disruption budgets, and its `delete_pod` respects them.
         let grace_period_seconds = pod.as_ref().map(Pod::grace_period_s);
         if pod.is_some_and(|pod| pod.is_live() && pod.controller().is_some()) {

@@ -4,6 +4,7 @@ use super::plan::Planner;
 use crate::catalogue::effect::{Effect, Warning, warnings};
 use crate::catalogue::{PlanError, Result, loss};
 use cluster::ClusterError;
+use model::kinds;
 
 impl Planner<'_> {
     pub async fn add_effect(&mut self, effect: &Effect) -> Result<()> {
@@ -14,7 +15,7 @@ impl Planner<'_> {
         let all = all.chain(loss::of_undo(effect).filter(|_| effect.creates() && is_temporary));
         self.impact.warn(all.filter_map(|warning| as_declared(warning, &effect.object.kind, is_undone)));
         if self.impact.record_new_template(effect)
-            && matches!(effect.object.kind.as_str(), "StatefulSet" | "DaemonSet")
+            && kinds![StatefulSet, DaemonSet].contains(&effect.object.kind)
         {
             self.impact.warn([Warning::note("an undo deletes the pods that block its rollout")]);
         }

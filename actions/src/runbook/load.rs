@@ -2,7 +2,7 @@
 
 use super::{ParameterType, Runbook, RunbookParameter, plan, rights};
 use crate::catalogue::{
-    Action, BuiltIn, Definition, Kind, Parameter, PlanContext, PlanError, Targets, quote,
+    Action, BuiltIn, Definition, Parameter, PlanContext, PlanError, Targets, ValueKind, quote,
 };
 use cluster::argument::ArgumentError;
 use cluster::objects::KindAndName;
@@ -42,7 +42,7 @@ impl Runbook {
         let required = self.parameters.iter().filter(|one| one.is_required());
         let options: String =
             required.map(|one| format!(" --{} {}", one.option(), quote(&one.example()))).collect();
-        let namespace = if by_word(kind).is_some_and(|kind| !kind.namespaced) { "" } else { " -n shop" };
+        let namespace = if by_word(kind).is_some_and(|kind| !kind.is_namespaced()) { "" } else { " -n shop" };
         format!("{}/example{options}{namespace} -c prod-eu", kind.to_ascii_lowercase())
     }
 
@@ -127,12 +127,12 @@ impl RunbookParameter {
 
     fn parameter(&self) -> Parameter {
         let kind = match &self.kind {
-            ParameterType::Text => Kind::Text,
-            ParameterType::Switch => Kind::Switch,
-            ParameterType::Count(range) => Kind::Count(range.clone()),
-            ParameterType::Duration(range) => Kind::Duration(range.clone()),
+            ParameterType::Text => ValueKind::Text,
+            ParameterType::Switch => ValueKind::Switch,
+            ParameterType::Count(range) => ValueKind::Count(range.clone()),
+            ParameterType::Duration(range) => ValueKind::Duration(range.clone()),
             ParameterType::Choice(words) => {
-                Kind::Choice(Vec::leak(words.iter().map(|word| text(word)).collect::<Vec<_>>()))
+                ValueKind::Choice(Vec::leak(words.iter().map(|word| text(word)).collect::<Vec<_>>()))
             }
         };
         Parameter {

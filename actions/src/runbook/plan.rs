@@ -8,7 +8,9 @@ use super::secret::MaskedValue;
 use super::value::require_value;
 use super::{Precondition, Runbook, Statement};
 use crate::catalogue::effect::{Diff, Impact, rights::rights_of_step};
-use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, counted, loss, select_objects};
+use crate::catalogue::{
+    Definition, PlanContext, PlanError, Result, ValueKind, counted, loss, select_objects,
+};
 use cluster::ClusterError;
 use cluster::objects::text;
 use futures::future::BoxFuture;
@@ -152,8 +154,8 @@ impl Planner<'_> {
         for (declared, parameter) in self.runbook.parameters.iter().zip(definition.parameters) {
             let given = &self.scope.context.parameters[parameter.key()];
             let value = match &parameter.kind {
-                Kind::Switch => (*given == true).into(),
-                Kind::Duration(_) if parameter.key().ends_with("_ms") => {
+                ValueKind::Switch => (*given == true).into(),
+                ValueKind::Duration(_) if parameter.key().ends_with("_ms") => {
                     json!(given.as_f64().unwrap_or_default() / 1000.0)
                 }
                 _ => given.clone(),

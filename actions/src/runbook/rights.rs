@@ -4,13 +4,13 @@ use super::{Precondition, Runbook, Statement};
 use crate::catalogue::BuiltIn;
 use cluster::Verb::{Create, Delete, Get, List, Patch};
 use cluster::claims;
-use cluster::objects::{WORKLOADS, can_adopt};
+use cluster::objects::can_adopt;
 use cluster::{
-    AUTOSCALERS, BuiltInKind, CONTROLLER_REVISIONS, DISRUPTION_BUDGETS, KINDS, LIMIT_RANGES, POD_EXEC, PODS,
-    QUOTAS, REPLICA_SETS, RbacResource, Right, Verb,
+    AUTOSCALERS, CONTROLLER_REVISIONS, DISRUPTION_BUDGETS, LIMIT_RANGES, POD_EXEC, PODS, QUOTAS,
+    REPLICA_SETS, RbacResource, Right, Verb, by_full_name,
 };
 use kube::core::{ApiResource, GroupVersionKind};
-use model::Formula;
+use model::{Formula, Kind, WORKLOADS, WORKLOADS_AND_JOBS};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,7 +65,7 @@ impl RunbookRights {
     fn add_part(&mut self, kind: &str, part: &str, verbs: &[Verb]) {
         self.kinds_in_use.insert(kind.to_string());
         let group =
-            built_in_kind(kind).map_or(kind.split_once('.').unwrap_or_default().1, |known| known.group());
+            by_full_name(kind).map_or(kind.split_once('.').unwrap_or_default().1, |known| known.group());
         // Leak the names, because a `Right` has `'static` texts. Runbooks stay in memory anyway.
         let resource = RbacResource(String::leak(group.into()), String::leak(plural(kind) + part));
         self.rights.extend(verbs.iter().map(|verb| Right { resource, verb: *verb }));
@@ -173,14 +173,13 @@ impl RunbookRights {
         // of the run, the runner patches the object to release its ownership of the fields.
         self.add(&kind, &[Get, Patch]);
         // The runner verifies the undo of a workload by the pods of its newest revision.
-        if built_in_kind(&kind).is_some_and(|known| WORKLOADS.contains(&known.kind)) {
+        if by_full_name(&kind).is_some_and(|known| WORKLOADS.contains(known)) {
             self.list([PODS, REPLICA_SETS, CONTROLLER_REVISIONS]);
             // Planning finds what the change of its pods would meet.
             self.list([DISRUPTION_BUDGETS, AUTOSCALERS, cluster::SCALED_OBJECTS, QUOTAS, LIMIT_RANGES]);
         }
         // The undo of a pod template deletes the pods that block its rollout.
-        let is_stateful_or_daemon_set =
-            built_in_kind(&kind).is_some_and(|known| matches!(known.kind, "StatefulSet" | "DaemonSet"));
+        let is_stateful_or_daemon_set = by_full_name(&kind).is_some_and(Kind::waits_for_each_pod);
         let is_computed = |key: &Formula| !matches!(key, Formula::Value(_));
         let may_set_template =
             keys.iter().rev().nth(1).is_none_or(|key| has("template", key) || is_computed(key));
@@ -201,13 +200,13 @@ impl RunbookRights {
                 // Add `delete`, because undo deletes the new object.
                 self.add(kind, &[Get, Create, Delete]);
                 // Petrel checks whether a new workload takes over existing pods.
-                if built_in_kind(kind).is_some_and(|known| can_adopt(known.kind)) {
+                if by_full_name(kind).is_some_and(|known| can_adopt(known.name())) {
                     self.add("Pod", &[List]);
-                    self.add("ReplicaSet", &[List]);
+                    self.add(Kind::ReplicaSet.name(), &[List]);
                 }
-                let runs_pods =
-                    |kind: &str| WORKLOADS.contains(&kind) || ["Pod", "Job", "CronJob"].contains(&kind);
-                if built_in_kind(kind).is_some_and(|known| runs_pods(known.kind)) {
+                if by_full_name(kind)
+                    .is_some_and(|known| WORKLOADS_AND_JOBS.contains(known) || known == Kind::Pod)
+                {
                     self.list([QUOTAS, LIMIT_RANGES]);
                 }
                 if let Some(name) = binds {
@@ -232,17 +231,12 @@ impl RunbookRights {
     }
 }
 
-fn built_in_kind(kind: &str) -> Option<&'static BuiltInKind> {
-    let (name, group) = kind.split_once('.').unwrap_or((kind, ""));
-    KINDS.iter().find(|known| known.kind == name && (group.is_empty() || known.group() == group))
-}
-
 /// Returns the resource name of a kind: `kafkatopics` for `KafkaTopic.kafka.strimzi.io`.
 /// For custom kinds, derives the usual English plural without asking a cluster.
 pub fn plural(kind: &str) -> String {
     let (name, group) = kind.split_once('.').unwrap_or((kind, ""));
-    match built_in_kind(kind) {
-        Some(known) => known.plural.into(),
+    match by_full_name(kind) {
+        Some(known) => known.plural().into(),
         None => ApiResource::from_gvk(&GroupVersionKind::gvk(group, "v1", name)).plural,
     }
 }

@@ -9,8 +9,8 @@ use super::value::RESERVED_KEY_ERROR;
 use crate::catalogue::effect::{Diff, Effect};
 use crate::catalogue::{LiveTarget, PlanError, Result};
 use cluster::footprint::with_missing_maps;
-use cluster::objects::{SideEffect, WORKLOADS, side_effects};
-use model::{Condition, Formula, ObjectRef, PatchKind, Step, Target, has_placeholder};
+use cluster::objects::{SideEffect, side_effects};
+use model::{Condition, Formula, Kind, ObjectRef, PatchKind, Step, Target, WORKLOADS, has_placeholder};
 use serde_json::{Value, json};
 
 impl Planner<'_> {
@@ -72,7 +72,7 @@ impl Planner<'_> {
                 format!("the plan would show a secret in {}; move it to a Secret first", change.prior().0);
             return Err(PlanError::Invalid(why));
         }
-        if !is_new && object.kind == "Service" && object.api_version == "v1" {
+        if !is_new && object.kind == Kind::Service && object.api_version == "v1" {
             self.check_selector(&object, &before["spec"]["selector"], &after["spec"]["selector"]).await?;
         }
         // The step changes the object, even if it only appears during an earlier wait.
@@ -107,7 +107,7 @@ impl Planner<'_> {
                 _ => true,
             });
             if let Undo::Fields(object, changes) = &one.undo
-                && WORKLOADS.contains(&object.kind.as_str())
+                && WORKLOADS.contains(&object.kind)
                 && changes
                     .iter()
                     .any(|change| change.changes_something() && overlap(&change.prior().0, "spec.template"))

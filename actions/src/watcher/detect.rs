@@ -10,6 +10,7 @@ use cluster::owner::PodPlacement;
 use cluster::views::core::{Event, PodCondition};
 use cluster::views::{Bound, Node, Pod, View, typed};
 use jiff::{SignedDuration, Timestamp};
+use model::{Kinds, kinds};
 use serde_json::Value;
 use text::mask::redact;
 
@@ -22,7 +23,7 @@ const RETRIES: SignedDuration = SignedDuration::from_secs(30);
 /// How long a node may be not ready while it joins or leaves the cluster.
 const NODE_TRANSITION: SignedDuration = SignedDuration::from_mins(5);
 /// Kinds of controllers that create pods.
-pub const CONTROLLERS: [&str; 4] = ["ReplicaSet", "StatefulSet", "DaemonSet", "Job"];
+pub const CONTROLLERS: Kinds = kinds![ReplicaSet, StatefulSet, DaemonSet, Job];
 const IMAGE: [&str; 4] = ["ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull", "InvalidImageName"];
 const PRESSURES: [&str; 3] = ["MemoryPressure", "DiskPressure", "PIDPressure"];
 /// Maximum length of a message in characters.
@@ -137,7 +138,7 @@ pub(super) fn in_warning(warning: &Value, now: Timestamp) -> Option<Sighting> {
     let object = &event.involved_object;
     let object_kind = text(&object.kind);
     let kind = match text(&event.reason) {
-        "FailedCreate" if CONTROLLERS.contains(&object_kind) => ProblemKind::FailedCreate,
+        "FailedCreate" if CONTROLLERS.contains(object_kind) => ProblemKind::FailedCreate,
         "FailedMount" | "FailedAttachVolume" if object_kind == "Pod" => ProblemKind::FailedMount,
         "FailedCreatePodSandBox" if object_kind == "Pod" => ProblemKind::FailedCreatePodSandBox,
         "Evicted" if object_kind == "Pod" => ProblemKind::Evicted,
@@ -154,7 +155,7 @@ pub(super) fn in_warning(warning: &Value, now: Timestamp) -> Option<Sighting> {
     };
     // Leave the workload unknown for ReplicaSets and pods, because their names do not reliably show
     // it.
-    let workload = (is_of_controller && object_kind != "ReplicaSet")
+    let workload = (is_of_controller && object_kind != Kind::ReplicaSet)
         .then(|| (object_kind.to_string(), key.object.clone()));
     let node = event.source.and_then(|source| source.host).filter(|host| !host.is_empty());
     let message = clean(text(&event.message));
@@ -186,7 +187,7 @@ pub(super) fn recoveries(pod: &Pod, now: Timestamp) -> Vec<Recovery> {
         let name = controller_name(&owner.kind, &owner.name);
         // Times are whole seconds. A StatefulSet that has waited for a new claim creates its pod in
         // the second of its last warning. Other controllers often create one pod and then fail.
-        let rounding = SignedDuration::from_secs((owner.kind == "StatefulSet").into());
+        let rounding = SignedDuration::from_secs((owner.kind == Kind::StatefulSet).into());
         let at = created.saturating_add(rounding).unwrap_or(created);
         found.push((object(ObjectKind::Controller, &name), &[ProblemKind::FailedCreate], at));
     }

@@ -5,11 +5,11 @@ use crate::admission::{limit_range, quota};
 use crate::size::{autoscaling, pod_size};
 use crate::volumes::released_at;
 use cluster::views::core::{Container, PersistentVolume, PersistentVolumeClaim, PodSpec};
-use cluster::views::{Amounts, Budget, Hpa, Node, Pod, View, Workload, WorkloadKind, requests, typed, units};
+use cluster::views::{Amounts, Budget, Hpa, Node, Pod, View, Workload, requests, typed, units};
 use cluster::views::{pod_rules, volume_rules};
 use cluster::{claims, gitops::Owner, owner};
 use jiff::Timestamp;
-use model::{ContainerSize, KnownObject, ObjectDetails};
+use model::{ContainerSize, Kind, KnownObject, ObjectDetails, WORKLOADS};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,13 +61,13 @@ fn pod_entry(cluster: &str, object: &Value) -> Option<KnownObject> {
 fn other_entry(cluster: &str, kind: &str, object: &Value) -> Option<KnownObject> {
     // Any kind has the metadata of a pod. The spec is that of a template, or else empty.
     let mut pod = Pod { metadata: typed(&object["metadata"]), ..Pod::default() };
-    let workload = WorkloadKind::of("", kind).map(|kind| Workload::of(kind, object));
+    let workload = Kind::of_workload("", kind).map(|kind| Workload::of(kind, object));
     let manager =
         workload.as_ref().map_or_else(|| Owner::of(object), |workload| workload.manifest_owner.clone());
     let mut details = managed_by(manager);
     if let Some(workload) = workload {
         (details.ready, details.desired) = counts(&workload);
-        if cluster::objects::WORKLOADS.contains(&kind) {
+        if WORKLOADS.contains(kind) {
             let size = pod_size(&workload.pod_spec, Vec::new());
             (details.containers, details.init_containers) = (size.containers, size.init_containers);
             details.scopes = quota::scopes(&workload.pod_spec);
@@ -180,8 +180,8 @@ fn containers(pod: &PodSpec) -> impl Iterator<Item = &Container> {
 /// Returns how many pods of a workload are ready or done, and how many should be.
 fn counts(workload: &Workload) -> (Option<u32>, Option<u32>) {
     match workload.kind {
-        WorkloadKind::CronJob => (None, None),
-        WorkloadKind::Job => (Some(workload.status.succeeded), workload.completions),
+        Kind::CronJob => (None, None),
+        Kind::Job => (Some(workload.status.succeeded), workload.completions),
         _ => (Some(workload.status.ready), Some(workload.replicas())),
     }
 }

@@ -30,7 +30,7 @@ pub use problem::{ObjectProblem, ProblemKey, ProblemKind};
 pub use tracker::ProblemChange;
 
 use backoff::with_backoff;
-use cluster::objects::{WORKLOADS, configuration};
+use cluster::objects::configuration;
 use cluster::views::{Pod, View, Workload};
 use cluster::{owner, *};
 use futures::stream::BoxStream;
@@ -43,7 +43,7 @@ use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::runtime::watcher;
 use ledger::KnownDigest;
 use list_turn::{LONGEST_TURN, ListQueue, list_in_turns};
-use model::{ClusterEvent, Keys, SeenObject, SeenObjects, Target};
+use model::{ClusterEvent, Keys, Kind, SeenObject, SeenObjects, Target, WORKLOADS};
 use problem::{ObjectKey, ObjectKind};
 use releases::Releases;
 pub(crate) use releases::release_digest;
@@ -54,26 +54,26 @@ use tracker::Tracker;
 
 /// The kinds of objects in the inventory.
 /// The inventory has no Secrets, because the permission to watch them includes their content.
-const KINDS: [&str; 19] = [
-    "Pod",
-    "Node",
-    "Namespace",
-    "Deployment",
-    "StatefulSet",
-    "DaemonSet",
-    "Rollout",
-    "CronJob",
-    "Job",
-    "Service",
-    "Ingress",
-    "NetworkPolicy",
-    "PersistentVolumeClaim",
-    "PersistentVolume",
-    "ConfigMap",
-    "HorizontalPodAutoscaler",
-    "PodDisruptionBudget",
-    "ResourceQuota",
-    "LimitRange",
+const KINDS: Kinds = kinds![
+    Pod,
+    Node,
+    Namespace,
+    Deployment,
+    StatefulSet,
+    DaemonSet,
+    Rollout,
+    CronJob,
+    Job,
+    Service,
+    Ingress,
+    NetworkPolicy,
+    PersistentVolumeClaim,
+    PersistentVolume,
+    ConfigMap,
+    HorizontalPodAutoscaler,
+    PodDisruptionBudget,
+    ResourceQuota,
+    LimitRange
 ];
 /// How often the watcher checks for problems to report, and for expired ones.
 const TICK: Duration = Duration::from_secs(1);
@@ -90,7 +90,7 @@ const LONG_IDLE_TIMEOUT: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WatchedKind {
-    Objects(&'static BuiltInKind),
+    Objects(Kind),
     Events,
 }
 
@@ -99,19 +99,15 @@ type WatchMessage = (WatchedKind, watcher::Result<watcher::Event<DynamicObject>>
 /// Returns the Kubernetes permissions that watching needs.
 pub fn rights() -> Vec<Right> {
     let owners = [REPLICA_SETS, STATEFUL_SETS, DAEMON_SETS, JOBS];
-    let objects = kinds().map(|kind| RbacResource(kind.group(), kind.plural)).chain([EVENTS]);
+    let objects = KINDS.iter().map(|kind| RbacResource(kind.group(), kind.plural())).chain([EVENTS]);
     let watch = objects.flat_map(|resource| may([Verb::List, Verb::Watch], [resource]));
     let releases =
         may([Verb::Get], [DEPLOYMENTS, ARGO_ROLLOUTS]).into_iter().chain(may([Verb::List], [REPLICA_SETS]));
     watch.chain(may([Verb::Get], owners)).chain(releases).collect()
 }
 
-fn kinds() -> impl Iterator<Item = &'static BuiltInKind> {
-    KINDS.into_iter().filter_map(by_word)
-}
-
 pub fn is_watched(kind: &str) -> bool {
-    KINDS.contains(&kind)
+    KINDS.contains(kind)
 }
 
 /// Describes an object that Petrel does not watch, for [`ledger::Inventory::store_unwatched`].
@@ -174,15 +170,15 @@ impl Watcher {
         // A cluster reads two lists at a time: one of pods, nodes or events, and one other.
         let [problem_queue, other_queue] =
             [1, 1].map(|at_once| ListQueue::new(at_once, &cluster.shared_limit()));
-        let watch = |kind: &'static BuiltInKind, watched: WatchedKind| {
-            let version = kind.api_version.rsplit('/').next().unwrap_or_default();
-            let name = GroupVersionKind::gvk(kind.group(), version, kind.kind);
-            let resource = ApiResource::from_gvk_with_plural(&name, kind.plural);
-            let watch = if kind.kind == "Pod" { object::watch::<true> } else { object::watch::<false> };
+        let watch = |kind: Kind, watched: WatchedKind| {
+            let version = kind.api_version().rsplit('/').next().unwrap_or_default();
+            let name = GroupVersionKind::gvk(kind.group(), version, kind.name());
+            let resource = ApiResource::from_gvk_with_plural(&name, kind.plural());
+            let watch = if kind == Kind::Pod { object::watch::<true> } else { object::watch::<false> };
             let own = client.clone();
-            let page = if kind.kind == "ConfigMap" { PAGE_OF_CONFIG_MAPS } else { PAGE };
+            let page = if kind == Kind::ConfigMap { PAGE_OF_CONFIG_MAPS } else { PAGE };
             let config = watcher::Config::default().page_size(page).timeout(WATCH_S);
-            let shows_problems = matches!(kind.kind, "Pod" | "Node" | "Event");
+            let shows_problems = matches!(kind, Kind::Pod | Kind::Node | Kind::Event);
             let idle_timeout = if shows_problems { SHORT_IDLE_TIMEOUT } else { LONG_IDLE_TIMEOUT };
             let queue = if shows_problems { &problem_queue } else { &other_queue }.clone();
             let start = move || {
@@ -194,10 +190,10 @@ impl Watcher {
             }
             events.map(move |message| (watched, message)).boxed()
         };
-        let (pods, others): (Vec<_>, Vec<_>) = kinds().partition(|kind| kind.kind == "Pod");
+        let (pods, others): (Vec<_>, Vec<_>) = KINDS.iter().partition(|kind| *kind == Kind::Pod);
         let pods =
             stream::select_all(pods.into_iter().map(|kind| watch(kind, WatchedKind::Objects(kind)))).boxed();
-        let events = by_word("Event").map(|kind| watch(kind, WatchedKind::Events));
+        let events = [watch(Kind::Event, WatchedKind::Events)];
         let others = others.into_iter().map(|kind| watch(kind, WatchedKind::Objects(kind)));
         let messages = stream::select_all(others.chain(events)).boxed();
         let mut tick = tokio::time::interval(TICK);
@@ -267,16 +263,16 @@ impl Watcher {
     pub fn missing(&self) -> Option<Vec<String>> {
         let now = Instant::now();
         let refused = self.health.refused(now);
-        let is_known = |kind: &BuiltInKind| {
-            (self.inventory.complete.contains(kind.kind) && self.health.is_current(kind.plural, now))
-                || refused.iter().any(|resource| resource == kind.plural)
+        let is_known = |kind: Kind| {
+            (self.inventory.complete.contains(kind.name()) && self.health.is_current(kind.plural(), now))
+                || refused.iter().any(|resource| resource == kind.plural())
         };
-        kinds().all(is_known).then_some(refused)
+        KINDS.iter().all(is_known).then_some(refused)
     }
 
     fn handle(&mut self, (watched, message): WatchMessage, now: Timestamp) -> Vec<ProblemChange> {
         let what = match watched {
-            WatchedKind::Objects(kind) => kind.plural,
+            WatchedKind::Objects(kind) => kind.plural(),
             WatchedKind::Events => "events",
         };
         let is_listed = matches!(message, Ok(watcher::Event::InitDone) | Err(_));
@@ -319,41 +315,40 @@ impl Watcher {
 
     fn handle_object(
         &mut self,
-        kind: &'static BuiltInKind,
+        kind: Kind,
         event: watcher::Event<DynamicObject>,
         now: Timestamp,
     ) -> Vec<ProblemChange> {
         // Petrel looks for problems only in these kinds.
-        let sick = match kind.kind {
-            "Pod" => Some(ObjectKind::Pod),
-            "Node" => Some(ObjectKind::Node),
+        let sick = match kind {
+            Kind::Pod => Some(ObjectKind::Pod),
+            Kind::Node => Some(ObjectKind::Node),
             _ => None,
         };
         match event {
             watcher::Event::Init => {
-                self.inventory.begin_list(kind.kind);
+                self.inventory.begin_list(kind.name());
                 sick.into_iter().for_each(|sick| self.tracker.begin_list(sick));
                 Vec::new()
             }
             watcher::Event::InitDone => {
-                self.inventory.end_list(kind.kind);
+                self.inventory.end_list(kind.name());
                 sick.map(|sick| self.tracker.end_list(sick)).unwrap_or_default()
             }
             watcher::Event::Delete(object) => {
-                self.vacated
-                    .extend(object.metadata.namespace.clone().filter(|_| WORKLOADS.contains(&kind.kind)));
+                self.vacated.extend(object.metadata.namespace.clone().filter(|_| WORKLOADS.contains(kind)));
                 self.releases.delete(object.metadata.uid.as_deref());
-                self.inventory.delete(kind.kind, object.metadata.uid.as_deref());
+                self.inventory.delete(kind.name(), object.metadata.uid.as_deref());
                 sick.map(|sick| self.tracker.delete_object(&object_key(sick, &object))).unwrap_or_default()
             }
             watcher::Event::InitApply(object) | watcher::Event::Apply(object) => {
                 let key = sick.map(|sick| object_key(sick, &object));
                 let mut object = to_json(object);
                 // Add version and kind, which the items of a list do not have.
-                object["apiVersion"] = kind.api_version.into();
-                object["kind"] = kind.kind.into();
-                self.releases.see(kind.kind, &object, now);
-                self.inventory.see(kind.kind, &object, now);
+                object["apiVersion"] = kind.api_version().into();
+                object["kind"] = kind.name().into();
+                self.releases.see(kind.name(), &object, now);
+                self.inventory.see(kind.name(), &object, now);
                 let Some(key) = key else { return Vec::new() };
                 if key.kind == ObjectKind::Node {
                     return self.tracker.see_object(&key, detect::in_node(&(&object).into(), now), now);

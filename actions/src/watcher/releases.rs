@@ -2,12 +2,10 @@
 //! a ConfigMap gets other data.
 
 use cluster::is_huge;
-use cluster::objects::{
-    STEP_ANNOTATION, WORKLOADS, canonical, is_undo_key, revision_number, without_restart,
-};
-use cluster::views::{ObjectMeta, View, Workload, WorkloadKind, typed};
+use cluster::objects::{STEP_ANNOTATION, canonical, is_undo_key, revision_number, without_restart};
+use cluster::views::{ObjectMeta, View, Workload, typed};
 use jiff::Timestamp;
-use model::{Digest, Keys, SeenRelease};
+use model::{Digest, Keys, Kind, SeenRelease, WORKLOADS};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use text::mask::redact_image;
@@ -43,7 +41,7 @@ impl Releases {
         if kind == "ConfigMap" {
             return self.see_map(object);
         }
-        let Some(kind) = WorkloadKind::of("", kind).filter(|_| WORKLOADS.contains(&kind)) else { return };
+        let Some(kind) = Kind::of_workload("", kind).filter(|_| WORKLOADS.contains(kind)) else { return };
         let (view, template) = (Workload::of(kind, object), cluster::objects::template(object));
         let Some(workload) = view.uid().and_then(|uid| uid.parse::<Uuid>().ok()) else { return };
         // A workload without pods says nothing about its release.

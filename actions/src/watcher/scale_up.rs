@@ -6,6 +6,7 @@
 use super::problem::{ObjectKey, ObjectKind, ObjectProblem, ProblemKind};
 use cluster::objects::event_time;
 use jiff::{SignedDuration, Timestamp};
+use model::Kind;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ impl ScaleUps {
         let (object, text) =
             (&event["involvedObject"], |value: &Value| value.as_str().unwrap_or_default().to_string());
         let promises = match event["reason"].as_str() {
-            _ if object["kind"] != "Pod" => return,
+            _ if object["kind"] != Kind::Pod => return,
             Some("TriggeredScaleUp" | "Nominated") => true,
             Some("NotTriggerScaleUp" | "FailedScaleUp") => false,
             // The scheduler uses the same reason as Karpenter.

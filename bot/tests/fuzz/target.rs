@@ -2,7 +2,7 @@
 
 use crate::mutant::fuzz;
 use cluster::objects::parse_target;
-use cluster::{KINDS, is_dns_subdomain};
+use cluster::{is_dns_subdomain, known_kinds};
 
 const TARGETS: &[&str] = &[
     "deploy/checkout",
@@ -22,7 +22,7 @@ fn a_target_has_a_known_kind_and_a_dns_name() {
     fuzz!(TARGETS, |text: &str| match parse_target(text) {
         Ok(named) => {
             assert!(is_dns_subdomain(&named.name), "{:?}", named.name);
-            assert!(KINDS.iter().any(|kind| kind.kind == named.kind), "{:?}", named.kind);
+            assert!(known_kinds().any(|kind| kind.name() == named.kind), "{:?}", named.kind);
             assert_eq!(parse_target(&format!("{}/{}", named.kind, named.name)), Ok(named));
         }
         Err(error) => {

@@ -5,17 +5,14 @@ use crate::lasting::Lasting;
 use actions::admission::limit_range::{rules, with_defaults};
 use actions::admission::quota::{QuotaUsage, scopes};
 use actions::size::{autoscaling, container_size, pod_size};
-use cluster::objects::WORKLOADS;
 use cluster::views::core::{Container, LimitRange, ResourceQuota};
-use cluster::views::{
-    Hpa, Listing, OfKind, Pod, ReplicaOwner, Scaler, View, Workload, WorkloadKind, requests,
-};
+use cluster::views::{Hpa, Listing, OfKind, Pod, ReplicaOwner, Scaler, View, Workload, requests};
 use connect::metric::pod_group;
 use jiff::Timestamp;
 use ledger::{InventoryFilter, Ledger, LedgerError};
 use model::{
-    ContainerSize, KnownObject, LoadSummary, ObjectRef, QuotaRoom, Resource, Resources, SizeRule,
-    WorkloadSize,
+    ContainerSize, Kind, KnownObject, LoadSummary, ObjectRef, QuotaRoom, Resource, Resources, SizeRule,
+    WORKLOADS, WorkloadSize,
 };
 use std::collections::{BTreeMap, HashMap};
 
@@ -107,7 +104,7 @@ impl Sizing {
 
 /// Returns false if each pod has its own work, such as a shard or a node.
 fn shares_load(workload: &ObjectRef) -> bool {
-    WorkloadKind::of("", &workload.kind).is_some_and(WorkloadKind::has_replica_sets)
+    Kind::of_workload("", &workload.kind).is_some_and(Kind::has_replica_sets)
 }
 
 impl LoadSource<'_> {
@@ -216,7 +213,8 @@ pub async fn sizings(
     let filter = InventoryFilter {
         clusters: vec![cluster.into()],
         kinds: WORKLOADS
-            .into_iter()
+            .iter()
+            .map(Kind::name)
             .chain([HPA, LimitRange::KIND, ResourceQuota::KIND])
             .map(String::from)
             .collect(),
@@ -259,7 +257,7 @@ pub(super) fn sizings_of(
     }
     let sizing = |(key, object): (&(Option<String>, String), &KnownObject)| {
         let KnownObject { kind, namespace, name, labels, details, .. } = object;
-        let kind = WorkloadKind::of("", kind)?;
+        let kind = Kind::of_workload("", kind)?;
         let workload = ObjectRef::new(kind.api_version(), kind.name(), namespace.as_deref(), name.as_str());
         let load = summaries.get(&pod_group(&workload)).cloned().unwrap_or_default();
         let holder =
@@ -357,7 +355,7 @@ mod tests {
     fn the_next_pod_gets_the_defaults_of_today() {
         let app = |resources| json!({"name": "app", "resources": resources});
         let template = json!({"spec": {"containers": [app(json!({"requests": {"cpu": "1"}}))]}});
-        let workload = Workload::of(WorkloadKind::Deployment, &json!({"spec": {"template": template}}));
+        let workload = Workload::of(Kind::Deployment, &json!({"spec": {"template": template}}));
         let range = json!({"spec": {"limits": [{"type": "Container", "default": {"cpu": "2"}}]}});
         let running = typed(&app(json!({"requests": {"cpu": "1"}, "limits": {"cpu": "4"}})));
         let next = in_next_pod(&running, &workload, &rules(&typed(&range)));

@@ -2,13 +2,12 @@
 
 use actions::catalogue::PlanError;
 use actions::query::QueryError;
-use cluster::objects::WORKLOADS;
 use cluster::{Cluster, ClusterError};
 use connect::metric::{MetricError, MetricHistory, MetricScope, Range, SETTLED, pod_group, resolution};
 use forecast::capacity::scaling::MinuteLoad;
 use jiff::Timestamp;
 use ledger::{Ledger, LedgerError};
-use model::{LoadDay, LoadMeasure, LoadSummary, ObjectRef};
+use model::{LoadDay, LoadMeasure, LoadSummary, ObjectRef, WORKLOADS, kinds};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_mins(1);
@@ -142,7 +141,7 @@ impl LoadSource<'_> {
         mut measured: Vec<(i64, f64)>,
     ) -> Result<Vec<(i64, f64)>, MetricError> {
         let has_gaps = measured.len() as i64 <= (range.end() - range.start()) / range.step();
-        let can_stop = matches!(workload.kind.as_str(), "Deployment" | "StatefulSet");
+        let can_stop = kinds![Deployment, StatefulSet].contains(&workload.kind);
         if has_gaps && can_stop && matches!(metric, "cpu" | "memory") {
             let prometheus = self.cluster.prometheus()?;
             let replicas = prometheus.metric("replicas", MetricScope::of(workload), MINUTE)?.promql;
@@ -187,7 +186,7 @@ impl LoadSource<'_> {
         workload: &ObjectRef,
         period: std::ops::Range<i64>,
     ) -> Result<Vec<LoadDay>, LedgerError> {
-        let Some(ledger) = self.ledger.filter(|_| WORKLOADS.contains(&workload.kind.as_str())) else {
+        let Some(ledger) = self.ledger.filter(|_| WORKLOADS.contains(&workload.kind)) else {
             return Ok(Vec::new());
         };
         let key = [pod_group(workload)];

@@ -4,9 +4,8 @@ use super::sizing::sizings_of;
 use super::{LoadError, Sizing, last_full_hour};
 use crate::lasting::Lasting;
 use actions::watcher::inventory_entry;
-use cluster::objects::WORKLOADS;
 use cluster::views::core::{LimitRange, ResourceQuota};
-use cluster::views::{Hpa, OfKind, WorkloadKind};
+use cluster::views::{Hpa, OfKind};
 use cluster::{Cluster, ClusterError};
 use connect::metric::{Prometheus, pod_group};
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -33,7 +32,7 @@ impl LoadSurvey {
         progress: impl Fn(usize, usize),
     ) -> Result<LoadSurvey, LoadError> {
         let (objects, end) = (objects(cluster, namespace).await?, last_full_hour(cluster.now()));
-        let only = namespace.map(|name| ObjectRef::new("v1", "Namespace", None, name));
+        let only = namespace.map(|name| Kind::Namespace.object(None, name));
         let days = days(cluster.prometheus()?, only.as_ref(), end, progress).await?;
         let settings = cluster.capacity();
         let summary = |own: &[LoadDay]| LoadSummary::of(own, end, |at| settings.calendar.is_special(at));
@@ -50,8 +49,7 @@ impl LoadSurvey {
 
 /// Fails without the right to list one of the kinds, because the advice could then be wrong.
 async fn objects(cluster: &Cluster, namespace: Option<&str>) -> Result<Vec<KnownObject>, ClusterError> {
-    let workloads =
-        WORKLOADS.into_iter().filter_map(|kind| Some((WorkloadKind::of("", kind)?.api_version(), kind)));
+    let workloads = WORKLOADS.iter().map(|kind| (kind.api_version(), kind.name()));
     let others = [(Hpa::API_VERSION, Hpa::KIND), ("v1", LimitRange::KIND), ("v1", ResourceQuota::KIND)];
     let mut all = Vec::new();
     for (version, kind) in workloads.chain(others) {

@@ -22,9 +22,6 @@ use model::Allowance;
 use std::time::Duration;
 use text::duration::duration;
 
-/// Kinds that run continuously, so their load can be forecast.
-const SUPPORTED_KINDS: &[&str] = &["Deployment", "StatefulSet", "DaemonSet", "Rollout", "Namespace"];
-
 const MIN_HORIZON: Duration = Duration::from_secs(30 * 60);
 const MAX_HORIZON: Duration = Duration::from_secs(30 * 24 * 3600);
 
@@ -147,7 +144,7 @@ async fn measure(
     now: Timestamp,
 ) -> Result<MeasuredTarget> {
     let target = reference(question.target, question.namespace)?;
-    accept(&target.kind, SUPPORTED_KINDS, "has no continuous load").map_err(QueryError::Invalid)?;
+    accept(&target.kind, MEASURED.names, "has no continuous load").map_err(QueryError::Invalid)?;
     source.cluster.prometheus()?;
     let workload = match source.cluster.get_with_template(&target).await {
         Err(error @ ClusterError::NotFound { .. }) => return Err(QueryError::Invalid(error.to_string())),

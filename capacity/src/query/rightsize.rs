@@ -3,13 +3,13 @@
 use crate::load::{LoadSource, SizeAdvice, SizeFinding, Sizing};
 use actions::query::question;
 use actions::query::question::{Answer, Query, QueryContext, QueryError, Result, place, reference, target};
-use cluster::objects::{WORKLOADS, accept};
+use cluster::objects::accept;
 use cluster::{
     AUTOSCALERS, DAEMON_SETS, DEPLOYMENTS, LIMIT_RANGES, PODS, QUOTAS, Right, STATEFUL_SETS, Verb, may,
 };
 use connect::metric::digits;
 use futures::future::BoxFuture;
-use model::{Prices, Resource};
+use model::{Prices, Resource, WORKLOADS};
 use text::duration::duration;
 
 pub struct Rightsize;
@@ -38,7 +38,7 @@ impl Query for Rightsize {
         let QueryContext { cluster, namespace, matches, ledger } = context;
         Box::pin(async move {
             let target = reference(question::typed(matches, "target"), namespace)?;
-            accept(&target.kind, &WORKLOADS, "has no long-running pods").map_err(QueryError::Invalid)?;
+            accept(&target.kind, WORKLOADS.names, "has no long-running pods").map_err(QueryError::Invalid)?;
             cluster.prometheus()?;
             let workload = cluster.workload(&target).await?;
             let sizing = LoadSource { cluster, ledger }.sizing(&workload, cluster.now()).await?;
@@ -129,7 +129,7 @@ fn autoscaler(sizing: &Sizing, advice: &SizeAdvice) -> Option<String> {
 /// Returns the command that makes all changes in one request.
 fn command(sizing: &Sizing, advice: &SizeAdvice, cluster: &str) -> String {
     let (workload, size) = (&sizing.workload, advice.new_size());
-    let kind = cluster::by_word(&workload.kind).and_then(|kind| kind.short.first().copied());
+    let kind = cluster::by_word(&workload.kind).and_then(|kind| kind.short_names().first().copied());
     let target =
         format!("{}/{}", kind.map_or_else(|| workload.kind.to_lowercase(), str::to_string), workload.name);
     let namespace = workload.namespace.as_deref().unwrap_or_default();

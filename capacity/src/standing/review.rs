@@ -11,7 +11,7 @@ use forecast::capacity::Replica;
 use forecast::capacity::scaling::{LOOK_BACK, MinuteLoad, PodUsage, within_reach};
 use forecast::capacity::watch::{Bounds, WatchRecord};
 use jiff::Timestamp;
-use model::{ObjectRef, PlanSaving, Prices, Request, Resources, StandingPlan};
+use model::{Kind, ObjectRef, PlanSaving, Prices, Request, Resources, StandingPlan};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -123,7 +123,7 @@ impl PlanReview {
         let length = Duration::from_mins(seconds.div_ceil(60).max(1));
         let load = planned_load(source, &plan.terms, period.end, length + LEAD_IN).await?;
         // kube-state-metrics does not count the ready pods of a Rollout.
-        let metric = if plan.terms.workload.kind == "Rollout" { "replicas" } else { "ready" };
+        let metric = if plan.terms.workload.kind == Kind::Rollout { "replicas" } else { "ready" };
         let pods = source.minutes(&plan.terms.workload, metric, period.end, length).await?;
         let is_own = |request: &Request| changes_workload(request, &plan.terms.workload);
         let temporary = TemporaryTimes::read(source.ledger, &plan.cluster, period.start, is_own).await?;

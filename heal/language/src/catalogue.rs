@@ -74,7 +74,7 @@ impl StepSyntax {
     fn of_action(definition: &Definition) -> StepSyntax {
         let subjects = subjects(definition.targets.kinds);
         let is_first = |one: &&catalogue::Parameter| {
-            one.place == ParameterPosition::AfterTarget && one.kind == catalogue::Kind::Text
+            one.place == ParameterPosition::AfterTarget && one.kind == catalogue::ValueKind::Text
         };
         let (first, rest): (Vec<_>, Vec<_>) = definition.parameters.iter().partition(is_first);
         let has_event_target = subjects.iter().any(|subject| *subject != SubjectKind::Claim);
@@ -215,7 +215,7 @@ pub fn action_of(
     if step == SCALE_UP {
         let replicas = parameters.get("replicas").unwrap_or(&Value::Null);
         let kind = parse_target(target)?.kind;
-        if !matches!(kind.as_str(), "Job" | "CronJob") {
+        if !kinds![Job, CronJob].contains(&kind) {
             return Ok((action("scale")?, given(json!({"replicas": replicas, "at_least": true}))));
         }
         if *replicas != 1 {
@@ -251,7 +251,7 @@ fn subjects(kinds: &[&str]) -> Vec<SubjectKind> {
 /// `app=nginx:1`, and a rule writes `container: "app", image: "nginx:1"`.
 fn halves(one: &catalogue::Parameter) -> Option<(&'static str, &'static str)> {
     match one.kind {
-        catalogue::Kind::KeyValue(key, value) if one.place == ParameterPosition::AfterTarget => {
+        catalogue::ValueKind::KeyValue(key, value) if one.place == ParameterPosition::AfterTarget => {
             Some((key, value))
         }
         _ => None,
@@ -268,15 +268,15 @@ fn of_parameter(one: &catalogue::Parameter) -> Vec<StepParameter> {
         return vec![parameter(key, ArgumentKind::Text), parameter(value, ArgumentKind::Text)];
     }
     let kind = match one.kind {
-        catalogue::Kind::Text
-        | catalogue::Kind::Person
-        | catalogue::Kind::NextClusters
-        | catalogue::Kind::KeyValue(..) => ArgumentKind::Text,
-        catalogue::Kind::Count(_) => ArgumentKind::Count,
-        catalogue::Kind::Change => ArgumentKind::Change,
-        catalogue::Kind::Duration(_) => ArgumentKind::Duration,
-        catalogue::Kind::Choice(words) => ArgumentKind::Choice(words),
-        catalogue::Kind::Switch => ArgumentKind::Switch,
+        catalogue::ValueKind::Text
+        | catalogue::ValueKind::Person
+        | catalogue::ValueKind::NextClusters
+        | catalogue::ValueKind::KeyValue(..) => ArgumentKind::Text,
+        catalogue::ValueKind::Count(_) => ArgumentKind::Count,
+        catalogue::ValueKind::Change => ArgumentKind::Change,
+        catalogue::ValueKind::Duration(_) => ArgumentKind::Duration,
+        catalogue::ValueKind::Choice(words) => ArgumentKind::Choice(words),
+        catalogue::ValueKind::Switch => ArgumentKind::Switch,
     };
     vec![parameter(&one.field(), kind)]
 }

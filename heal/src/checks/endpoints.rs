@@ -5,14 +5,14 @@
 use super::ENDPOINTS_SOURCE;
 use crate::healer::Healer;
 use crate::intake::own_alerts;
-use cluster::objects::{Selector, WORKLOADS};
+use cluster::objects::Selector;
 use cluster::views::core::{ConfigMap, PodSpec, Service};
 use cluster::views::{OfKind, Pod, pod_spec, typed};
 use diagnosis::named_services;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{InventoryFilter, Result, VersionFilter};
 use model::event::{self, Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject};
-use model::{KnownObject, SeenObjects, Target};
+use model::{KnownObject, SeenObjects, Target, WORKLOADS};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -39,8 +39,7 @@ impl Suspects {
     /// Call this after the inventory has stored the objects.
     pub fn note(&self, objects: &SeenObjects, vacated: BTreeSet<String>) {
         let is_suspect = |one: &&KnownObject| {
-            one.kind == Service::KIND
-                || WORKLOADS.contains(&one.kind.as_str()) && one.details.ready == Some(0)
+            one.kind == Service::KIND || WORKLOADS.contains(&one.kind) && one.details.ready == Some(0)
         };
         let changed = objects.seen.iter().map(|one| &one.object).filter(is_suspect);
         self.lock().extend(changed.filter_map(|one| one.namespace.clone()).chain(vacated));
@@ -192,13 +191,13 @@ impl Check<'_> {
         let names_it = |pod: &PodSpec, maps: &[ConfigMap], one: &KnownObject| {
             named_services(pod, maps, one.namespace.as_deref().unwrap_or_default()).contains(&wanted)
         };
-        let mut workloads = inventory.with_configurations(&filter(&WORKLOADS), host).await?;
+        let mut workloads = inventory.with_configurations(&filter(WORKLOADS.names), host).await?;
         workloads.retain(|(one, doc)| names_it(&pod_spec(&doc["spec"]["template"]["spec"]), &[], one));
         let mut found = Vec::from_iter(workloads.into_iter().map(|(one, _)| one));
         let mut maps = inventory.with_configurations(&filter(&[ConfigMap::KIND]), host).await?;
         maps.retain(|(one, doc)| names_it(&Default::default(), &[typed(doc)], one));
         if !maps.is_empty() {
-            found.extend(inventory.list(&filter(&WORKLOADS)).await?.into_iter().filter(|one| {
+            found.extend(inventory.list(&filter(WORKLOADS.names)).await?.into_iter().filter(|one| {
                 maps.iter().any(|(map, _)| {
                     map.namespace == one.namespace && one.details.config_maps.contains(&map.name)
                 })
@@ -254,7 +253,7 @@ fn workload_of(selector: &Selector, pods: &[KnownObject]) -> Option<event::Workl
     let newest =
         pods.iter().filter(|pod| selector.matches_map(&pod.labels)).max_by_key(|pod| pod.created_at)?;
     let (kind, name) = newest.owner.as_deref()?.split_once('/')?;
-    WORKLOADS.contains(&kind).then(|| event::Workload { kind: kind.into(), name: name.into() })
+    WORKLOADS.contains(kind).then(|| event::Workload { kind: kind.into(), name: name.into() })
 }
 
 fn routes_to(ingress: &Value, service: &str) -> bool {

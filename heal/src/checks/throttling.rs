@@ -7,10 +7,10 @@ use crate::healer::Healer;
 use crate::intake::own_alerts;
 use crate::react::Owners;
 use crate::rules::is_word;
-use cluster::objects::WORKLOADS;
 use connect::metric::Sample;
 use jiff::Timestamp;
 use ledger::Result;
+use model::WORKLOADS;
 use model::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject};
 use model::pack::PREFIX;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,7 +50,7 @@ pub(super) async fn check(healer: &Healer, cluster: &str, now: Timestamp) -> Res
         let pairs = labels.chain([("kind", workload.kind.as_str()), ("name", workload.name.as_str())]);
         let fingerprint = Fingerprint::new(Origin::Event, CPU_AT_LIMIT, cluster, pairs);
         let is_new = lasting.insert(fingerprint) && active.iter().all(|old| old.fingerprint != fingerprint);
-        let has_fix = WORKLOADS.contains(&workload.kind.as_str());
+        let has_fix = WORKLOADS.contains(&workload.kind);
         if is_new && has_fix && sample.value > BEGINS_ABOVE && found.len() < MAX_NEW {
             found.push(Event { id: format!("{fingerprint}/{now}"), fingerprint, ..event });
         }

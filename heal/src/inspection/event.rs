@@ -6,6 +6,7 @@ use crate::intake::kubernetes::watcher_event;
 use actions::inspection::Advice;
 use jiff::Timestamp;
 use ledger::{Ledger, NewEvent, Result};
+use model::WORKLOADS_AND_JOBS;
 use model::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject, Workload};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const SERIOUS: u8 = 4;
 /// Maximum number of new events per inspection, so that people are not flooded.
 const MAX_NEW_EVENTS: usize = 50;
-const WORKLOADS: [&str; 6] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout", "Job", "CronJob"];
 /// The label that contains the name of the check.
 pub(super) const CHECK: &str = "check";
 
@@ -28,7 +28,7 @@ pub fn source(cluster: &str) -> String {
 pub fn event(cluster: &str, check: &str, advice: &Advice, found: &StoredFinding, now: Timestamp) -> Event {
     let StoredFinding { id, namespace, kind, name, detail, .. } = found;
     let named = |wanted: &str| (kind == wanted).then(|| name.clone());
-    let is_workload = WORKLOADS.contains(&kind.as_str());
+    let is_workload = WORKLOADS_AND_JOBS.contains(kind);
     let labels = [("cluster", cluster), (CHECK, check), ("kind", kind.as_str()), ("name", name.as_str())];
     let labels = labels.into_iter().chain(namespace.as_deref().map(|name| ("namespace", name)));
     let text = format!("{}: {} {detail}", advice.title, found.place());

@@ -3,6 +3,7 @@
 use actions::watcher::{CONTROLLERS, ObjectProblem, ProblemChange, ProblemKey, ProblemKind};
 use cluster::owner::PodPlacement;
 use ledger::NewEvent;
+use model::Kind;
 use model::event::{
     Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject, WATCHER_SOURCE, Workload,
 };
@@ -116,8 +117,10 @@ pub fn problem(event: &Event) -> Option<ObjectProblem> {
     let (object, part) = match kind {
         kind if kind.is_of_node() => (subject.node.clone()?, label("condition")),
         kind if kind.is_of_controller() => {
-            let controller =
-                CONTROLLERS.into_iter().find(|kind| event.labels.contains_key(&kind.to_lowercase()))?;
+            let controller = CONTROLLERS
+                .iter()
+                .map(Kind::name)
+                .find(|kind| event.labels.contains_key(&kind.to_lowercase()))?;
             (label(&controller.to_lowercase()), controller.to_string())
         }
         _ => (subject.pod.clone()?, label("container")),

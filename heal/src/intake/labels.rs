@@ -2,21 +2,21 @@
 
 use super::fields::LONGEST_NAME;
 use super::scope::{AllowedClusters, ForeignCluster};
-use cluster::views::WorkloadKind;
+use model::Kind;
 use model::event::{Subject, Workload, label_values};
 use std::collections::BTreeMap;
 
 /// The words in labels that contain the name of a workload, with the kind of this workload.
-const WORKLOADS: [(&str, WorkloadKind); 9] = [
-    ("deployment", WorkloadKind::Deployment),
-    ("statefulset", WorkloadKind::StatefulSet),
-    ("stateful_set", WorkloadKind::StatefulSet),
-    ("daemonset", WorkloadKind::DaemonSet),
-    ("daemon_set", WorkloadKind::DaemonSet),
-    ("cronjob", WorkloadKind::CronJob),
-    ("cron_job", WorkloadKind::CronJob),
-    ("job", WorkloadKind::Job),
-    ("rollout", WorkloadKind::Rollout),
+const WORKLOADS: [(&str, Kind); 9] = [
+    ("deployment", Kind::Deployment),
+    ("statefulset", Kind::StatefulSet),
+    ("stateful_set", Kind::StatefulSet),
+    ("daemonset", Kind::DaemonSet),
+    ("daemon_set", Kind::DaemonSet),
+    ("cronjob", Kind::CronJob),
+    ("cron_job", Kind::CronJob),
+    ("job", Kind::Job),
+    ("rollout", Kind::Rollout),
 ];
 /// Pairs of labels with the kind and the name of a workload.
 const KIND_AND_NAME: [(&str, &str); 4] = [
@@ -34,7 +34,7 @@ pub(super) fn subject(
     scope: AllowedClusters<'_>,
 ) -> Result<Subject, ForeignCluster> {
     let first = |word: &str| label_values(labels, word).find(|value| is_name(value)).map(String::from);
-    let workload = |kind: WorkloadKind, word| Some(Workload { kind: kind.name().into(), name: first(word)? });
+    let workload = |kind: Kind, word| Some(Workload { kind: kind.name().into(), name: first(word)? });
     let by_pair = |(kind, name): (&str, &'static str)| {
         let kind = labels.get(kind)?;
         let (_, kind) = WORKLOADS.into_iter().find(|(_, known)| known.name().eq_ignore_ascii_case(kind))?;

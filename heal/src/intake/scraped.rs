@@ -8,7 +8,7 @@ use super::fields::{LONGEST_NAME, truncate_bytes};
 use super::labels::is_name;
 use super::relay::{self, ReportsOn};
 use cluster::links::{AUTOSCALER, BUDGET, SERVICE};
-use cluster::views::WorkloadKind;
+use model::Kind;
 use model::event::{Event, NamedObject, Origin, Subject, label_values};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -85,7 +85,7 @@ pub(super) fn refine(mut subject: Subject, labels: &BTreeMap<String, String>) ->
             subject.node = None;
         }
         subject.object = object.filter(|_| subject.workload.is_none());
-        if subject.object.as_ref().is_some_and(|object| object.kind == "PersistentVolume") {
+        if subject.object.as_ref().is_some_and(|object| object.kind == Kind::PersistentVolume) {
             subject.namespace = None;
         }
         return subject;
@@ -136,7 +136,7 @@ pub(crate) fn may_be_relayed(event: &Event) -> bool {
     let (labels, subject) = (AlertLabels(&event.labels), &event.subject);
     let (scrape, is_single) = labels.scrape(subject);
     event.origin == Origin::Alert
-        && event.text("kind", None) == WorkloadKind::Deployment.name()
+        && event.text("kind", None) == Kind::Deployment
         && label_values(&event.labels, "deployment").next().is_none()
         && !EXPORTERS.iter().any(|(name, _)| scrape.contains(name))
         && labels.source(subject, &scrape, is_single) == ReportsOn::Unclear

@@ -6,7 +6,7 @@ use crate::healer::Healer;
 use crate::intake::scraped::{INSTANCE, host};
 use cluster::links;
 use cluster::links::{AUTOSCALER, BUDGET, LinkList, NODE, POD, SERVICE};
-use cluster::views::WorkloadKind;
+use model::Kind;
 use model::event::{Event, NamedObject, Subject, Workload};
 use patrol::agent::workload_of;
 use std::collections::HashMap;
@@ -183,7 +183,7 @@ fn adopt(subject: &mut Subject, workload: Option<&(String, String)>) {
 /// Returns the Job of a pod whose name shows that a CronJob has started it. Such pods soon disappear.
 fn run_of(pod: &str) -> Option<Workload> {
     let (job, own) = pod.rsplit_once('-')?;
-    let run = Workload { kind: WorkloadKind::Job.name().into(), name: job.into() };
+    let run = Workload { kind: Kind::Job.name().into(), name: job.into() };
     (own.len() == 5 && run.cron_job().is_some()).then_some(run)
 }
 
@@ -202,10 +202,12 @@ fn names_pod((kind, name): &(String, String), pod: &str) -> bool {
     let is_random = |part: &str, lengths: RangeInclusive<usize>| {
         lengths.contains(&part.len()) && part.chars().all(|letter| RANDOM_LETTERS.contains(letter))
     };
-    match (kind.as_str(), suffix.split_once('-')) {
-        ("Deployment" | "Rollout", Some((hash, own))) => is_random(hash, 6..=10) && is_random(own, 5..=5),
-        ("DaemonSet", None) => is_random(suffix, 5..=5),
-        ("StatefulSet", None) => suffix.parse::<u32>().is_ok(),
+    match (Kind::named(kind), suffix.split_once('-')) {
+        (Some(Kind::Deployment | Kind::Rollout), Some((hash, own))) => {
+            is_random(hash, 6..=10) && is_random(own, 5..=5)
+        }
+        (Some(Kind::DaemonSet), None) => is_random(suffix, 5..=5),
+        (Some(Kind::StatefulSet), None) => suffix.parse::<u32>().is_ok(),
         _ => false,
     }
 }

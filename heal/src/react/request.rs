@@ -11,7 +11,7 @@ use language::action_of;
 use ledger::Result;
 use model::event::Event;
 use model::incident::{Alert, Incident, RuleExecution};
-use model::{Target, action_name};
+use model::{Kind, Target, action_name};
 use serde_json::{Map, Value};
 
 /// How far the clock of a cluster may be ahead of the clock of an alert's source.
@@ -59,7 +59,7 @@ pub async fn build_step_request(
     let (action, parameters) = action_of(catalogue, step, &named, parameters).map_err(PlanError::Invalid)?;
     let (named, parameters) =
         action.read(&named, &parameters).map_err(|why| PlanError::Invalid(why.into()))?;
-    let is_namespaced = by_word(&named.kind.to_ascii_lowercase()).is_none_or(|kind| kind.namespaced);
+    let is_namespaced = by_word(&named.kind.to_ascii_lowercase()).is_none_or(Kind::is_namespaced);
     if is_namespaced && target.namespace.is_none() {
         let why = format!("the event names no namespace for {} {}", named.kind, named.name);
         return Err(PlanError::Invalid(why));

@@ -16,7 +16,7 @@ use ledger::{DecisionOutcome, RequestOrigin, RequestView, Result, WaitingInciden
 use model::incident::{Incident, ProposedStep, RuleExecution, Silence, StepEnd, Storm, Task};
 use model::{
     Ask, CATCH_UP_TIME, Decision, IncidentId, QuestionKind, Request, RequestId, RequestState, Run,
-    RunFailure, StepRecord, StepState, Target, outcome::without_console, pack,
+    RunFailure, StepRecord, StepState, Target, kinds, outcome::without_console, pack,
 };
 use serde_json::{Map, Value};
 
@@ -394,7 +394,7 @@ async fn has_resolved(
     let own = healer.ledger.incidents().alert(execution.fingerprint).await?;
     let Some(own) = own.filter(|alert| !alert.is_active()) else { return Ok(false) };
     // The alerts of other pods are no reason to change this pod or its node.
-    if matches!(target.kind.as_str(), "Pod" | "Node") {
+    if kinds![Pod, Node].contains(&target.kind) {
         return Ok(true);
     }
     Ok(healer

@@ -1,11 +1,11 @@
 //! Writes a draft of a runbook from the actions that people took during an incident.
 
-use actions::catalogue::{Action, Kind, ParameterPosition};
+use actions::catalogue::{Action, ParameterPosition, ValueKind};
 use actions::runbook::ParameterType;
 use cluster::by_word;
 use language::{accepts_text, format, parse, quoted};
 use model::incident::{Group, Incident};
-use model::{Target, action_name};
+use model::{Kind, Target, action_name};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use text::duration;
@@ -175,7 +175,7 @@ fn arguments(change: &ManualRequest) -> Option<Vec<DraftArgument>> {
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
         match (&parameter.kind, stored) {
             (_, Value::Null) => {}
-            (Kind::KeyValue(key, of), Value::Object(pairs))
+            (ValueKind::KeyValue(key, of), Value::Object(pairs))
                 if parameter.place == ParameterPosition::AfterTarget =>
             {
                 // A step can change only one container.
@@ -183,34 +183,41 @@ fn arguments(change: &ManualRequest) -> Option<Vec<DraftArgument>> {
                 add(key.to_string(), ParameterType::Text, quoted(name));
                 add(of.to_string(), ParameterType::Text, quoted(&text(value)));
             }
-            (Kind::KeyValue(..), Value::Object(pairs)) => {
+            (ValueKind::KeyValue(..), Value::Object(pairs)) => {
                 let pairs: Vec<String> =
                     pairs.iter().map(|(name, value)| format!("{name}={}", text(value))).collect();
                 add(parameter.field(), ParameterType::Text, quoted(&pairs.join(",")));
             }
-            (Kind::Count(range), count) => {
+            (ValueKind::Count(range), count) => {
                 add(parameter.field(), ParameterType::Count(range.clone()), count.to_string());
             }
-            (Kind::Change, count @ Value::Number(_)) => {
+            (ValueKind::Change, count @ Value::Number(_)) => {
                 add(parameter.field(), ParameterType::Count(0..=1000), count.to_string());
             }
-            (Kind::Duration(range), time) => {
+            (ValueKind::Duration(range), time) => {
                 let time = std::time::Duration::from_secs(time.as_u64()?);
                 add(parameter.field(), ParameterType::Duration(range.clone()), duration::show(time));
             }
-            (Kind::Choice(words), word) => {
+            (ValueKind::Choice(words), word) => {
                 let words = words.iter().map(|word| word.to_string()).collect();
                 add(parameter.field(), ParameterType::Choice(words), quoted(&text(word)));
             }
-            (Kind::Switch, _) => add(parameter.field(), ParameterType::Switch, "true".into()),
-            (Kind::Text | Kind::Person | Kind::NextClusters | Kind::Change | Kind::KeyValue(..), value) => {
+            (ValueKind::Switch, _) => add(parameter.field(), ParameterType::Switch, "true".into()),
+            (
+                ValueKind::Text
+                | ValueKind::Person
+                | ValueKind::NextClusters
+                | ValueKind::Change
+                | ValueKind::KeyValue(..),
+                value,
+            ) => {
                 add(parameter.field(), ParameterType::Text, quoted(&text(value)));
             }
         }
         // Leave out arguments that equal the default of the command.
         let default = parameter.default.map(|default| match &parameter.kind {
-            Kind::Count(_) => default.to_string(),
-            Kind::Duration(_) => duration::parse(default).map(duration::show).unwrap_or_default(),
+            ValueKind::Count(_) => default.to_string(),
+            ValueKind::Duration(_) => duration::parse(default).map(duration::show).unwrap_or_default(),
             _ => quoted(default),
         });
         arguments.pop_if(|last| last.name == parameter.field() && Some(&last.value) == default.as_ref());
@@ -225,7 +232,7 @@ fn other(target: &Target) -> String {
         Some(kind) if !is_many(&target.name) => {
             format!(
                 "object({}, {}{})",
-                quoted(kind.kind),
+                quoted(kind.name()),
                 quoted(&target.name),
                 namespace.unwrap_or_default()
             )
@@ -245,7 +252,7 @@ fn kind_of(incident: &Incident) -> String {
         Group::Node { .. } => by_word("node"),
         Group::Object { .. } | Group::Name { .. } => None,
     };
-    kind.map_or("Deployment", |kind| kind.kind).into()
+    kind.map_or(Kind::Deployment.name(), |kind| kind.name()).into()
 }
 
 /// Converts the name of an alert to the name of a runbook:
@@ -319,7 +326,7 @@ mod tests {
             Some(action) => action.parse(&action.command().try_get_matches_from(&words).unwrap()).unwrap(),
             None => (cluster::objects::KindAndName { kind: "Node".into(), name: "n1".into() }, json!({})),
         };
-        let is_namespaced = by_word(&named.kind).is_none_or(|kind| kind.namespaced);
+        let is_namespaced = by_word(&named.kind).is_none_or(Kind::is_namespaced);
         let target = Target::new("prod", is_namespaced.then_some("shop"), named.kind, named.name);
         ManualRequest {
             action: words[0].clone(),

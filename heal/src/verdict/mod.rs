@@ -13,11 +13,10 @@ pub use alarm::{EVENTS, SOURCE};
 use crate::healer::Healer;
 use actions::health::{self, WatchLimits};
 use cluster::readiness::PresentRelease;
-use cluster::views::WorkloadKind;
 use cluster::{Cluster, owner};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Queue, Result, Ticker, supervise};
-use model::{Health, ObjectRef, Occasion, Target, WorkloadWatch};
+use model::{Health, Kind, ObjectRef, Occasion, Target, WorkloadWatch};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -139,6 +138,6 @@ async fn step(
 
 /// Returns true while Argo Rollouts itself decides about a release.
 async fn is_analysed(cluster: &Cluster, object: &ObjectRef) -> bool {
-    let is_rollout = WorkloadKind::of(&object.api_version, &object.kind) == Some(WorkloadKind::Rollout);
+    let is_rollout = Kind::of_workload(&object.api_version, &object.kind) == Some(Kind::Rollout);
     is_rollout && cluster.workload(object).await.is_ok_and(|rollout| rollout.argo.is_analysed)
 }

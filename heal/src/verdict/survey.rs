@@ -3,13 +3,12 @@
 use crate::healer::Healer;
 use actions::health::WatchLimits;
 use cluster::Cluster;
-use cluster::objects::WORKLOADS;
 use forecast::verdict::STEPS;
 use forecast::verdict::sudden::{SURVEY_BACK, SURVEY_EVERY};
 use futures::future::join_all;
 use jiff::Timestamp;
 use ledger::{InventoryFilter, Result, Ticker};
-use model::{Occasion, Target};
+use model::{Occasion, Target, WORKLOADS};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -50,7 +49,7 @@ async fn survey(healer: &Healer, cluster: &Cluster, now: Timestamp) -> Result<()
     for namespace in BTreeSet::from_iter(suspects.iter().map(|(namespace, _)| namespace)) {
         let filter = InventoryFilter {
             clusters: vec![cluster.name().into()],
-            kinds: WORKLOADS.map(String::from).into(),
+            kinds: WORKLOADS.to_strings(),
             namespace: Some(namespace.clone()),
             limit: MAX_WORKLOADS,
             ..InventoryFilter::default()

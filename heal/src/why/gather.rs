@@ -5,13 +5,13 @@ use super::signals::Meter;
 use super::source::{Found, Read, Source};
 use super::stored::Stored;
 use super::{Question, ReadRight, scope_of_pod};
-use cluster::objects::WORKLOADS;
-use cluster::views::{Workload, WorkloadKind};
+use cluster::views::Workload;
 use cluster::{ClusterError, Missing, is_dns_label};
 use connect::metric::Prometheus;
 use diagnosis::{Fault, ObjectRef, Scope, Snapshot, diagnose};
 use futures::future::join_all;
 use jiff::Timestamp;
+use model::{Kind, Kinds, WORKLOADS, kinds};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use text::mask::redact;
@@ -25,16 +25,16 @@ const MAX_READS: usize = 200;
 const MAX_NODES: usize = 10;
 const ROUTING: [&str; 3] = ["Service", "Ingress", "NetworkPolicy"];
 /// What a question about a whole namespace reads, besides [`WORKLOADS`] and [`ROUTING`].
-const OF_NAMESPACE: [&str; 9] = [
-    "Pod",
-    "Event",
-    "ReplicaSet",
-    "ControllerRevision",
-    "Job",
-    "CronJob",
-    "HorizontalPodAutoscaler",
-    "ResourceQuota",
-    "PersistentVolumeClaim",
+const OF_NAMESPACE: Kinds = kinds![
+    Pod,
+    Event,
+    ReplicaSet,
+    ControllerRevision,
+    Job,
+    CronJob,
+    HorizontalPodAutoscaler,
+    ResourceQuota,
+    PersistentVolumeClaim
 ];
 
 pub struct Gathering<'a> {
@@ -105,7 +105,7 @@ impl<'a> Gathering<'a> {
             }
         }
         self.add(all("Pod", &name), pods);
-        let reads = WORKLOADS.into_iter().chain(OF_NAMESPACE).map(|kind| all(kind, &name)).collect();
+        let reads = WORKLOADS.iter().chain(OF_NAMESPACE.iter()).map(|kind| all(kind.name(), &name)).collect();
         self.namespaces.insert(name);
         self.round(reads).await;
         self.follow().await;
@@ -115,7 +115,7 @@ impl<'a> Gathering<'a> {
 
     async fn read_workload(&mut self, mut object: ObjectRef) -> Result<(), ClusterError> {
         let mut found = self.require(&object).await?;
-        if object.kind == "Pod"
+        if object.kind == Kind::Pod
             && let Scope::Workload(owner) = scope_of_pod(&found)
             && owner != object
         {
@@ -227,7 +227,7 @@ impl<'a> Gathering<'a> {
         for _ in 0..MAX_ROUNDS {
             let mut reads = Vec::new();
             let (services, others): (Vec<_>, Vec<_>) =
-                self.snapshot.objects_to_read().into_iter().partition(|object| object.kind == "Service");
+                self.snapshot.objects_to_read().into_iter().partition(|object| object.kind == Kind::Service);
             let can_matter = |object: &ObjectRef| match object.kind.as_str() {
                 "ServiceAccount" => self.lacks_pod,
                 "PersistentVolumeClaim" => self.has_pending_pod,
@@ -267,7 +267,9 @@ impl<'a> Gathering<'a> {
         let relevant = self.snapshot.workloads();
         for namespace in self.namespaces.clone() {
             self.read_changes(&namespace).await;
-            reads.extend(WORKLOADS.into_iter().chain(ROUTING).map(|kind| outlines(kind, &namespace)));
+            reads.extend(
+                WORKLOADS.iter().map(Kind::name).chain(ROUTING).map(|kind| outlines(kind, &namespace)),
+            );
             let needs_pods = match self.source.stored {
                 Some(stored) => match self.empty_services.get(&namespace) {
                     Some(empty) => empty.iter().any(|service| self.matters(service, &relevant)),
@@ -360,7 +362,7 @@ impl<'a> Gathering<'a> {
             if self.snapshot.contains(&id) {
                 continue;
             }
-            match (kind, WorkloadKind::of("", kind)) {
+            match (kind, Kind::of_workload("", kind)) {
                 ("Pod", _) if object["status"]["phase"] == "Pending" => {
                     self.has_pending_pod = true;
                     self.has_pod_without_node |= object["spec"]["nodeName"].is_null();
@@ -371,7 +373,7 @@ impl<'a> Gathering<'a> {
                 ("Event", _) => {
                     object["message"] = redact(object["message"].as_str().unwrap_or_default()).into()
                 }
-                (_, Some(WorkloadKind::ReplicaSet) | None) => {}
+                (_, Some(Kind::ReplicaSet) | None) => {}
                 (_, Some(kind)) => {
                     let workload = Workload::of(kind, &object);
                     self.lacks_pod |= !matches!(read, Read::Outlines { .. }) && lacks_pods(&workload);
@@ -448,7 +450,7 @@ fn outlines(kind: &'static str, namespace: &str) -> Read {
 /// Whether Kubernetes may have refused a pod of a workload, also one of a rollout.
 fn lacks_pods(workload: &Workload) -> bool {
     match workload.kind {
-        WorkloadKind::Job | WorkloadKind::CronJob => workload.status.succeeded == 0,
+        Kind::Job | Kind::CronJob => workload.status.succeeded == 0,
         _ => workload.status.replicas < workload.replicas() || workload.condition("ReplicaFailure").is_some(),
     }
 }
@@ -457,8 +459,8 @@ fn lacks_pods(workload: &Workload) -> bool {
 fn parts(workload: &Workload) -> Vec<Read> {
     let namespace = workload.metadata.namespace.clone().unwrap_or_default();
     let kinds: &[&'static str] = match workload.kind {
-        WorkloadKind::CronJob => return vec![all("Job", &namespace), all("Pod", &namespace)],
-        WorkloadKind::Job => &["Pod"],
+        Kind::CronJob => return vec![all("Job", &namespace), all("Pod", &namespace)],
+        Kind::Job => &["Pod"],
         kind if kind.has_replica_sets() => &["Pod", "ReplicaSet"],
         _ => &["Pod", "ControllerRevision"],
     };

@@ -18,11 +18,12 @@ pub use gather::Gathering;
 pub use report::{Obstacle, Report, Unread};
 pub use source::hide_secrets;
 
-use cluster::views::{Pod, View, WorkloadKind};
+use cluster::views::{Pod, View};
 use cluster::{Cluster, ClusterError};
 use diagnosis::{Alert, ObjectRef, Scope};
 use jiff::Timestamp;
 use ledger::Ledger;
+use model::Kind;
 use std::time::Duration;
 
 pub struct Question<'a> {
@@ -75,9 +76,7 @@ pub fn scope_of(kind: &str, namespace: &str, name: &str) -> Result<Scope, String
     match kind {
         "Namespace" => Ok(Scope::Namespace(name.into())),
         "Node" => Ok(Scope::Workload(ObjectRef::node(name))),
-        _ if kind == "Pod"
-            || WorkloadKind::of("", kind).is_some_and(|kind| kind != WorkloadKind::ReplicaSet) =>
-        {
+        _ if kind == "Pod" || Kind::of_workload("", kind).is_some_and(|kind| kind != Kind::ReplicaSet) => {
             Ok(Scope::Workload(ObjectRef::new(kind, namespace, name)))
         }
         _ => Err(format!(

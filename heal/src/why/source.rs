@@ -69,7 +69,7 @@ impl Read {
 
     pub fn unread(&self, why: Obstacle) -> Unread {
         let kind = self.kind().to_lowercase();
-        Unread::new(&cluster::by_word(&kind).map_or(format!("{kind}s"), |known| known.plural.into()), why)
+        Unread::new(&cluster::by_word(&kind).map_or(format!("{kind}s"), |known| known.plural().into()), why)
     }
 }
 

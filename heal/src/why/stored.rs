@@ -1,12 +1,12 @@
 //! Reads from the inventory, so that an alert storm costs the API server few calls.
 
 use super::source::{Found, Read};
-use cluster::objects::{Selector, WORKLOADS};
+use cluster::objects::Selector;
 use cluster::views::{Replicas, typed};
 use diagnosis::{Change, ChangeKind, ObjectRef};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{InventoryFilter, Ledger, Result, VersionFilter};
-use model::{ChangedField, ClusterEvent, EventSearch, KnownObject, ObjectVersion, Target};
+use model::{ChangedField, ClusterEvent, EventSearch, KnownObject, ObjectVersion, Target, WORKLOADS};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,7 +112,7 @@ impl Stored<'_> {
         };
         let mut changes = Vec::new();
         for version in inventory.versions(&filter).await?.into_iter().filter(|one| !one.changes.is_empty()) {
-            let kind = match WORKLOADS.contains(&version.kind.as_str()) {
+            let kind = match WORKLOADS.contains(&version.kind) {
                 true => self.reduction(&version).await?,
                 false => Some(ChangeKind::Edit),
             };
@@ -121,7 +121,7 @@ impl Stored<'_> {
             let object = ObjectRef::new(&version.kind, namespace, &version.name);
             changes.extend(kind.map(|kind| Change { object, at: version.at, by, kind }));
         }
-        let kinds = [&WORKLOADS[..], &CONFIGURED, &["PersistentVolumeClaim"]].concat();
+        let kinds = [WORKLOADS.names, &CONFIGURED, &["PersistentVolumeClaim"]].concat();
         let known =
             inventory.list(&InventoryFilter { gone_since: since, ..self.filter(&kinds, namespace) }).await?;
         let mut ends = BTreeMap::new();

@@ -1,6 +1,8 @@
 //! Steps: the single changes that a plan makes to a cluster.
 
-use crate::{Condition, Formula, LiveValues, ObjectRef, Read, is_placeholder, placeholders, with_known};
+use crate::{
+    Condition, Formula, Kind, LiveValues, ObjectRef, Read, is_placeholder, placeholders, with_known,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -241,7 +243,7 @@ impl Step {
     /// Whether the step evicts its pod if that is ready. A deletion that names a grace period
     /// ignores disruption budgets.
     pub fn respects_budgets(&self) -> bool {
-        matches!(self, Step::Delete { object, grace_period_seconds: None } if object.kind == "Pod")
+        matches!(self, Step::Delete { object, grace_period_seconds: None } if object.kind == Kind::Pod)
     }
 
     /// Whether the step only marks a position in the plan.

@@ -32,7 +32,7 @@ pub use identity::access::*;
 pub use identity::user::{KubernetesUser, RESERVED_PREFIX, names_of};
 pub use kinds::discover::DiscoveredKind;
 pub use kinds::groups::{ResolvedKind, find_kind, has_group, is_served};
-pub use kinds::kind::{BuiltInKind, KINDS, by_kind, by_word, nearest, normalize_target, short_kind};
+pub use kinds::kind::{by_full_name, by_kind, by_word, known_kinds, nearest, normalize_target, short_kind};
 pub use kinds::path::{is_dns_label, is_dns_subdomain};
 pub use kubeconfig::{MergedKubeconfig, kubeconfig_files, kubeconfig_list_from};
 pub use pool::PoolConfig;

@@ -3,9 +3,9 @@
 
 use super::path::{FieldPath, Segment};
 use super::{Author, Footprint, Foreign, authors};
-use crate::objects::{WORKLOADS, are_unique, merge_key};
+use crate::objects::{are_unique, merge_key};
 use jiff::Timestamp;
-use model::Keys;
+use model::{Keys, WORKLOADS};
 use serde_json::Value;
 
 /// A manifest replaces these maps as a whole, so it also discards an added key.
@@ -67,7 +67,7 @@ impl ObjectManifests {
                     &[]
                 }
                 "ConfigMap" => &["/data", "/binaryData"],
-                kind if WORKLOADS.contains(&kind) => &["/spec/template"],
+                kind if WORKLOADS.contains(kind) => &["/spec/template"],
                 _ => &["/spec"],
             };
             for (root, value) in roots.iter().filter_map(|root| Some((root, manifest.pointer(root)?))) {

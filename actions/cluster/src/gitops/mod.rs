@@ -14,7 +14,7 @@ use crate::{Cluster, ClusterError, RbacResource, Right, Verb, may};
 use fields::{overrides, run_comparison};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use model::{ObjectRef, PatchKind, Plan, Step, has_placeholder};
+use model::{ObjectRef, PatchKind, Plan, Step, has_placeholder, kinds};
 use owner::{MAX_WAIT_S, RevertPrediction, leaves_settings_unknown};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -193,7 +193,7 @@ fn change(step: &Step) -> Option<(&ObjectRef, &Value)> {
         Step::Subresource { object, name, body, .. } if name == "scale" => (object, body),
         _ => return None,
     };
-    (!matches!(object.kind.as_str(), "Pod" | "Node")).then_some((object, change))
+    (!kinds![Pod, Node].contains(&object.kind)).then_some((object, change))
 }
 
 /// Predicts whether a tool reverts a change. Gives up reading at `until`.

@@ -7,7 +7,7 @@ use crate::objects::{text, warnings_about};
 use crate::{Cluster, ClusterError, EVENTS, JOBS, NODES, POD_EXEC, PODS, Permit, Right, may};
 use connect::host::{ExecLimits, ExecOutput, PodConfig};
 use connect::outside::CallError;
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub async fn clean_up(
     step: &str,
 ) -> Result<(), ClusterError> {
     let cluster = cluster.as_petrel();
-    let job = ObjectRef::new("batch/v1", "Job", Some(&config.namespace), name_of(step));
+    let job = Kind::Job.object(Some(&config.namespace), name_of(step));
     let Some(found) = cluster.find(&job).await? else { return Ok(()) };
     let uid = found["metadata"]["uid"].as_str().map(String::from);
     cluster.delete(permit, &ObjectRef { uid, ..job }, None).await
@@ -68,7 +68,7 @@ pub async fn run(
     };
     // Petrel creates the pod with its own permissions, so people need no permission for it.
     let cluster = cluster.as_petrel();
-    let node = cluster.get(&ObjectRef::new("v1", "Node", None, node)).await.map_err(not_sent)?;
+    let node = cluster.get(&Kind::Node.object(None, node)).await.map_err(not_sent)?;
     let name = match step {
         Some(step) => name_of(step),
         None => format!("petrel-host-{}", uuid::Uuid::new_v4().simple()),

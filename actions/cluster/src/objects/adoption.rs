@@ -3,16 +3,15 @@
 
 use super::pods::{MAX_PODS, NOT_ENDED};
 use super::revisions::HASH_LABEL;
-use super::target::WORKLOADS;
-use crate::views::{Listing, Pod, View, Workload, WorkloadKind};
+use crate::views::{Listing, Pod, View, Workload};
 use crate::{Cluster, Result};
 use jiff::SignedDuration;
-use model::ObjectRef;
+use model::{Kind, ObjectRef, WORKLOADS};
 use serde_json::Value;
 
 /// Returns true if Petrel checks whether new objects of this kind adopt pods.
 pub fn can_adopt(kind: &str) -> bool {
-    WORKLOADS.contains(&kind) || kind == "ReplicaSet"
+    WORKLOADS.contains(kind) || kind == Kind::ReplicaSet
 }
 
 /// Returns true if a new workload would take over pods, directly or with their ReplicaSet.
@@ -26,7 +25,7 @@ pub async fn would_adopt(cluster: &Cluster, workload: &ObjectRef, manifest: &Val
     if pods.iter().any(|pod| pod.controller().is_none()) {
         return Ok(true);
     }
-    if workload.kind != WorkloadKind::Deployment || pods.is_empty() {
+    if workload.kind != Kind::Deployment || pods.is_empty() {
         return Ok(false);
     }
     Ok(!replica_sets(cluster, &workload, |set| set.controller().is_none()).await?.is_empty())
@@ -43,8 +42,7 @@ pub async fn has_adopted(cluster: &Cluster, workload: &ObjectRef, live: &Value) 
         let is_owned = set.controller().is_some_and(|owner| Some(&*owner.uid) == workload.uid());
         is_owned && set.replicas() > 0 && is_adopted(set, &workload)
     };
-    Ok(workload.kind == WorkloadKind::Deployment
-        && !replica_sets(cluster, &workload, is_wanted).await?.is_empty())
+    Ok(workload.kind == Kind::Deployment && !replica_sets(cluster, &workload, is_wanted).await?.is_empty())
 }
 
 /// Pods of a deleted workload with the same name can still be terminating, and do not count.
@@ -63,14 +61,17 @@ async fn replica_sets(
 ) -> Result<Vec<Workload>> {
     let labels = workload.selector.clone().unwrap_or_default().to_string();
     let listing = Listing { labels: Some(&labels), ..Listing::of(workload.namespace()) };
-    cluster.views_where("apps/v1", "ReplicaSet", listing.at_most(MAX_PODS), is_wanted).await?.complete()
+    cluster
+        .views_where("apps/v1", Kind::ReplicaSet.name(), listing.at_most(MAX_PODS), is_wanted)
+        .await?
+        .complete()
 }
 
 /// Returns false if a workload's controller never adopts this pod, although its selector matches.
 fn may_belong_to(pod: &Pod, workload: &Workload) -> bool {
     match workload.kind {
-        WorkloadKind::Deployment => pod.controller().is_some() || pod.label(HASH_LABEL).is_some(),
-        WorkloadKind::StatefulSet => pod
+        Kind::Deployment => pod.controller().is_some() || pod.label(HASH_LABEL).is_some(),
+        Kind::StatefulSet => pod
             .name()
             .rsplit_once('-')
             .is_some_and(|(name, ordinal)| name == workload.name() && ordinal.parse::<u32>().is_ok()),

@@ -4,8 +4,8 @@ use super::{STEP_ANNOTATION, controller, request_of_key, text};
 use crate::{FIELD_MANAGER, is_huge};
 use jiff::Timestamp;
 use model::{
-    Keys, RequestId, SECRET_HASH_DIGITS, SECRET_HASH_PREFIX, SECRET_KEY_DIGITS, SeenConfiguration,
-    variant_with_same_key,
+    Keys, Kinds, RequestId, SECRET_HASH_DIGITS, SECRET_HASH_PREFIX, SECRET_KEY_DIGITS, SeenConfiguration,
+    kinds, variant_with_same_key,
 };
 use serde_json::{Value, json};
 use text::json::{any_text, items};
@@ -13,22 +13,22 @@ use text::mask::masked;
 use text::secret::{HIDDEN, find, hide};
 
 /// Kinds of objects whose versions Petrel stores.
-const VERSIONED: [&str; 15] = [
-    "Deployment",
-    "StatefulSet",
-    "DaemonSet",
-    "Rollout",
-    "CronJob",
-    "Job",
-    "Service",
-    "Ingress",
-    "NetworkPolicy",
-    "ConfigMap",
-    "PersistentVolumeClaim",
-    "HorizontalPodAutoscaler",
-    "PodDisruptionBudget",
-    "ResourceQuota",
-    "LimitRange",
+const VERSIONED: Kinds = kinds![
+    Deployment,
+    StatefulSet,
+    DaemonSet,
+    Rollout,
+    CronJob,
+    Job,
+    Service,
+    Ingress,
+    NetworkPolicy,
+    ConfigMap,
+    PersistentVolumeClaim,
+    HorizontalPodAutoscaler,
+    PodDisruptionBudget,
+    ResourceQuota,
+    LimitRange
 ];
 /// Annotations that controllers and tools write for themselves. They are not configuration.
 const NOTES: [&str; 13] = [
@@ -84,7 +84,7 @@ pub fn comparable_configuration(cluster: &str, object: &Value, keys: &Keys, earl
 /// Returns the configuration including its secrets, or `None` for kinds without versions.
 pub fn versioned(kind: &str, object: &Value) -> Option<Value> {
     let is_made_by_cron_job = kind == "Job" && controller(object).is_some();
-    (VERSIONED.contains(&kind) && !is_made_by_cron_job).then(|| plain(object))
+    (VERSIONED.contains(kind) && !is_made_by_cron_job).then(|| plain(object))
 }
 
 /// Returns an object's configuration and who changed it. Set `is_new_step` if the object's

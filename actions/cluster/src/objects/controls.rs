@@ -1,8 +1,8 @@
 //! The settings with which somebody can stop a rollout.
 
-use super::WORKLOADS;
 use crate::readiness::generation;
 use crate::views::Replicas;
+use model::{Kind, WORKLOADS};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -29,9 +29,11 @@ impl RolloutControls {
             is_paused: spec["paused"] == true,
             updates_on_delete: strategy["type"] == "OnDelete",
             partition: strategy["rollingUpdate"]["partition"].as_i64().unwrap_or(0),
-            wants_no_pods: match kind {
+            wants_no_pods: match Kind::named(kind) {
                 // The status of a new DaemonSet is empty until its controller has seen it.
-                "DaemonSet" => status("observedGeneration") > 0 && status("desiredNumberScheduled") == 0,
+                Some(Kind::DaemonSet) => {
+                    status("observedGeneration") > 0 && status("desiredNumberScheduled") == 0
+                }
                 _ => Replicas::of(seen) == Replicas::Count(0),
             },
         })

@@ -1,10 +1,10 @@
 //! Reads Kubernetes events about an object and the objects it owns.
 
-use crate::views::{Listing, Pod, View, Workload, WorkloadKind};
+use crate::views::{Listing, Pod, View, Workload};
 use crate::{Cluster, ClusterError, ListMemory, PartialList, is_dns_subdomain};
 use futures::future::{join, try_join};
 use jiff::Timestamp;
-use model::{ClusterEvent, ObjectRef};
+use model::{ClusterEvent, Kind, ObjectRef};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -66,7 +66,7 @@ async fn select(
     };
     // A selector can name only one object, so the events of a workload need the whole namespace.
     let is_alone = |one: &&ObjectRef| {
-        WorkloadKind::of(&one.api_version, &one.kind).is_none() && is_dns_subdomain(&one.name)
+        Kind::of_workload(&one.api_version, &one.kind).is_none() && is_dns_subdomain(&one.name)
     };
     let name = target.filter(is_alone).map(|one| format!("involvedObject.name={}", one.name));
     let fields = Vec::from_iter(fields.into_iter().chain(name.as_deref())).join(",");
@@ -104,7 +104,7 @@ async fn owned(
     unknown: &mut Vec<String>,
 ) -> Result<Vec<(&'static str, String)>, ClusterError> {
     let Some(target) = target else { return Ok(Vec::new()) };
-    let Some(kind) = WorkloadKind::of(&target.api_version, &target.kind) else { return Ok(Vec::new()) };
+    let Some(kind) = Kind::of_workload(&target.api_version, &target.kind) else { return Ok(Vec::new()) };
     let workload = Workload::of(kind, &cluster.get(target).await?);
     let all = Listing::of(workload.namespace()).at_most(MAX_EVENTS_READ);
     let is_owned = |child: &Workload| {
@@ -112,7 +112,7 @@ async fn owned(
         child.metadata.owner_references.iter().flatten().any(|owner| Some(&*owner.uid) == workload.uid())
     };
     let (mut children, mut pods) = (Vec::new(), Vec::new());
-    if kind == WorkloadKind::CronJob {
+    if kind == Kind::CronJob {
         children = or_unknown(
             "Jobs and pods",
             cluster.views_where("batch/v1", "Job", all, is_owned).await,
@@ -126,7 +126,7 @@ async fn owned(
         let listing = Listing { labels: Some(&labels), ..all };
         let sets = async {
             match kind.has_replica_sets() {
-                true => cluster.views_where("apps/v1", "ReplicaSet", listing, is_owned).await,
+                true => cluster.views_where("apps/v1", Kind::ReplicaSet.name(), listing, is_owned).await,
                 false => Ok(PartialList::default()),
             }
         };

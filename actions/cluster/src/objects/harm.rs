@@ -6,24 +6,24 @@
 use super::{quantity, text};
 use crate::holds_data;
 use crate::views::Replicas;
-use model::{Destruction, IrreversibleChange, ObjectRef, Step};
+use model::{Destruction, IrreversibleChange, Kind, ObjectRef, Step};
 use serde_json::Value;
 use text::json::{any_text, items};
 
 /// Returns the loss that follows from the spec of an object.
 pub fn destruction(kind: &str, before: &Value, after: &Value) -> Option<Destruction> {
-    match kind {
+    match Kind::named(kind) {
         _ if before.is_null() => None,
-        "StatefulSet" => lost_claims(before, after),
-        "Node" => gets_evicting_taint(before, after).then_some(Destruction::Evictions),
-        "Service" => {
+        Some(Kind::StatefulSet) => lost_claims(before, after),
+        Some(Kind::Node) => gets_evicting_taint(before, after).then_some(Destruction::Evictions),
+        Some(Kind::Service) => {
             let selects = |service: &Value| {
                 service["spec"]["selector"].as_object().is_some_and(|labels| !labels.is_empty())
             };
             (!selects(before) && selects(after) && before["spec"]["type"] != "ExternalName")
                 .then_some(Destruction::ManualEndpoints)
         }
-        "PersistentVolume" => {
+        Some(Kind::PersistentVolume) => {
             (is_retained_without_claim(before) && deletes_disk(after)).then_some(Destruction::Disk)
         }
         _ => None,
@@ -111,7 +111,7 @@ pub fn changes_retention(before: &Value, after: &Value) -> bool {
 
 /// Returns true if the deletion of an object deletes data, or makes Kubernetes delete it.
 pub fn deletion_loses_data(object: &ObjectRef, live: &Value) -> bool {
-    holds_data(object) || object.kind == "StatefulSet" && has_delete_policy(live, "whenDeleted")
+    holds_data(object) || object.kind == Kind::StatefulSet && has_delete_policy(live, "whenDeleted")
 }
 
 /// Like [`deletion_loses_data`], for any step.
@@ -119,7 +119,7 @@ pub fn step_loses_data(step: &Step, live: &Value) -> bool {
     match step {
         Step::Delete { object, .. } => deletion_loses_data(object, live),
         // With the reclaim policy `Delete`, a released volume loses its disk at once.
-        Step::Patch { object, body, .. } if object.kind == "PersistentVolume" => {
+        Step::Patch { object, body, .. } if object.kind == Kind::PersistentVolume => {
             is_retained_without_claim(live) && any_text(body, |text| text == "Delete")
         }
         _ => false,

@@ -21,7 +21,7 @@ mod target;
 mod yaml;
 
 pub use lists::{ItemIndex, are_unique, merge_key};
-pub use target::{KindAndName, SCALABLE, WORKLOADS, accept, parse_target};
+pub use target::{KindAndName, accept, parse_target};
 pub use target::{listed, split_target};
 
 pub use adoption::{can_adopt, has_adopted, would_adopt};

@@ -5,6 +5,7 @@
 //! notation of quantities, and adds or removes empty fields.
 
 use super::quantity;
+use model::Kind;
 use serde_json::Value;
 
 /// Returns a quantity as Kubernetes writes it: a whole number with the largest possible suffix of
@@ -68,7 +69,7 @@ fn remove_empty(name: &str, value: &mut Value) {
 pub(crate) fn comparable(object: &Value, names: &[&str], mut value: Value) -> Value {
     let name = |from_end: usize| names.iter().rev().nth(from_end).copied().unwrap_or_default();
     let is_about_template = names.iter().zip(["spec", "template"]).all(|(own, name)| *own == name);
-    if object["kind"] == "Rollout" && is_about_template {
+    if object["kind"] == Kind::Rollout && is_about_template {
         rewrite_quantities(name(1), name(0), &mut value);
         remove_empty(name(0), &mut value);
     }

@@ -1,8 +1,8 @@
 //! Reads pods and pod templates as JSON, for runbooks and manifests. Other code uses the views.
 
-use crate::views::{Pod, WithJson, Workload, WorkloadKind};
+use crate::views::{Pod, WithJson, Workload};
 use crate::{Cluster, ListMemory, Result};
-use model::{ObjectRef, Quantity};
+use model::{Kind, ObjectRef, Quantity};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use text::json::items;
@@ -21,7 +21,7 @@ pub async fn pods_of(cluster: &Cluster, workload: &ObjectRef, object: &Value) ->
 
 /// Reads any object as a workload. A custom resource with replicas counts as a ReplicaSet.
 pub(crate) fn as_workload(reference: &ObjectRef, object: &Value) -> Workload {
-    Workload::of(WorkloadKind::of("", &reference.kind).unwrap_or(WorkloadKind::ReplicaSet), object)
+    Workload::of(Kind::of_workload("", &reference.kind).unwrap_or(Kind::ReplicaSet), object)
 }
 
 /// Returns the pods that mount a PersistentVolumeClaim. Includes completed and failed pods, because

@@ -2,11 +2,10 @@
 //! Kubernetes stores them as ReplicaSets, or as ControllerRevisions for other workloads.
 
 use super::notation::rewrite_quantities;
-use crate::views::{
-    Listing, ROLLOUT_HASH_LABEL, View, WithJson, Workload, WorkloadKind, apps::ControllerRevision,
-};
+use crate::views::{Listing, ROLLOUT_HASH_LABEL, View, WithJson, Workload, apps::ControllerRevision};
 use crate::{Cluster, ClusterError};
 use jiff::Timestamp;
+use model::Kind;
 use serde_json::Value;
 
 /// A label that the Deployment controller adds to pods, but not to the template of the Deployment.
@@ -71,9 +70,9 @@ impl Workload {
         let listing = Listing { labels: Some(&labels), ..Listing::of(self.namespace()) };
         let mut revisions = Vec::new();
         if self.kind.has_replica_sets() {
-            let is_rollout = self.kind == WorkloadKind::Rollout;
+            let is_rollout = self.kind == Kind::Rollout;
             let prefix = if is_rollout { "rollout.argoproj.io" } else { "deployment.kubernetes.io" };
-            let sets = self.owned::<Workload>(cluster, "ReplicaSet", listing).await?;
+            let sets = self.owned::<Workload>(cluster, Kind::ReplicaSet.name(), listing).await?;
             let is_current = |set: &WithJson<Workload>| {
                 let is_known = is_rollout && self.is_observed() && !self.argo.template.is_null();
                 is_known && set.label(ROLLOUT_HASH_LABEL) == self.argo.current_hash.as_deref()

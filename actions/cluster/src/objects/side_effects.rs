@@ -4,7 +4,7 @@
 //! notices if somebody else changes them (G7). Petrel knows the fields by name, because it cannot
 //! make a dry run of a step that follows a wait.
 
-use model::{ObjectRef, has_placeholder};
+use model::{Kind, ObjectRef, has_placeholder};
 use serde_json::{Value, json};
 use text::json::items;
 
@@ -38,16 +38,16 @@ const FIELDS_WITH_SIDE_EFFECTS: [&str; 5] =
 pub fn side_effects(object: &ObjectRef, before: &Value, after: &Value) -> Result<Vec<SideEffect>, String> {
     let ObjectRef { api_version, kind, name, .. } = object;
     let (old, new) = (&before["spec"], &after["spec"]);
-    let effects = match (api_version.as_str(), kind.as_str()) {
-        ("v1", "Service") => cleared_in_service(old, new),
-        ("apps/v1", "Deployment") => {
+    let effects = match Kind::of(api_version, kind) {
+        Some(Kind::Service) => cleared_in_service(old, new),
+        Some(Kind::Deployment) => {
             strategy_defaults("strategy", old, new, json!({"maxSurge": "25%", "maxUnavailable": "25%"}))
         }
-        ("apps/v1", "DaemonSet") => {
+        Some(Kind::DaemonSet) => {
             strategy_defaults("updateStrategy", old, new, json!({"maxSurge": 0, "maxUnavailable": 1}))
         }
         // A StatefulSet gets the defaults only together with the default type.
-        ("apps/v1", "StatefulSet") if new["updateStrategy"]["type"].is_null() => {
+        Some(Kind::StatefulSet) if new["updateStrategy"]["type"].is_null() => {
             strategy_defaults("updateStrategy", old, new, json!({"partition": 0}))
         }
         _ => Vec::new(),

@@ -1,6 +1,7 @@
 //! Reads single fields of a spec, from objects and patches that have no view.
 
 use crate::readiness::generation;
+use model::Kind;
 use serde_json::Value;
 
 /// Returns true if two states of an object have the same spec.
@@ -11,7 +12,7 @@ pub fn has_same_spec(one: &Value, other: &Value) -> bool {
 /// Returns the spec of a kind that has no generation, without the taints that Kubernetes itself
 /// adds to nodes. Returns `None` for pods, whose spec can contain a secret.
 pub fn unversioned_spec(object: &Value) -> Option<Value> {
-    let spec = object.get("spec").filter(|_| generation(object).is_none() && object["kind"] != "Pod")?;
+    let spec = object.get("spec").filter(|_| generation(object).is_none() && object["kind"] != Kind::Pod)?;
     let mut spec = spec.clone();
     if let Value::Object(fields) = &mut spec
         && let Some(Value::Array(mut taints)) = fields.remove("taints")
@@ -40,7 +41,7 @@ pub fn is_cordon(node: &Value) -> bool {
 /// is Deployment.
 pub fn scale_target(autoscaler: &Value) -> Option<(&str, &str)> {
     let target = &autoscaler["spec"]["scaleTargetRef"];
-    Some((target["kind"].as_str().unwrap_or("Deployment"), target["name"].as_str()?))
+    Some((target["kind"].as_str().unwrap_or(Kind::Deployment.name()), target["name"].as_str()?))
 }
 
 /// Returns the CSI driver of a PersistentVolume.

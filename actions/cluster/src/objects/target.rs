@@ -3,11 +3,6 @@
 use crate::argument::ArgumentError;
 use text::shorten::excerpt;
 
-/// The kinds of workloads with a rollout.
-pub const WORKLOADS: [&str; 4] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout"];
-/// The kinds of workloads with a number of replicas.
-pub const SCALABLE: [&str; 3] = ["Deployment", "StatefulSet", "Rollout"];
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KindAndName {
     pub kind: String,
@@ -52,7 +47,7 @@ pub fn split_target(text: &str) -> Result<(&'static str, &str), ArgumentError> {
         let why = format!("'{}' is not a known kind{hint}", excerpt(word));
         return Err(ArgumentError { suggestion, ..ArgumentError::at(word, why) });
     };
-    Ok((kind.kind, name))
+    Ok((kind.name(), name))
 }
 
 /// Fails if a kind is not in the list of accepted kinds.

@@ -3,6 +3,7 @@
 use super::status::{has_outdated_status, number, status_condition};
 use super::{LastWrites, Readiness, Unready};
 use crate::views::KedaReport;
+use model::Kind;
 use serde_json::Value;
 use text::json::items;
 
@@ -43,7 +44,7 @@ pub(super) fn reason_to_wait(hpa: &Value) -> Option<Unready> {
 /// reports no desired replicas if its workload is already within these bounds.
 pub(super) fn obeys_bounds(hpa: &Value) -> bool {
     let pointers = ["/status/desiredReplicas", "/status/currentReplicas"];
-    hpa["kind"] != "ScaledObject" && pointers.into_iter().any(|pointer| is_within_bounds(hpa, pointer))
+    hpa["kind"] != Kind::ScaledObject && pointers.into_iter().any(|pointer| is_within_bounds(hpa, pointer))
 }
 
 fn is_within_bounds(hpa: &Value, pointer: &str) -> bool {

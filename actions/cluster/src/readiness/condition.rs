@@ -6,9 +6,9 @@ use super::status::{is_terminating, uid};
 use super::{
     ChangeContext, Facts, Lack, LastWrites, Readiness, Unready, autoscaler, fault, replicas, rollout,
 };
-use crate::objects::{WORKLOADS, as_workload, comparable};
+use crate::objects::{as_workload, comparable};
 use crate::views::{Pod, ROLLOUT_RESTARTED, Workload};
-use model::{Condition, ObjectRef};
+use model::{Condition, Kind, ObjectRef, WORKLOADS};
 use serde_json::Value;
 
 impl Readiness {
@@ -53,7 +53,7 @@ impl Readiness {
     pub fn of_object(reference: &ObjectRef, seen: Option<&Value>) -> Readiness {
         let object = reference.clone();
         let condition = match reference.kind.as_str() {
-            kind if WORKLOADS.contains(&kind) => Condition::RolloutComplete { object },
+            kind if WORKLOADS.contains(kind) => Condition::RolloutComplete { object },
             "Job" => Condition::JobComplete { object },
             _ => Condition::NotCrashLooping { object },
         };
@@ -89,7 +89,7 @@ pub fn evaluate(condition: &Condition, seen: Option<&Value>, written: Option<&La
             Readiness::unless((!workload(seen).is_observed()).then_some(Unready::NotObserved))
         }
         (Condition::JobComplete { .. }, Some(seen)) => job(object, &workload(seen)),
-        (Condition::ScalingActive { .. }, Some(seen)) if object.kind == "ScaledObject" => {
+        (Condition::ScalingActive { .. }, Some(seen)) if object.kind == Kind::ScaledObject => {
             autoscaler::of_scaled_object(seen, written)
         }
         (Condition::ScalingActive { .. }, Some(seen)) => Readiness::unless(autoscaler::reason_to_wait(seen)),

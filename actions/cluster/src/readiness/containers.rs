@@ -2,9 +2,9 @@
 
 use super::Readiness::{Current, Failed, InProgress};
 use super::{ChangeContext, ContainerProblem, Facts, Lack, Readiness, Unready, evaluate, stateful_set};
-use crate::views::{Container, Pod, View, WorkloadKind};
+use crate::views::{Container, Pod, View};
 use jiff::Timestamp;
-use model::Condition;
+use model::{Condition, Kind};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -143,18 +143,16 @@ pub(super) fn of_newest_revision(facts: &Facts) -> Result<Vec<&Pod>, Lack> {
     let mut pods: Vec<&Pod> = facts.pods()?.iter().filter(|pod| !pod.is_terminating()).collect();
     match workload.kind {
         _ if !workload.is_observed() => pods.clear(),
-        WorkloadKind::Rollout => {
-            pods.retain(|pod| pod.template_hash() == workload.argo.current_hash.as_deref())
-        }
-        WorkloadKind::Deployment => {
+        Kind::Rollout => pods.retain(|pod| pod.template_hash() == workload.argo.current_hash.as_deref()),
+        Kind::Deployment => {
             let sets = facts.revisions()?;
             let is_current = |uid: &str| sets.iter().any(|set| set.is_current && set.uid == uid);
             pods.retain(|pod| pod.controller().is_some_and(|owner| is_current(&owner.uid)));
         }
-        WorkloadKind::StatefulSet => pods.retain(|pod| stateful_set::is_updated(workload, pod)),
+        Kind::StatefulSet => pods.retain(|pod| stateful_set::is_updated(workload, pod)),
         // The status of a DaemonSet does not name the newest revision. Take the revision from a pod
         // that has the DaemonSet's current template generation.
-        WorkloadKind::DaemonSet => {
+        Kind::DaemonSet => {
             let current = workload.annotation("deprecated.daemonset.template.generation");
             let current: Option<u64> = current.and_then(|number| number.parse().ok());
             let newest =

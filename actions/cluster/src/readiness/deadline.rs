@@ -90,6 +90,7 @@ impl VerifyDeadline {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::Kind;
 
     fn at(second: i64) -> Timestamp {
         Timestamp::from_second(second).unwrap()
@@ -142,7 +143,7 @@ mod tests {
     #[test]
     fn a_worker_that_takes_over_after_the_deadline_extends_it_once_for_a_rollout() {
         let rollout = serde_json::json!({"metadata": {"generation": 2}, "status": {"observedGeneration": 2}});
-        let rollout = Workload::of(crate::views::WorkloadKind::Deployment, &rollout);
+        let rollout = Workload::of(Kind::Deployment, &rollout);
         let mut deadline = deadline(60, 90);
         let mut check = |seen: Option<&Workload>, now: i64| {
             deadline.update(RolloutWork::of(seen), None, at(now));

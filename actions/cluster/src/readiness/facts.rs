@@ -220,7 +220,12 @@ async fn revisions(
     workload: &Workload,
     template: Option<Value>,
 ) -> crate::Result<Vec<TemplateRevision>> {
-    let kind = if workload.kind.has_replica_sets() { "ReplicaSet" } else { "ControllerRevision" };
+    let kind = if workload.kind.has_replica_sets() {
+        model::Kind::ReplicaSet
+    } else {
+        model::Kind::ControllerRevision
+    }
+    .name();
     let labels = workload.selector.as_ref().map(ToString::to_string);
     let read = |object: Value| TemplateRevision::read(&object, workload, template.as_ref()?);
     let all =

@@ -1,6 +1,7 @@
 //! Distinguishes slow rollouts from stuck ones.
 
-use crate::views::{Workload, WorkloadKind};
+use crate::views::Workload;
+use model::Kind;
 
 /// Maximum number of recoveries that extend a deadline. Flapping pods look like a recovery, too.
 const MAX_RECOVERIES: u32 = 2;
@@ -49,14 +50,14 @@ pub(super) fn left(workload: &Workload) -> Option<i64> {
         [workload.replicas(), status.replicas, status.updated, status.ready, status.available].map(i64::from);
     match workload.kind {
         _ if !workload.is_observed() => None,
-        WorkloadKind::Deployment | WorkloadKind::Rollout => {
+        Kind::Deployment | Kind::Rollout => {
             let old = all - updated;
             // The available pods include old ones, so subtract them to estimate the new ones.
             let new_available = (available - old).max(0);
             Some((wanted - updated).abs() + old + (wanted - new_available).max(0))
         }
-        WorkloadKind::StatefulSet => Some((wanted - updated).max(0) + (wanted - ready).abs()),
-        WorkloadKind::DaemonSet => Some((wanted - updated).max(0) + (wanted - available).max(0)),
+        Kind::StatefulSet => Some((wanted - updated).max(0) + (wanted - ready).abs()),
+        Kind::DaemonSet => Some((wanted - updated).max(0) + (wanted - available).max(0)),
         _ => None,
     }
 }
@@ -67,7 +68,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn left(kind: &str, seen: &Value) -> Option<i64> {
-        super::left(&Workload::of(WorkloadKind::of("", kind).unwrap(), seen))
+        super::left(&Workload::of(Kind::of_workload("", kind).unwrap(), seen))
     }
 
     /// Returns for each state of a Deployment with three pods whether it shows progress.

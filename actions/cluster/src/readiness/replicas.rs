@@ -3,7 +3,8 @@
 use super::Readiness::{Current, Failed, InProgress};
 use super::{ChangeContext, Facts, Lack, Readiness, Unready, rollout};
 use crate::objects::MAX_PODS;
-use crate::views::{Pod, View, Workload, WorkloadKind};
+use crate::views::{Pod, View, Workload};
+use model::Kind;
 
 pub(super) fn by_status(workload: &Workload, wanted: u32) -> Readiness {
     let status = &workload.status;
@@ -11,7 +12,7 @@ pub(super) fn by_status(workload: &Workload, wanted: u32) -> Readiness {
     let has_surge = workload.kind.has_replica_sets() && workload.has_old_pods() && wanted > 0;
     let most = match has_surge {
         // A Rollout can run both revisions in full.
-        true if workload.kind == WorkloadKind::Rollout => wanted.saturating_mul(2),
+        true if workload.kind == Kind::Rollout => wanted.saturating_mul(2),
         true => wanted.saturating_add(workload.strategy.surge(wanted)),
         false => wanted,
     };
@@ -43,11 +44,7 @@ pub(super) fn within(workload: &Workload, min: u32, max: u32) -> Readiness {
 pub(super) fn by_pods(facts: &Facts, by_status: Readiness) -> Result<Readiness, Lack> {
     let set = facts.workload()?;
     let may_mislead = by_status == Current || set.status.replicas > set.replicas();
-    if set.kind == WorkloadKind::StatefulSet && may_mislead {
-        by_ordinals(facts, by_status)
-    } else {
-        Ok(by_status)
-    }
+    if set.kind == Kind::StatefulSet && may_mislead { by_ordinals(facts, by_status) } else { Ok(by_status) }
 }
 
 /// Looks for surplus and missing pods of a StatefulSet. Returns `by_status` if there are none.
@@ -73,7 +70,7 @@ pub(super) fn replaced(facts: &Facts, change: &ChangeContext<'_>) -> Result<Read
     let workload = facts.workload()?;
     let count = match workload.kind {
         // During a rollout, the ReplicaSets include the surge pods.
-        WorkloadKind::Deployment | WorkloadKind::Rollout => {
+        Kind::Deployment | Kind::Rollout => {
             let sets = facts.revisions()?.iter().fold(0, |sum, set| set.replicas.saturating_add(sum));
             workload.replicas().max(sets)
         }

@@ -5,18 +5,18 @@ use super::Readiness::{Current, Failed, InProgress, Unknown};
 use super::containers::of_newest_revision;
 use super::facts::if_readable;
 use super::{ChangeContext, Facts, Lack, LastWrites, Readiness, Unready, daemon_set, stateful_set};
-use crate::views::{OfKind, StatusCondition, Strategy, View, Workload, WorkloadKind};
+use crate::views::{OfKind, StatusCondition, Strategy, View, Workload};
 use crate::{Cluster, by_word};
 use jiff::Timestamp;
-use model::ObjectRef;
+use model::{Kind, ObjectRef, WORKLOADS};
 
 /// Paused workloads and those with the strategy `OnDelete` do not replace their pods, so for them
 /// it is enough that all pods are ready.
 pub(super) fn by_status(workload: &Workload, written: Option<&LastWrites>) -> Readiness {
     let waiting = match workload.kind {
         _ if !workload.is_observed() => Some(Unready::NotObserved),
-        WorkloadKind::Deployment => deployment(workload),
-        WorkloadKind::Rollout => match &workload.argo.failure {
+        Kind::Deployment => deployment(workload),
+        Kind::Rollout => match &workload.argo.failure {
             // A drill waits until somebody repairs its fault.
             Some(why) if written.is_some_and(|written| written.is_fault) => {
                 Some(Unready::Aborted(why.clone()))
@@ -24,8 +24,8 @@ pub(super) fn by_status(workload: &Workload, written: Option<&LastWrites>) -> Re
             Some(why) => return Failed(Unready::Aborted(why.clone())),
             None => argo_rollout(workload),
         },
-        WorkloadKind::StatefulSet => stateful_set::by_status(workload),
-        WorkloadKind::DaemonSet => daemon_set::by_status(workload),
+        Kind::StatefulSet => stateful_set::by_status(workload),
+        Kind::DaemonSet => daemon_set::by_status(workload),
         kind => return Unknown(Unready::NoRollout(kind.name().into())),
     };
     let exceeded = workload.exceeded_deadline().filter(|progress| {
@@ -113,8 +113,8 @@ pub(super) fn by_pods(
 /// Returns `None` if nodes that are down do not explain why a rollout is incomplete.
 fn without_down_nodes(facts: &Facts, change: &ChangeContext<'_>) -> Result<Option<Readiness>, Lack> {
     let found = match moving_kind(facts)? {
-        Some(WorkloadKind::StatefulSet) => stateful_set::without_down_nodes(facts, change),
-        Some(WorkloadKind::DaemonSet) => daemon_set::without_down_nodes(facts, change),
+        Some(Kind::StatefulSet) => stateful_set::without_down_nodes(facts, change),
+        Some(Kind::DaemonSet) => daemon_set::without_down_nodes(facts, change),
         _ => Ok(None),
     };
     Ok(if_readable(found)?.flatten())
@@ -123,15 +123,15 @@ fn without_down_nodes(facts: &Facts, change: &ChangeContext<'_>) -> Result<Optio
 /// Returns the pods that somebody must delete before an incomplete rollout can continue.
 pub fn blocking_pods(facts: &Facts, change: &ChangeContext<'_>) -> Result<Vec<ObjectRef>, Lack> {
     let pods = match moving_kind(facts)? {
-        Some(WorkloadKind::StatefulSet) => Vec::from_iter(stateful_set::blocking_pod(facts, change)?),
-        Some(WorkloadKind::DaemonSet) => daemon_set::blocking_pods(facts, change)?,
+        Some(Kind::StatefulSet) => Vec::from_iter(stateful_set::blocking_pod(facts, change)?),
+        Some(Kind::DaemonSet) => daemon_set::blocking_pods(facts, change)?,
         _ => Vec::new(),
     };
     Ok(pods.into_iter().map(OfKind::reference).collect())
 }
 
 /// Returns the kind of a workload whose controller works on the present spec.
-fn moving_kind(facts: &Facts) -> Result<Option<WorkloadKind>, Lack> {
+fn moving_kind(facts: &Facts) -> Result<Option<Kind>, Lack> {
     let workload = facts.workload()?;
     Ok((workload.is_observed() && !workload.is_terminating()).then_some(workload.kind))
 }
@@ -146,11 +146,11 @@ pub async fn health(
     changed_at: Timestamp,
 ) -> Readiness {
     let known = by_word(&kind.to_ascii_lowercase());
-    let Some(kind) = known.filter(|known| crate::objects::WORKLOADS.contains(&known.kind)) else {
-        return Unknown(Unready::NoRollout(known.map_or(kind, |known| known.kind).into()));
+    let Some(kind) = known.filter(|known| WORKLOADS.contains(known)) else {
+        return Unknown(Unready::NoRollout(known.map_or(kind, |known| known.name()).into()));
     };
     let change = ChangeContext { now: cluster.now(), changed_at: Some(changed_at), ..Default::default() };
-    let mut facts = Facts::about(ObjectRef::new(kind.api_version, kind.kind, namespace, name));
+    let mut facts = Facts::about(kind.object(namespace, name));
     facts.readiness(cluster, |facts| healthy(facts, &change)).await
 }
 

@@ -1,9 +1,9 @@
 //! What a Rollout of Argo Rollouts has beyond other workloads: steps, restarts without a new
 //! template, and a template that a Deployment holds (`workloadRef`).
 
-use super::{Listing, View, WithJson, Workload, WorkloadKind};
+use super::{Listing, View, WithJson, Workload};
 use crate::{Cluster, ClusterError, PartialList, Result};
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use serde_json::{Map, Value};
 use text::json::items;
 
@@ -155,7 +155,7 @@ impl Cluster {
     /// Reads the object that holds the template of a Rollout. Returns `None` for other objects, and
     /// if the holder does not exist. The Rollout's status reports that.
     pub async fn template_holder(&self, object: &Value) -> Result<Option<Value>> {
-        let holder = (object["kind"] == WorkloadKind::Rollout.name()).then(|| ArgoRollout::read(object));
+        let holder = (object["kind"] == Kind::Rollout).then(|| ArgoRollout::read(object));
         let Some(holder) = holder.and_then(|rollout| rollout.template_holder) else { return Ok(None) };
         match Box::pin(self.get(&holder)).await {
             Err(ClusterError::NotFound { .. }) => Ok(None),
@@ -181,7 +181,7 @@ impl Cluster {
 
     /// Returns the Rollout that takes its template from this object, if Petrel may list Rollouts.
     pub async fn rollout_of(&self, holder: &ObjectRef) -> Result<Option<WithJson<Workload>>> {
-        let (kind, listing) = (WorkloadKind::Rollout, Listing::of(holder.namespace.as_deref()));
+        let (kind, listing) = (Kind::Rollout, Listing::of(holder.namespace.as_deref()));
         let refers = |one: &WithJson<Workload>| {
             one.argo.template_holder.as_ref().is_some_and(|own| own.is_same(holder))
         };

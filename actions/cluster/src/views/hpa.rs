@@ -3,9 +3,8 @@
 use super::autoscaling::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec, MetricSpec};
 use super::{Listing, ObjectMeta, OfKind, Replicas, Scaler, Unreadable, View, count, typed};
 use crate::footprint::{FieldPath, authors};
-use crate::objects::SCALABLE;
 use crate::{Cluster, PartialList, Result};
-use model::{ObjectRef, api_group};
+use model::{Kind, ObjectRef, SCALABLE, api_group};
 use serde_json::Value;
 
 /// Maximum number of HPAs that Petrel reads in a namespace.
@@ -79,7 +78,8 @@ impl Hpa {
     /// Returns the name of the ScaledObject from which KEDA writes this HPA.
     pub fn scaled_object(&self) -> Option<&str> {
         let mut owners = self.meta().owner_references.iter().flatten();
-        let owner = owners.find(|one| one.kind == "ScaledObject" && api_group(&one.api_version) == "keda.sh");
+        let owner =
+            owners.find(|one| one.kind == Kind::ScaledObject && api_group(&one.api_version) == "keda.sh");
         owner.map(|owner| owner.name.as_str())
     }
 
@@ -144,7 +144,7 @@ impl ReplicaOwner {
 
     /// Returns the owner of the replicas of any object, if Petrel can find one.
     pub async fn find(cluster: &Cluster, object: &ObjectRef) -> Result<Option<ReplicaOwner>> {
-        if !SCALABLE.contains(&object.kind.as_str()) {
+        if !SCALABLE.contains(&object.kind) {
             return Ok(None);
         }
         Ok(ReplicaOwner::of(cluster, object).await?.items.into_iter().next())

@@ -49,7 +49,7 @@ pub use scaler_target::TargetError;
 pub use scheduling::{pod_rules, volume_rules};
 pub use strategy::{Share, Strategy};
 pub use table::{QueryTable, is_quota_usage};
-pub use workload::{Replicas, Workload, WorkloadKind, WorkloadStatus};
+pub use workload::{Replicas, Workload, WorkloadStatus};
 
 use jiff::Timestamp;
 use model::ObjectRef;

@@ -3,7 +3,7 @@
 use super::core::ConfigMap;
 use super::{Amounts, Listing, Node, ObjectMeta, OfKind, Replicas, Unreadable, View, typed, units};
 use crate::{Cluster, Result};
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -191,7 +191,7 @@ struct GroupHealth {
 impl NodeGroup {
     /// Reads the status that the Cluster Autoscaler publishes. Is empty without one.
     pub async fn all(cluster: &Cluster) -> Result<Vec<NodeGroup>> {
-        let status = ObjectRef::new("v1", "ConfigMap", Some("kube-system"), "cluster-autoscaler-status");
+        let status = Kind::ConfigMap.object(Some("kube-system"), "cluster-autoscaler-status");
         let data = cluster.find(&status).await?.and_then(|found| typed::<ConfigMap>(&found).data);
         Ok(data.and_then(|data| Some(NodeGroup::parse(data.get("status")?))).unwrap_or_default())
     }

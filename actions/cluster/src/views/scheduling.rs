@@ -5,7 +5,9 @@ use super::core::{
     Taint, Toleration, TopologySpreadConstraint,
 };
 use super::{LabelSelector, Node, ObjectMeta, View, count};
-use model::{LabelOperator, LabelRule, NodeState, NodeTaint, PodRules, PodTerm, SpreadRule, ToleratedTaint};
+use model::{
+    Kind, LabelOperator, LabelRule, NodeState, NodeTaint, PodRules, PodTerm, SpreadRule, ToleratedTaint,
+};
 use std::collections::BTreeMap;
 
 /// Kubernetes sets taints with this prefix for conditions, and gives most pods tolerations for them.
@@ -27,7 +29,7 @@ pub fn pod_rules(metadata: &ObjectMeta, spec: &PodSpec) -> PodRules {
     });
     let mut rules = PodRules { ports: ports.collect(), ..PodRules::default() };
     // The pod of a DaemonSet never moves. Its rules name its node, and so differ for each pod.
-    if metadata.owner_references.iter().flatten().all(|owner| owner.kind != "DaemonSet") {
+    if metadata.owner_references.iter().flatten().all(|owner| owner.kind != Kind::DaemonSet) {
         add_constraints(metadata, spec, &mut rules);
     }
     if serde_json::to_vec(&rules).is_ok_and(|text| text.len() <= MAX_BYTES) {

@@ -7,64 +7,8 @@ use crate::gitops::Owner;
 use crate::objects::{MAX_PODS, NOT_ENDED, Requirement, Selector};
 use crate::{Cluster, PartialList, Result};
 use jiff::Timestamp;
-use model::{ObjectRef, api_group};
+use model::{Kind, ObjectRef, api_group};
 use serde_json::Value;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WorkloadKind {
-    Deployment,
-    StatefulSet,
-    DaemonSet,
-    Job,
-    CronJob,
-    /// A Rollout of Argo Rollouts.
-    Rollout,
-    ReplicaSet,
-    ReplicationController,
-}
-
-impl WorkloadKind {
-    const ALL: [(WorkloadKind, &str, &str); 8] = [
-        (WorkloadKind::Deployment, "apps/v1", "Deployment"),
-        (WorkloadKind::StatefulSet, "apps/v1", "StatefulSet"),
-        (WorkloadKind::DaemonSet, "apps/v1", "DaemonSet"),
-        (WorkloadKind::Job, "batch/v1", "Job"),
-        (WorkloadKind::CronJob, "batch/v1", "CronJob"),
-        (WorkloadKind::Rollout, "argoproj.io/v1alpha1", "Rollout"),
-        (WorkloadKind::ReplicaSet, "apps/v1", "ReplicaSet"),
-        (WorkloadKind::ReplicationController, "v1", "ReplicationController"),
-    ];
-
-    /// Returns `None` also for a custom resource with the name of a built-in kind, such as
-    /// OpenKruise's StatefulSet. An empty `api_version` matches any kind.
-    pub fn of(api_version: &str, kind: &str) -> Option<WorkloadKind> {
-        let (found, version, _) = WorkloadKind::ALL.into_iter().find(|(.., name)| *name == kind)?;
-        (api_version.is_empty() || api_group(api_version) == api_group(version)).then_some(found)
-    }
-
-    pub fn api_version(self) -> &'static str {
-        WorkloadKind::ALL[self as usize].1
-    }
-
-    pub fn name(self) -> &'static str {
-        WorkloadKind::ALL[self as usize].2
-    }
-
-    /// Returns true if the spec has a number of replicas.
-    pub fn has_replicas(self) -> bool {
-        !matches!(self, WorkloadKind::DaemonSet | WorkloadKind::Job | WorkloadKind::CronJob)
-    }
-
-    /// Returns true if the controller replaces one pod after another, and waits for each.
-    pub fn waits_for_each_pod(self) -> bool {
-        matches!(self, WorkloadKind::StatefulSet | WorkloadKind::DaemonSet)
-    }
-
-    /// Returns true if the pods belong to ReplicaSets, one for each revision.
-    pub fn has_replica_sets(self) -> bool {
-        matches!(self, WorkloadKind::Deployment | WorkloadKind::Rollout)
-    }
-}
 
 /// The field `spec.replicas` of any object. Custom resources have it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +61,7 @@ impl Replicas {
 /// A workload in a cluster or in a manifest. Of a CronJob, the fields describe its Jobs.
 #[derive(Clone, Debug)]
 pub struct Workload {
-    pub kind: WorkloadKind,
+    pub kind: Kind,
     pub metadata: ObjectMeta,
     /// The replicas in the spec. `None` if a manifest leaves them to an autoscaler or to the
     /// default, and for kinds without replicas. See [`Workload::replicas`].
@@ -174,7 +118,7 @@ pub struct WorkloadStatus {
 impl View for Workload {
     fn read(object: &Value) -> Result<Workload, Unreadable> {
         let field = |name: &str| object[name].as_str().unwrap_or_default();
-        let kind = WorkloadKind::of(field("apiVersion"), field("kind")).ok_or(Unreadable)?;
+        let kind = Kind::of_workload(field("apiVersion"), field("kind")).ok_or(Unreadable)?;
         Ok(Workload::of(kind, object))
     }
 
@@ -185,11 +129,10 @@ impl View for Workload {
 
 impl Workload {
     /// Reads an object that may lack its kind. A field with a formula counts as missing.
-    pub fn of(kind: WorkloadKind, object: &Value) -> Workload {
+    pub fn of(kind: Kind, object: &Value) -> Workload {
         let own = &object["spec"];
-        let spec = if kind == WorkloadKind::CronJob { &own["jobTemplate"]["spec"] } else { own };
-        let argo =
-            if kind == WorkloadKind::Rollout { ArgoRollout::read(object) } else { ArgoRollout::default() };
+        let spec = if kind == Kind::CronJob { &own["jobTemplate"]["spec"] } else { own };
+        let argo = if kind == Kind::Rollout { ArgoRollout::read(object) } else { ArgoRollout::default() };
         // The holder of the template can also have the selector. `owns` tells the pods apart.
         let of_any_rollout = || Selector(vec![Requirement::Exists(ROLLOUT_HASH_LABEL.into())]);
         let selector = Selector::of(&spec["selector"]).filter(|selector| !selector.0.is_empty());
@@ -215,14 +158,15 @@ impl Workload {
     }
 
     /// Like [`Workload::of`], but fails if a runbook computes the replicas only during its run.
-    pub fn read_as(kind: WorkloadKind, object: &Value) -> Result<Workload, Unreadable> {
+    pub fn read_as(kind: Kind, object: &Value) -> Result<Workload, Unreadable> {
         (Replicas::of(object) != Replicas::Computed).then(|| Workload::of(kind, object)).ok_or(Unreadable)
     }
 
     /// Reads the object that `reference` names, whose JSON may lack its kind and its namespace.
     /// Returns `None` for other kinds, and for `null`.
     pub fn at(reference: &ObjectRef, object: &Value) -> Option<Workload> {
-        let kind = WorkloadKind::of(&reference.api_version, &reference.kind).filter(|_| !object.is_null())?;
+        let kind =
+            Kind::of_workload(&reference.api_version, &reference.kind).filter(|_| !object.is_null())?;
         let mut workload = Workload::of(kind, object);
         workload.metadata.name = Some(reference.name.clone());
         workload.metadata.namespace.clone_from(&reference.namespace);
@@ -238,11 +182,9 @@ impl Workload {
     /// pods that a Job starts at once.
     pub fn replicas(&self) -> u32 {
         match self.kind {
-            WorkloadKind::DaemonSet => self.status.eligible_nodes,
-            WorkloadKind::Job | WorkloadKind::CronJob if self.is_paused => 0,
-            WorkloadKind::Job | WorkloadKind::CronJob => {
-                self.parallelism.min(self.completions.unwrap_or(u32::MAX))
-            }
+            Kind::DaemonSet => self.status.eligible_nodes,
+            Kind::Job | Kind::CronJob if self.is_paused => 0,
+            Kind::Job | Kind::CronJob => self.parallelism.min(self.completions.unwrap_or(u32::MAX)),
             _ => self.declared_replicas.unwrap_or(1),
         }
     }
@@ -293,8 +235,8 @@ impl Workload {
             // The name of a ReplicaSet is the name of its workload and a hash. A Rollout often has
             // the name of the Deployment that it replaces.
             true => {
-                owner.kind == "ReplicaSet"
-                    && pod.label(ROLLOUT_HASH_LABEL).is_some() == (self.kind == WorkloadKind::Rollout)
+                owner.kind == Kind::ReplicaSet
+                    && pod.label(ROLLOUT_HASH_LABEL).is_some() == (self.kind == Kind::Rollout)
                     && owner.name.rsplit_once('-').is_some_and(|(name, _)| name == self.name())
             }
             false => Some(owner.uid.as_str()) == self.uid(),
@@ -308,7 +250,7 @@ impl Workload {
 
     /// Lists the pods whose logs describe the workload. Those of a Job include its ended pods.
     pub async fn pods_with_logs<P: OfKind>(&self, cluster: &Cluster) -> Result<PartialList<P>> {
-        self.list_owned(cluster, (self.kind != WorkloadKind::Job).then_some(NOT_ENDED)).await
+        self.list_owned(cluster, (self.kind != Kind::Job).then_some(NOT_ENDED)).await
     }
 
     async fn list_owned<P: OfKind>(&self, cluster: &Cluster, fields: Option<&str>) -> Result<PartialList<P>> {

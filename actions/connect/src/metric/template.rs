@@ -67,7 +67,7 @@ pub(super) fn fill(template: &str, scope: MetricScope<'_>, window: Duration, lab
 /// and Prometheus from each Service of the kubelet. So `max` picks one series before each `sum`.
 pub(super) fn usual(metric: &str, kind: &str) -> Option<String> {
     let memory = |pods: &str| format!("sum(max by (namespace, pod, container) ({}))", present_memory(pods));
-    let query = match (metric, kind) {
+    let query = match (metric, Kind::named(kind)) {
         ("cpu", CLUSTER) => {
             r#"sum(max by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{$labels container!="",container!="POD"}[$window])))"#
         }
@@ -88,22 +88,22 @@ pub(super) fn usual(metric: &str, kind: &str) -> Option<String> {
         ("successes", _) => {
             r#"sum(rate(http_requests_total{$labels namespace="$namespace",pod=~"$pods",code=~"[1-4].."}[$window]) or rate(http_requests_total{$labels namespace="$namespace",pod=~"$pods",status=~"[1-4].."}[$window]))"#
         }
-        ("replicas", "Deployment") => {
+        ("replicas", Some(Kind::Deployment)) => {
             r#"max(kube_deployment_spec_replicas{$labels namespace="$namespace",deployment="$name"})"#
         }
-        ("replicas", "StatefulSet") => {
+        ("replicas", Some(Kind::StatefulSet)) => {
             r#"max(kube_statefulset_replicas{$labels namespace="$namespace",statefulset="$name"})"#
         }
-        ("replicas", "DaemonSet") => {
+        ("replicas", Some(Kind::DaemonSet)) => {
             r#"max(kube_daemonset_status_desired_number_scheduled{$labels namespace="$namespace",daemonset="$name"})"#
         }
         ("replicas", _) => {
             r#"count(max by (pod) (kube_pod_info{$labels namespace="$namespace",pod=~"$pods"}))"#
         }
-        ("ready", "Deployment") => {
+        ("ready", Some(Kind::Deployment)) => {
             r#"max(kube_deployment_status_replicas_available{$labels namespace="$namespace",deployment="$name"})"#
         }
-        ("ready", "StatefulSet") => {
+        ("ready", Some(Kind::StatefulSet)) => {
             r#"max(kube_statefulset_status_replicas_ready{$labels namespace="$namespace",statefulset="$name"})"#
         }
         ("cpu-requests" | "cpu-limits" | "memory-requests" | "memory-limits", _) => {
@@ -121,17 +121,19 @@ pub(super) fn usual(metric: &str, kind: &str) -> Option<String> {
 /// PromQL matches it against the whole pod name.
 fn pods(scope: MetricScope<'_>) -> String {
     let name = in_pattern(scope.name);
-    match scope.kind {
-        "Namespace" => ".*".into(),
-        "Pod" => name,
+    match Kind::named(scope.kind) {
+        Some(Kind::Namespace) => ".*".into(),
+        Some(Kind::Pod) => name,
         // Kubernetes truncates `<deployment>-<hash>-`, and then appends five random characters.
-        "Deployment" | "Rollout" if scope.name.len() + "-0123456789-".len() > MAX_POD_PREFIX => {
+        Some(Kind::Deployment | Kind::Rollout)
+            if scope.name.len() + "-0123456789-".len() > MAX_POD_PREFIX =>
+        {
             let prefix: String = scope.name.chars().chain(['-']).take(MAX_POD_PREFIX).collect();
             format!("{}{RANDOM}{{0,10}}-?{RANDOM}{{5}}", in_pattern(&prefix))
         }
-        "Deployment" | "Rollout" => format!("{name}-{RANDOM}{{6,10}}-{RANDOM}{{5}}"),
-        "StatefulSet" => format!("{name}-[0-9]+"),
-        "CronJob" => format!("{name}-[0-9]+-{RANDOM}+"),
+        Some(Kind::Deployment | Kind::Rollout) => format!("{name}-{RANDOM}{{6,10}}-{RANDOM}{{5}}"),
+        Some(Kind::StatefulSet) => format!("{name}-[0-9]+"),
+        Some(Kind::CronJob) => format!("{name}-[0-9]+-{RANDOM}+"),
         _ => format!("{name}-{RANDOM}+"),
     }
 }

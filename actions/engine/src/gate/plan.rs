@@ -5,7 +5,7 @@ use super::stored::check_read_access;
 use super::{Gate, Rejection};
 use crate::identity;
 use actions::catalogue;
-use actions::catalogue::{Definition, Kind, PlanContext, PlanError, Premises};
+use actions::catalogue::{Definition, PlanContext, PlanError, Premises, ValueKind};
 use actions::policy::{ExplainedDecision, Facts, Obstacle, Policy, Principal, RequestFacts, suggestion};
 use actions::relation::share_fields;
 use cluster::{Cluster, ClusterError, gitops};
@@ -142,13 +142,13 @@ impl Submission<'_> {
         let ask = &self.ask;
         // Refuse an unknown person. If a pipeline misspelt the name of the person who started it,
         // that person could approve their own request.
-        if let Some((parameter, name)) = definition.given(Kind::Person, &ask.parameters)
+        if let Some((parameter, name)) = definition.given(ValueKind::Person, &ask.parameters)
             && policy.person(&Person(name.into())).is_none()
         {
             return Err(format!("{}: the policy file has no person '{name}'", parameter.name));
         }
         // Otherwise any requester could take the vote and the veto away from an approver (G4).
-        if let Some((parameter, _)) = definition.given(Kind::Person, &ask.parameters)
+        if let Some((parameter, _)) = definition.given(ValueKind::Person, &ask.parameters)
             && !policy.is_machine(&who.person)
         {
             return Err(format!("{}: only a machine, such as a pipeline, may set this", parameter.name));
@@ -156,7 +156,7 @@ impl Submission<'_> {
         let is_known = |name: &str| {
             gate.clusters.get(name).is_ok_and(|cluster| !policy.hides(who, name, cluster.labels(), now))
         };
-        if let Some((parameter, names)) = definition.given(Kind::NextClusters, &ask.parameters)
+        if let Some((parameter, names)) = definition.given(ValueKind::NextClusters, &ask.parameters)
             && let Some(name) = names.split(',').map(str::trim).find(|name| !is_known(name))
         {
             return Err(format!("{}: there is no cluster '{name}'", parameter.name));

@@ -5,7 +5,7 @@ use super::Gate;
 use crate::identity;
 use actions::catalogue::effect::rights::{NeededRight, RightForObjects, right_of};
 use cluster::{Cluster, ClusterError, Verb};
-use model::{EffectVerb, MaskedEffect, MaskedPlan, ObjectRef, Person, Refusal, Target};
+use model::{EffectVerb, Kind, MaskedEffect, MaskedPlan, ObjectRef, Person, Refusal, Target};
 
 impl Gate {
     /// Fails if a person may not patch the target.
@@ -22,8 +22,8 @@ impl Gate {
         // The right to patch its nodes is enough to stop a drain.
         let is_drained = |effect: &MaskedEffect| {
             effect.verb == EffectVerb::Evict
-                && plan.target.kind == "Node"
-                && effect.object.as_ref().is_some_and(|object| object.kind == "Pod")
+                && plan.target.kind == Kind::Node
+                && effect.object.as_ref().is_some_and(|object| object.kind == Kind::Pod)
         };
         let rights = plan
             .all_effects()

@@ -22,7 +22,7 @@ use cluster::views::Workload;
 use connect::trace;
 use ledger::Relation;
 use model::outcome::{Ending, Reason};
-use model::{Claim, Condition, Outcome, Phase, Plan, PodChange, StepState};
+use model::{Claim, Condition, Kind, Outcome, Phase, Plan, PodChange, StepState};
 use std::ops::ControlFlow::{Break, Continue};
 
 /// Executes the rest of a run, and stores its outcome.
@@ -163,7 +163,7 @@ async fn perform(
 /// some of the added pods the new template, so a bad release fails the check.
 async fn has_added_pods_during_rollout(cluster: &Cluster, plan: &Plan) -> bool {
     let Some(Condition::Replicas { object, count }) = plan.verify.conditions.first() else { return false };
-    if plan.blast.change != PodChange::Added || object.kind != "Deployment" {
+    if plan.blast.change != PodChange::Added || object.kind != Kind::Deployment {
         return false;
     }
     // If somebody else has changed the replicas, the undo reports that and changes nothing.

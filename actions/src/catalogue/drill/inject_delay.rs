@@ -13,6 +13,7 @@ use crate::catalogue::prelude::*;
 use cluster::objects::{Selector, text};
 use cluster::views::{Listing, core::Service};
 use cluster::{ClusterError, SERVICES, VIRTUAL_SERVICES};
+use model::{Kind, WORKLOADS};
 use std::time::Duration;
 use text::json::items;
 
@@ -26,17 +27,21 @@ pub struct InjectDelay;
 const DEFINITION: Definition = Definition {
     name: action_name::INJECT_DELAY,
     about: "Delay requests to a workload in the service mesh (Istio) for a while; always reverted",
-    targets: Targets { kinds: &WORKLOADS, refusal: "gets no requests of its own", many: false },
+    targets: Targets { kinds: WORKLOADS.names, refusal: "gets no requests of its own", many: false },
     parameters: &[
         Parameter::option(
             "delay",
-            Kind::Duration(Duration::from_millis(1)..=Duration::from_secs(60)),
+            ValueKind::Duration(Duration::from_millis(1)..=Duration::from_secs(60)),
             "Delay of each request: 500ms, 2s",
         )
         .required(),
         Parameter::option("for", LASTS, "Reverted after this time: 5m").alias("lasts").required(),
-        Parameter::option("percent", Kind::Count(1..=100), "Share of the requests").or("100"),
-        Parameter::option("service", Kind::Text, "Which Service; needed if several lead to the workload"),
+        Parameter::option("percent", ValueKind::Count(1..=100), "Share of the requests").or("100"),
+        Parameter::option(
+            "service",
+            ValueKind::Text,
+            "Which Service; needed if several lead to the workload",
+        ),
     ],
     example: "inject-delay deploy/checkout --delay 2s --for 5m --percent 50 -n shop -c staging --why \"do timeouts hold?\"",
     risk: Risk::High,
@@ -49,7 +54,7 @@ const DEFINITION: Definition = Definition {
 
 /// The minimum and maximum duration of a fault.
 pub(in crate::catalogue) const LASTS: Kind =
-    Kind::Duration(Duration::from_secs(5)..=Duration::from_secs(3600));
+    ValueKind::Duration(Duration::from_secs(5)..=Duration::from_secs(3600));
 
 impl Action for InjectDelay {
     fn definition(&self) -> &'static Definition {

@@ -17,7 +17,7 @@ use cluster::objects::{accept, containers};
 use cluster::readiness::{MISSING_COMMAND, MISSING_IMAGE, is_fault};
 use cluster::views::{Bound, core::Container};
 use cluster::{JOBS, NAMESPACES, SERVICES, VIRTUAL_SERVICES, WEBHOOKS};
-use model::Target;
+use model::{Target, kinds};
 
 /// The error text for a drill on a StatefulSet or DaemonSet. A StatefulSet stays stuck in a broken
 /// rollout even after its template is restored. A faulty DaemonSet would affect every node.
@@ -29,14 +29,14 @@ const DEFINITION: Definition = Definition {
     name: action_name::DRILL,
     about: "Break something on purpose, to see whether it is healed; always reverted",
     targets: Targets {
-        kinds: &["Deployment", "Rollout", "Node", "Namespace"],
+        kinds: kinds![Deployment, Rollout, Node, Namespace].names,
         refusal: WHY_NOT,
         many: false,
     },
     parameters: &[
         Parameter::before_target(
             "fault",
-            Kind::Choice(&FAULTS),
+            ValueKind::Choice(&FAULTS),
             "What goes wrong. The API faults are for ns/NAME, the node faults for node/NAME on practice clusters",
         ),
         Parameter::option("for", inject_delay::LASTS, "Reverted after this time if nobody has healed it")
@@ -86,7 +86,7 @@ impl Action for Drill {
         } else if let Some(staged) = staged::of(&fault) {
             staged.is_of(&target.kind)?;
         } else {
-            accept(&target.kind, &["Deployment", "Rollout"], WHY_NOT)?;
+            accept(&target.kind, kinds![Deployment, Rollout].names, WHY_NOT)?;
         }
         Ok(())
     }

@@ -8,8 +8,8 @@ use crate::catalogue::prelude::*;
 use crate::catalogue::room::{growth, quota};
 use cluster::Cluster;
 use cluster::objects::spec::has_same_spec;
-use cluster::views::{Listing, Pod, Workload, WorkloadKind};
-use model::Target;
+use cluster::views::{Listing, Pod, Workload};
+use model::{Kind, Target, WORKLOADS};
 use std::collections::BTreeMap;
 
 /// Maximum number of pods that Petrel reads in a namespace.
@@ -73,7 +73,7 @@ impl<'a> Impact<'a> {
 
     /// Records that a workload gets another pod template, if it does. Its undo may then delete pods.
     pub fn record_new_template(&mut self, effect: &Effect) -> bool {
-        let is_new = WORKLOADS.contains(&effect.object.kind.as_str()) && effect.changes("/spec/template");
+        let is_new = WORKLOADS.contains(&effect.object.kind) && effect.changes("/spec/template");
         if is_new && !self.blast.with_new_template.contains(&effect.object) {
             self.blast.with_new_template.push(effect.object.clone());
         }
@@ -93,7 +93,7 @@ impl<'a> Impact<'a> {
             "Pod" => self.add_pod(object, &Pod::from(before)).await?,
             _ => {}
         }
-        let kind = WorkloadKind::of(&object.api_version, &object.kind);
+        let kind = Kind::of_workload(&object.api_version, &object.kind);
         let Some(kind) = kind.filter(|_| !has_same_spec(before, after)) else { return Ok(no_rollout) };
         // A workload is unreadable if a runbook computes its replicas during the run.
         let [old, new] = [before, after].map(|state| Workload::read_as(kind, state).ok());
@@ -103,7 +103,7 @@ impl<'a> Impact<'a> {
             false => workload.as_ref().map(Workload::replicas),
         };
         let scaling = replicas(&old, effect.creates()).zip(replicas(&new, effect.deletes()));
-        let has_rollouts = WORKLOADS.contains(&object.kind.as_str()) && !effect.deletes();
+        let has_rollouts = WORKLOADS.contains(&object.kind) && !effect.deletes();
         match scaling.filter(|_| !effect.deletes()) {
             Some((from, to)) if from != to => self.tally.of(object).scale(from, to),
             None if !has_rollouts => {

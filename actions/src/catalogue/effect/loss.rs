@@ -6,7 +6,7 @@ use cluster::deleted_data;
 use cluster::objects::harm::{
     changes_retention, deletes_claims_when_scaled, destruction, destruction_by_owners, irreversible_change,
 };
-use model::{BlastRadius, Danger, ObjectRef, Plan};
+use model::{BlastRadius, Danger, Kind, ObjectRef, Plan};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ pub fn record_autoscaler_loss(workload: &Value, blast: &mut BlastRadius) -> Opti
 /// Returns a warning if a step of a runbook changes when a StatefulSet deletes its volume claims.
 /// [`warnings`] checks each step alone, so it misses what later steps and the undo do with it.
 pub(crate) fn of_new_retention(effect: &Effect) -> Option<Warning> {
-    let is_new = effect.object.kind == "StatefulSet" && changes_retention(&effect.before, &effect.after);
+    let is_new = effect.object.kind == Kind::StatefulSet && changes_retention(&effect.before, &effect.after);
     is_new.then(|| Warning::Destroys(Danger::OtherRetention { object: effect.name() }))
 }
 

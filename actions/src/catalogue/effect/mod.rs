@@ -74,10 +74,10 @@ impl Effect {
     /// Returns the workload to which a pod, a ReplicaSet or an autoscaler belongs. A new pod has
     /// none, because its requester could name any owner.
     pub fn workload(&self) -> Option<ObjectRef> {
-        let (kind, name) = match self.object.kind.as_str() {
-            "Pod" => return workload_of_pod(&Pod::from(&self.before)),
-            "ReplicaSet" => controlled_by(&self.before)?,
-            "HorizontalPodAutoscaler" | "ScaledObject" => {
+        let (kind, name) = match Kind::named(&self.object.kind) {
+            Some(Kind::Pod) => return workload_of_pod(&Pod::from(&self.before)),
+            Some(Kind::ReplicaSet) => controlled_by(&self.before)?,
+            Some(Kind::HorizontalPodAutoscaler | Kind::ScaledObject) => {
                 scale_target(if self.deletes() { &self.before } else { &self.after })?
             }
             _ => return None,

@@ -2,6 +2,7 @@
 
 use super::{Effect, label};
 use cluster::objects::{self, node_access, service_accounts, text};
+use model::Kind;
 use serde_json::Value;
 
 /// Kinds that grant rights or affect the objects of other teams.
@@ -56,7 +57,7 @@ fn takes_account(effect: &Effect) -> Option<String> {
 fn takes_token(effect: &Effect) -> Option<String> {
     let Effect { object, before, after } = effect;
     let account = |secret: &Value| text(secret, "/metadata/annotations/kubernetes.io~1service-account.name");
-    let is_token = object.kind == "Secret" && after["type"] == "kubernetes.io/service-account-token";
+    let is_token = object.kind == Kind::Secret && after["type"] == "kubernetes.io/service-account-token";
     (is_token && (effect.creates() || account(before) != account(after)))
         .then(|| format!("Secret {} gets a token of the service account {}", object.name, account(after)))
 }
@@ -67,7 +68,7 @@ fn edits_revision(effect: &Effect) -> Option<String> {
     // Helm finds revisions by this label, and also by their names.
     let is_revision = object.name.starts_with("sh.helm.release.")
         || [before, after].iter().any(|secret| objects::label(secret, "owner") == Some("helm"));
-    (object.kind == "Secret" && is_revision).then(|| {
+    (object.kind == Kind::Secret && is_revision).then(|| {
         format!("Secret {} is a Helm revision, so it decides what upgrades and rollbacks apply", object.name)
     })
 }
@@ -81,7 +82,7 @@ fn weakens_pod_security(effect: &Effect) -> Option<String> {
     let strength =
         |level: &str| ["privileged", "", "baseline", "restricted"].iter().position(|one| *one == level);
     let now = if new.is_empty() { "the default of the cluster" } else { new.as_str() };
-    (effect.object.kind == "Namespace" && strength(&new) < strength(&old))
+    (effect.object.kind == Kind::Namespace && strength(&new) < strength(&old))
         .then(|| format!("Namespace {} lowers its Pod Security level to {now}", effect.object.name))
 }
 
@@ -91,7 +92,7 @@ fn pins_pod_security(effect: &Effect) -> Option<String> {
         |namespace: &Value| text(namespace, "/metadata/labels/pod-security.kubernetes.io~1enforce-version");
     let (old, new) = (version(&effect.before), version(&effect.after));
     let name = &effect.object.name;
-    (effect.object.kind == "Namespace" && ![old.as_str(), "", "latest"].contains(&new.as_str()))
+    (effect.object.kind == Kind::Namespace && ![old.as_str(), "", "latest"].contains(&new.as_str()))
         .then(|| format!("Namespace {name} uses the Pod Security rules of {new}, which can be weaker"))
 }
 

@@ -4,7 +4,7 @@
 use crate::catalogue::definition::RELEASE;
 use cluster::{Cluster, ClusterError, Verb, holds_data};
 use futures::{StreamExt, stream};
-use model::{EffectVerb, MaskedEffect, ObjectRef, Plan, Step};
+use model::{EffectVerb, Kind, MaskedEffect, ObjectRef, Plan, Step};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -100,7 +100,7 @@ pub(crate) fn rights_of_step(step: &Step) -> Vec<NeededRight> {
 }
 
 fn secrets_of(release: &ObjectRef) -> ObjectRef {
-    ObjectRef::new("v1", "Secret", release.namespace.as_deref(), "")
+    Kind::Secret.object(release.namespace.as_deref(), "")
 }
 
 /// Fails if an impersonated requester lacks the right for an effect of the plan. Also fails if

@@ -4,7 +4,7 @@ use super::{Effect, add_missing, label, loss, new_privileges, powerful_change};
 use cluster::objects::{harm::Interruption, has_owner, hides_command, node_access, spec::scale_target};
 use cluster::readiness::is_terminating;
 use cluster::views::Replicas;
-use model::{BlastRadius, Danger, Risk};
+use model::{BlastRadius, Danger, Kind, Risk};
 use serde_json::Value;
 
 /// The warning for a change that scales a workload to zero.
@@ -78,7 +78,7 @@ pub(super) fn of_manifests(effects: &[Effect], namespace: Option<&str>) -> Vec<W
             all.push(Warning::note(text));
         }
     }
-    for hpa in new().filter(|effect| effect.object.kind == "HorizontalPodAutoscaler") {
+    for hpa in new().filter(|effect| effect.object.kind == Kind::HorizontalPodAutoscaler) {
         let scaled = scale_target(&hpa.after);
         if !new().any(|one| scaled == Some((one.object.kind.as_str(), one.object.name.as_str()))) {
             let name = &hpa.object.name;

@@ -8,12 +8,12 @@ use crate::catalogue::{change::undo_patch, draft::unblock, planning, prelude::*}
 use crate::listed::{ListedObjects, version_of_all};
 use crate::policy::{Access, Scope};
 use cluster::objects::{can_adopt, configured, listed, text, would_adopt};
-use cluster::views::{ReplicaOwner, Workload, WorkloadKind};
+use cluster::views::{ReplicaOwner, Workload};
 use cluster::{
     CONFIG_MAPS, CRON_JOBS, ClusterError, FIELD_MANAGER, JOBS, RbacResource, SERVICES, normalize_target,
 };
 use futures::future::try_join_all;
-use model::{Flow, Target, UndoWhen};
+use model::{Flow, Kind, Target, UndoWhen, kinds};
 use serde_json::Map;
 use std::collections::BTreeSet;
 use text::json::items;
@@ -28,12 +28,12 @@ pub struct Apply;
 const DEFINITION: Definition = Definition {
     name: action_name::APPLY,
     about: "Create or change the objects in an attached file, or in the YAML below the command",
-    targets: Targets { kinds: &["Namespace"], refusal: "is not a namespace", many: false },
+    targets: Targets { kinds: kinds![Namespace].names, refusal: "is not a namespace", many: false },
     parameters: &[
         Parameter::file("manifests", "YAML or JSON. Objects without a namespace use the command's namespace"),
         Parameter::option(
             EditOrigin::OPTION,
-            Kind::Text,
+            ValueKind::Text,
             "Send only what differs from this version of the object: prod-eu/shop/deploy/checkout@12",
         ),
     ],
@@ -218,12 +218,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 fn is_job(object: &ObjectRef) -> bool {
-    WorkloadKind::of(&object.api_version, &object.kind) == Some(WorkloadKind::Job)
+    Kind::of_workload(&object.api_version, &object.kind) == Some(Kind::Job)
 }
 
 /// Returns true if an effect creates a Job that is not suspended, or resumes one.
 fn starts_job(effect: &Effect) -> bool {
-    let is_suspended = |job| Workload::of(WorkloadKind::Job, job).is_paused;
+    let is_suspended = |job| Workload::of(Kind::Job, job).is_paused;
     is_job(&effect.object)
         && (effect.creates() || is_suspended(&effect.before))
         && !is_suspended(&effect.after)
@@ -234,7 +234,9 @@ fn starts_job(effect: &Effect) -> bool {
 /// written in the file.
 fn without_dry_run_values(effect: &Effect, manifest: &Value) -> Value {
     let mut after = effect.after.clone();
-    let Some(spec) = after.get_mut("spec").filter(|_| effect.object.kind == "Service") else { return after };
+    let Some(spec) = after.get_mut("spec").filter(|_| effect.object.kind == Kind::Service) else {
+        return after;
+    };
     let known = [&effect.before["spec"], &manifest["spec"]];
     // A group's fields are assigned together.
     for fields in [&["healthCheckNodePort"][..], &["clusterIP", "clusterIPs"]] {
@@ -404,7 +406,7 @@ async fn ensure_only_new_role_is_missing(
     file: &[Value],
 ) -> Result<()> {
     let (kind, name) = (text(role, "/kind"), text(role, "/name"));
-    let object = ObjectRef::new("v1", "Namespace", None, namespace);
+    let object = Kind::Namespace.object(None, namespace);
     let is_the_role = |one: &Value| {
         is_named(one, &kind, &name) && (kind != "Role" || namespace_of(one, context.target) == namespace)
     };

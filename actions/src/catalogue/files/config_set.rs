@@ -4,9 +4,9 @@ use crate::catalogue::effect::{Diff, Effect, Impact};
 use crate::catalogue::{draft::unblock, prelude::*};
 use cluster::CONFIG_MAPS;
 use cluster::objects::{RESTARTED_AT, listed};
+use cluster::views::Workload;
 use cluster::views::core::{Container, EnvVar, PodSpec, Volume, VolumeMount};
-use cluster::views::{Workload, WorkloadKind};
-use model::{Flow, UndoWhen};
+use model::{Flow, Kind, UndoWhen, kinds};
 use std::collections::BTreeMap;
 use text::secret::{hide, is_secret_name};
 
@@ -18,12 +18,12 @@ pub struct ConfigSet;
 const DEFINITION: Definition = Definition {
     name: action_name::CONFIG_SET,
     about: "Set values of a ConfigMap, and restart the workloads that read them",
-    targets: Targets { kinds: &["ConfigMap"], refusal: "has no values to set", many: false },
+    targets: Targets { kinds: kinds![ConfigMap].names, refusal: "has no values to set", many: false },
     parameters: &[
-        Parameter::after_target("values", Kind::KeyValue("key", "value"), "The new values"),
+        Parameter::after_target("values", ValueKind::KeyValue("key", "value"), "The new values"),
         Parameter::option(
             "restart-all",
-            Kind::Switch,
+            ValueKind::Switch,
             "Also restart workloads that mount it as a volume. By default they get the new files without a restart",
         ),
     ],
@@ -149,9 +149,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     };
     let at = context.at.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
     let (mut restarted, mut others, mut is_read) = (Vec::new(), Vec::new(), false);
-    for workload_kind in
-        [WorkloadKind::Deployment, WorkloadKind::StatefulSet, WorkloadKind::DaemonSet, WorkloadKind::Rollout]
-    {
+    for workload_kind in [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::Rollout] {
         let kind = workload_kind.name();
         let (version, limit) = (workload_kind.api_version(), MAX_WORKLOADS + 1);
         let all_of_kind =

@@ -3,6 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use cluster::memory_of;
 use cluster::objects::{configured, text};
+use model::{Kind, WORKLOADS_AND_JOBS};
 use serde_json::Value;
 use text::compute::run_cpu_bound;
 use text::yaml::{
@@ -77,7 +78,7 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
 /// Moves the `stringData` of a Secret to `data`, as the API server does. Otherwise Petrel would own
 /// a field that is never stored, and could neither remove its keys nor detect changes by others.
 pub fn encode_string_data(object: &mut Value) {
-    let is_secret = object["apiVersion"] == "v1" && object["kind"] == "Secret";
+    let is_secret = object["apiVersion"] == "v1" && object["kind"] == Kind::Secret;
     let has_map = object["data"].is_null() || object["data"].is_object();
     // Leave wrong types as they are, so that the API server reports them.
     let texts = object["stringData"].as_object().filter(|all| all.values().all(Value::is_string));
@@ -93,7 +94,7 @@ fn rank(kind: &str) -> u8 {
     match kind {
         "Namespace" => 0,
         "ServiceAccount" | "ConfigMap" | "Secret" | "PersistentVolumeClaim" | "Role" | "ClusterRole" => 1,
-        "Pod" | "Deployment" | "StatefulSet" | "DaemonSet" | "Rollout" | "Job" | "CronJob" => 3,
+        kind if kind == Kind::Pod || WORKLOADS_AND_JOBS.contains(kind) => 3,
         _ => 2,
     }
 }

@@ -5,7 +5,7 @@ use crate::watcher;
 use cluster::objects::configured;
 use cluster::{CONFIG_MAPS, CRON_JOBS, RbacResource, SERVICES};
 use ledger::{DriftFilter, Ledger};
-use model::{SECRET_HASH_PREFIX, SplitText, Target, split_at_secrets};
+use model::{SECRET_HASH_PREFIX, SplitText, Target, WORKLOADS, split_at_secrets};
 use text::json::any_text;
 use text::secret::find;
 
@@ -15,25 +15,26 @@ const DEFINITION: Definition = Definition {
     name: action_name::RESTORE,
     about: "Go back to an earlier version of an object's configuration",
     targets: Targets {
-        kinds: &[
-            "Deployment",
-            "StatefulSet",
-            "DaemonSet",
-            "Rollout",
-            "CronJob",
-            "Service",
-            "Ingress",
-            "NetworkPolicy",
-            "ConfigMap",
-            "HorizontalPodAutoscaler",
-            "PodDisruptionBudget",
-        ],
+        kinds: model::kinds![
+            Deployment,
+            StatefulSet,
+            DaemonSet,
+            Rollout,
+            CronJob,
+            Service,
+            Ingress,
+            NetworkPolicy,
+            ConfigMap,
+            HorizontalPodAutoscaler,
+            PodDisruptionBudget
+        ]
+        .names,
         refusal: "has no versions",
         many: false,
     },
     parameters: &[Parameter::after_target(
         "version",
-        Kind::Count(1..=999_999),
+        ValueKind::Count(1..=999_999),
         "The version, as `versions` lists it; by default the last approved one",
     )
     .optional()],
@@ -99,7 +100,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         PlanError::Invalid(format!("{why}; restore the rest with apply"))
     })?;
     let mut unknown_autoscalers = None;
-    if WORKLOADS.contains(&subject.reference.kind.as_str()) {
+    if WORKLOADS.contains(&subject.reference.kind) {
         let autoscalers = subject.autoscalers().await?;
         if !autoscalers.items.is_empty() || autoscalers.unknown.is_some() {
             cluster::views::Replicas::copy(&subject.object, &mut new);

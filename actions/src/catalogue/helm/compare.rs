@@ -13,10 +13,11 @@ use crate::catalogue::room::quota::warn_of_pods_of;
 use crate::catalogue::workload::bounds::replicas_stay;
 use crate::policy::{Access, Scope};
 use cluster::hiding_copies_of;
-use cluster::objects::{WORKLOADS, annotation, label};
+use cluster::objects::{annotation, label};
 use cluster::views::Replicas;
 use helm::names::{KEEP, RESOURCE_POLICY_ANNOTATION};
 use helm::{HiddenReads, Release};
+use model::WORKLOADS;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use text::compute::run_cpu_bound;
@@ -181,7 +182,7 @@ async fn verify_other_workloads(
     objects: &Objects,
     verify: &mut Verify,
 ) -> Result<()> {
-    for reference in objects.keys().filter(|object| WORKLOADS.contains(&object.kind.as_str())) {
+    for reference in objects.keys().filter(|object| WORKLOADS.contains(&object.kind)) {
         let is_checked = |condition: &Condition| matches!(condition, Condition::RolloutComplete { object } if object.is_same(reference));
         if verify.conditions.iter().any(is_checked) {
             continue;

@@ -31,14 +31,18 @@ const TARGETS: Targets = Targets { kinds: &[RELEASE], refusal: "is not a Helm re
 const CHART_PARAMETERS: [Parameter; 5] = [
     Parameter::after_target(
         "chart",
-        Kind::Text,
+        ValueKind::Text,
         "A chart from an approved source, such as shop/checkout, or an upload",
     ),
-    Parameter::option("version", Kind::Text, "The version of the chart; an upgrade keeps it by default"),
-    Parameter::option("set", Kind::KeyValue("value", "text"), "Values that change: image.tag=1.5,replicas=3"),
+    Parameter::option("version", ValueKind::Text, "The version of the chart; an upgrade keeps it by default"),
+    Parameter::option(
+        "set",
+        ValueKind::KeyValue("value", "text"),
+        "Values that change: image.tag=1.5,replicas=3",
+    ),
     Parameter::option(
         "then",
-        Kind::NextClusters,
+        ValueKind::NextClusters,
         "Request the same change on these clusters, one after the other: prod-us,prod-ap",
     ),
     Parameter::file("values", "Values as YAML. Write secrets here: only the encrypted plan contains them"),
@@ -84,7 +88,7 @@ pub const ROLLBACK: Helm = Helm {
         targets: TARGETS,
         parameters: &[Parameter::option(
             "to",
-            Kind::Count(1..=999_999),
+            ValueKind::Count(1..=999_999),
             "The revision, as `release` lists it; by default the one before",
         )],
         example: "helm-rollback checkout --to 3 -n shop -c prod-eu",
@@ -99,7 +103,7 @@ pub const UNINSTALL: Helm = Helm {
         name: action_name::HELM_UNINSTALL,
         about: "Remove a Helm release with all its objects",
         targets: TARGETS,
-        parameters: &[Parameter::option("no-hooks", Kind::Switch, "Do not run the hooks of the chart")],
+        parameters: &[Parameter::option("no-hooks", ValueKind::Switch, "Do not run the hooks of the chart")],
         example: "helm-uninstall checkout -n shop -c prod-eu",
         risk: Risk::High,
         rights: &[],

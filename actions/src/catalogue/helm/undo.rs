@@ -12,7 +12,7 @@ use crate::catalogue::effect::{CONCURRENT_CALLS, Diff, Effect, Warning, label, w
 use crate::catalogue::prelude::*;
 use cluster::objects::{ItemIndex, are_unique, configured, merge_key, without_replicas};
 use cluster::views::core::{Service, ServiceSpec};
-use cluster::views::{Replicas, Strategy, Workload, WorkloadKind, typed};
+use cluster::views::{Replicas, Strategy, Workload, typed};
 use cluster::{ClusterError, with_warnings};
 use futures::future::try_join_all;
 use helm::Release;
@@ -167,7 +167,7 @@ fn without_taken_over(field: &str, value: &Value, versions: [&Value; 4]) -> Opti
 /// Returns true if a live Service has an address or a node port that its manifest lacks. A dry run
 /// cannot show this, because an update keeps allocated values.
 fn loses_address(object: &ObjectRef, manifest: &Value, live: &Value) -> bool {
-    if object.api_version != "v1" || object.kind != "Service" {
+    if object.api_version != "v1" || object.kind != Kind::Service {
         return false;
     }
     let [stored, live] = [manifest, live].map(|service| typed::<Service>(service).spec.unwrap_or_default());
@@ -269,13 +269,12 @@ pub fn undo_warnings(namespace: &str, command: UndoneCommand<'_>, changes: &[Eff
 /// of `rollingUpdate`, and the API server refuses them together with `Recreate`.
 fn strategy_warning(namespace: &str, change: &Effect) -> Option<String> {
     let [old, new] =
-        [&change.before, &change.after].map(|object| Workload::of(WorkloadKind::Deployment, object).strategy);
-    (change.object.kind == "Deployment" && old == Strategy::Recreate && new != old && !change.deletes()).then(
-        || {
+        [&change.before, &change.after].map(|object| Workload::of(Kind::Deployment, object).strategy);
+    (change.object.kind == Kind::Deployment && old == Strategy::Recreate && new != old && !change.deletes())
+        .then(|| {
             let name = label(&change.object, Some(namespace));
             format!("the rollback can fail, because Helm may be unable to switch {name} back to Recreate")
-        },
-    )
+        })
 }
 
 /// Returns true if the undo of a plan does not restore the previous state. The undo of a correction

@@ -8,6 +8,7 @@ use crate::nodes::PodShape;
 use cluster::Cluster;
 use cluster::views::{Hpa, Pod, Workload, core::PodSpec, requests};
 use ledger::Ledger;
+use model::Kind;
 
 const CAPACITY: &str = "Capacity";
 const HAS_ROOM: &str = "the nodes have room for all new pods";
@@ -116,18 +117,18 @@ impl Growth {
     /// or DaemonSet counts as one pod.
     fn of_setting(change: &Effect) -> Option<Growth> {
         let (object, states) = (&change.object, [&change.before, &change.after]);
-        let [now, wanted] = match object.kind.as_str() {
-            "HorizontalPodAutoscaler" => {
+        let [now, wanted] = match Kind::named(&object.kind) {
+            Some(Kind::HorizontalPodAutoscaler) => {
                 let hpas = states.map(|state| (!state.is_null()).then(|| Hpa::from(state)));
                 let target = hpas[1].as_ref()?.spec().scale_target_ref.clone();
                 hpas.map(|hpa| {
                     hpa.filter(|hpa| hpa.spec().scale_target_ref == target).map_or(0, |hpa| hpa.min())
                 })
             }
-            "Job" | "CronJob" => {
+            Some(Kind::Job | Kind::CronJob) => {
                 states.map(|state| Workload::at(object, state).map_or(0, |job| job.parallelism))
             }
-            "Pod" | "DaemonSet" if change.creates() => [0, 1],
+            Some(Kind::Pod | Kind::DaemonSet) if change.creates() => [0, 1],
             _ => return None,
         };
         Some(Growth { now, wanted })

@@ -6,10 +6,10 @@ use crate::admission::limit_range::rules;
 use crate::admission::quota::{bound_of, counts, selector};
 use cluster::objects::spec::has_same_spec;
 use cluster::views::core::{LimitRange, PodSpec, ResourceQuota};
-use cluster::views::{Bound, Listing, OfKind, Pod, View, Workload, WorkloadKind};
+use cluster::views::{Bound, Listing, OfKind, Pod, View, Workload};
 use cluster::views::{amount_of, limits, millis, requests};
 use cluster::{Cluster, ClusterError};
-use model::{BlastRadius, Danger, ObjectRef, SizeRule};
+use model::{BlastRadius, Danger, Kind, ObjectRef, SizeRule};
 use serde_json::Value;
 
 /// Maximum number of objects of one kind that are read in a namespace.
@@ -116,14 +116,14 @@ pub async fn warn_of_pods_of(
 
 /// Returns the spec and the number of the pods that such an object adds, if it adds any.
 fn added_pods(object: &ObjectRef, before: &Value, after: &Value) -> Option<(PodSpec, u32)> {
-    if object.kind == "Pod" {
+    if object.kind == Kind::Pod {
         return before.is_null().then(|| (Pod::from(after).spec, 1));
     }
     let (old, new) = (Workload::at(object, before), Workload::at(object, after)?);
     let added = match new.kind {
-        WorkloadKind::DaemonSet => old.is_none().into(),
-        WorkloadKind::Job => new.replicas().saturating_sub(old.map_or(0, |old| old.replicas())),
-        WorkloadKind::CronJob if !has_same_spec(before, after) => new.replicas(),
+        Kind::DaemonSet => old.is_none().into(),
+        Kind::Job => new.replicas().saturating_sub(old.map_or(0, |old| old.replicas())),
+        Kind::CronJob if !has_same_spec(before, after) => new.replicas(),
         _ => 0,
     };
     (added > 0).then_some((new.pod_spec, added))
@@ -473,8 +473,7 @@ mod tests {
 
     #[test]
     fn only_rolling_updates_with_surge_need_room() {
-        let surge =
-            |object: &Value, replaced| surge(&Workload::of(WorkloadKind::Deployment, object), replaced);
+        let surge = |object: &Value, replaced| surge(&Workload::of(Kind::Deployment, object), replaced);
         let rolling = json!({"rollingUpdate": {"maxSurge": "25%"}});
         let deployment = json!({"spec": {"replicas": 5, "strategy": rolling}});
         assert_eq!([5, 0].map(|replaced| surge(&deployment, replaced)), [2, 0]);

@@ -18,7 +18,7 @@ use cluster::views::{OfKind, Pod};
 use cluster::{Cluster, ClusterError, NODES, POD_EXEC, Permit, by_word, host};
 use connect::host::{ExecLimits, ExecOutput};
 use connect::outside::CallError;
-use model::EffectVerb;
+use model::{EffectVerb, Kind, kinds};
 use std::time::Duration;
 
 const MAX_PODS: usize = 20;
@@ -36,18 +36,18 @@ const DEFINITION: Definition = Definition {
     name: "rotate-logs",
     about: "Compress and empty log files in containers or on the machine of a node, and remove old ones",
     targets: Targets {
-        kinds: &["Deployment", "StatefulSet", "DaemonSet", "Rollout", "Pod", "Node"],
+        kinds: kinds![Deployment, StatefulSet, DaemonSet, Rollout, Pod, Node].names,
         refusal: "has no container that runs",
         many: false,
     },
     parameters: &[
         Parameter::after_target(
             "files",
-            Kind::Text,
+            ValueKind::Text,
             "A folder and a pattern with * and ?: /var/log/app/*.log",
         ),
-        Parameter::option("keep", Kind::Count(1..=1000), "Older files of each log to keep").or("7"),
-        Parameter::option("container", Kind::Text, "Which container; needed if there are several"),
+        Parameter::option("keep", ValueKind::Count(1..=1000), "Older files of each log to keep").or("7"),
+        Parameter::option("container", ValueKind::Text, "Which container; needed if there are several"),
     ],
     example: "rotate-logs deploy/checkout /var/log/app/*.log --keep 7 -n shop -c prod-eu --why \"disk is full\"",
     // A healing rule must `verify` an action that declares a high risk. That is needless here,
@@ -82,7 +82,7 @@ impl Action for RotateLogs {
 
     /// Without SSH, each of the two commands on a machine starts a pod.
     fn planning_needs(&self, target: &model::Target) -> Duration {
-        let is_node = by_word(&target.kind).is_some_and(|kind| kind.kind == "Node");
+        let is_node = by_word(&target.kind).is_some_and(|kind| kind == Kind::Node);
         if is_node { Duration::from_secs(45) } else { Duration::ZERO }
     }
 
@@ -242,7 +242,7 @@ impl LogLocation {
 }
 
 async fn places(subject: &LiveTarget, wanted: Option<&str>) -> Result<Vec<LogLocation>> {
-    if subject.reference.kind == "Node" {
+    if subject.reference.kind == Kind::Node {
         return match wanted {
             None => {
                 Ok(vec![LogLocation { object: subject.reference.clone(), container: None, is_ready: true }])
@@ -297,7 +297,7 @@ fn container(pod: &Pod, wanted: Option<&str>) -> Result<String> {
 fn allowed(folder: &str, context: &PlanContext<'_>) -> Result<()> {
     let (cluster, target) = (context.cluster, context.target);
     let (folders, at, table) = match by_word(&target.kind) {
-        Some(kind) if kind.kind == "Node" => {
+        Some(kind) if kind == Kind::Node => {
             (host::log_folders(cluster, &target.name)?, format!("on {}", target.name), "[[cluster.host]]")
         }
         _ => (cluster.log_folders(), format!("in cluster {}", cluster.name()), "[[cluster]]"),

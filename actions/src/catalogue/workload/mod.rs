@@ -14,14 +14,13 @@ use super::action::{PlanContext, PlanError};
 use super::pod_impact::{warn_of_lost_pods, warn_of_rollout};
 use super::room::budgets::budgets;
 use cluster::footprint::{FieldPath, changed_by};
-use cluster::objects::WORKLOADS;
 use cluster::views::core::{PodSpec, Probe};
-use cluster::views::{Pod, ReplicaOwner, Strategy, View, Workload, WorkloadKind, count, with_template_of};
+use cluster::views::{Pod, ReplicaOwner, Strategy, View, Workload, count, with_template_of};
 use cluster::{
     ARGO_ROLLOUTS, CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, LIMIT_RANGES, NODES,
     PODS, PartialList, QUOTAS, REPLICA_SETS, RbacResource, host,
 };
-use model::{BlastRadius, Condition, Danger, ObjectRef, PatchKind, Plan, Target};
+use model::{BlastRadius, Condition, Danger, Kind, ObjectRef, PatchKind, Plan, Target, WORKLOADS};
 use serde_json::Value;
 
 /// The kinds that Petrel lists to plan and watch a rollout.
@@ -63,8 +62,8 @@ pub struct LiveTarget {
 
 impl LiveTarget {
     pub fn new(cluster: &Cluster, reference: ObjectRef, object: Value, target: Target) -> LiveTarget {
-        let workload = Workload::at(&reference, &object)
-            .unwrap_or_else(|| Workload::of(WorkloadKind::ReplicaSet, &object));
+        let workload =
+            Workload::at(&reference, &object).unwrap_or_else(|| Workload::of(Kind::ReplicaSet, &object));
         LiveTarget {
             cluster: cluster.clone(),
             object,
@@ -91,7 +90,7 @@ impl LiveTarget {
         let kind = cluster::by_word(&target.kind).ok_or_else(|| {
             PlanError::Invalid(format!("this action cannot change objects of kind {}", target.kind))
         })?;
-        let namespace = match (&target.namespace, kind.namespaced) {
+        let namespace = match (&target.namespace, kind.is_namespaced()) {
             (None, true) => {
                 return Err(PlanError::Invalid(format!(
                     "add the namespace of {} {} with -n",
@@ -101,20 +100,20 @@ impl LiveTarget {
             (namespace, true) => namespace.clone(),
             (_, false) => None,
         };
-        let (version, name) = (kind.api_version, target.name.as_str());
-        let reference = ObjectRef::new(version, kind.kind, namespace.as_deref(), name);
-        let object = match kind.kind {
-            "Node" => host::machine(context.cluster, &reference).await?,
+        let (version, name) = (kind.api_version(), target.name.as_str());
+        let reference = ObjectRef::new(version, kind.name(), namespace.as_deref(), name);
+        let object = match kind {
+            Kind::Node => host::machine(context.cluster, &reference).await?,
             _ => context.cluster.get(&reference).await?,
         };
-        let target = Target { kind: kind.kind.into(), ..target.clone() };
+        let target = Target { kind: kind.name().into(), ..target.clone() };
         let mut assumed = Vec::new();
         let object = context.premises.expect(object, &mut assumed);
         let mut live = LiveTarget { assumed, ..LiveTarget::new(context.cluster, reference, object, target) };
-        if WORKLOADS.contains(&kind.kind) && live.workload.is_terminating() {
+        if WORKLOADS.contains(kind) && live.workload.is_terminating() {
             return Err(PlanError::Invalid(format!(
                 "{} {name} is being deleted, so a change would have no effect",
-                kind.kind
+                kind.name()
             )));
         }
         live.reference.uid.clone_from(&live.workload.metadata.uid);
@@ -197,7 +196,7 @@ impl LiveTarget {
             let others = self.assumed.iter().filter(|path| !changed.iter().any(|one| one.overlaps(path)));
             others.for_each(|path| path.copy(&self.object, &mut after));
         }
-        if kind == PatchKind::Apply || !WORKLOADS.contains(&self.reference.kind.as_str()) {
+        if kind == PatchKind::Apply || !WORKLOADS.contains(&self.reference.kind) {
             return Ok(after);
         }
         // Leave out what admission webhooks write into the workload's own annotations. If they
@@ -259,8 +258,7 @@ impl LiveTarget {
                 self.replicas()
             ));
         }
-        if *kind == WorkloadKind::StatefulSet && !self.updates_on_delete() && self.workload.lacks_ready_pods()
-        {
+        if *kind == Kind::StatefulSet && !self.updates_on_delete() && self.workload.lacks_ready_pods() {
             blast.notes.push(
                 "Petrel may delete pods that are not ready, because a StatefulSet would wait for them".into(),
             );
@@ -311,7 +309,7 @@ impl LiveTarget {
 fn rollout_limit_s(workload: &Workload, pods: u32) -> u32 {
     let least = workload.min_ready_s;
     let seconds = match workload.kind {
-        WorkloadKind::Deployment | WorkloadKind::Rollout => {
+        Kind::Deployment | Kind::Rollout => {
             workload.progress_deadline_s.unwrap_or(USUAL_PROGRESS_S).saturating_add(least)
         }
         _ => return one_by_one_s(workload, pods),

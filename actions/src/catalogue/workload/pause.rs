@@ -7,6 +7,7 @@ use cluster::ClusterError;
 use cluster::objects::canonical;
 use cluster::readiness::Readiness;
 use futures::future::try_join;
+use model::kinds;
 
 pub struct Pause;
 pub struct Resume;
@@ -14,7 +15,7 @@ pub struct Resume;
 const PAUSE: Definition = Definition {
     name: action_name::PAUSE,
     about: "Hold back rollouts of a workload until it is resumed",
-    targets: Targets { kinds: &["Deployment", "Rollout"], refusal: "cannot be paused", many: false },
+    targets: Targets { kinds: kinds![Deployment, Rollout].names, refusal: "cannot be paused", many: false },
     parameters: &[TEMPORARY],
     example: "pause deploy/checkout -n shop -c prod-eu --why \"investigating 502s\"",
     risk: Risk::Low,
@@ -28,7 +29,7 @@ const RESUME: Definition = Definition {
     name: action_name::RESUME,
     about: "Continue the rollouts of a paused workload",
     targets: Targets {
-        kinds: &["Deployment", "Rollout"],
+        kinds: kinds![Deployment, Rollout].names,
         refusal: "cannot be paused or resumed",
         many: false,
     },

@@ -96,7 +96,8 @@ fn pod_factor<'a>(metric: &'a MetricSpec, old: &Workload, new: &Workload) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster::views::{WorkloadKind, typed};
+    use cluster::views::typed;
+    use model::Kind;
 
     #[test]
     fn only_a_percentage_of_changed_requests_changes_what_an_hpa_does() {
@@ -104,7 +105,7 @@ mod tests {
             let proxy = json!({"name": "proxy", "resources": {"requests": {"cpu": "200m"}}});
             let containers = json!([{"name": "app", "resources": resources}, proxy]);
             Workload::of(
-                WorkloadKind::Deployment,
+                Kind::Deployment,
                 &json!({"spec": {"template": {"spec": {"containers": containers}}}}),
             )
         };

@@ -2,15 +2,15 @@
 
 use crate::catalogue::prelude::*;
 use cluster::objects::RESTARTED_AT;
-use cluster::views::{ROLLOUT_RESTARTED, WorkloadKind};
-use model::Danger;
+use cluster::views::ROLLOUT_RESTARTED;
+use model::{Danger, Kind, WORKLOADS};
 
 pub struct Restart;
 
 const DEFINITION: Definition = Definition {
     name: action_name::RESTART,
     about: "Restart all pods of a workload, a few at a time",
-    targets: Targets { kinds: &WORKLOADS, refusal: "cannot be restarted", many: false },
+    targets: Targets { kinds: WORKLOADS.names, refusal: "cannot be restarted", many: false },
     parameters: &[],
     example: "restart deploy/checkout -n shop -c prod-eu --why \"stale connections\"",
     risk: Risk::Medium,
@@ -34,7 +34,7 @@ impl Action for Restart {
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     subject.ensure_not_paused("restart")?;
-    if subject.workload.kind == WorkloadKind::Rollout {
+    if subject.workload.kind == Kind::Rollout {
         return Box::pin(plan_for_rollout(context, &subject)).await;
     } else if subject.updates_on_delete() {
         return Err(PlanError::Invalid(format!(

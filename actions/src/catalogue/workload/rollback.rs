@@ -11,11 +11,11 @@ use crate::catalogue::previous_release::{
 use crate::policy::Access;
 use crate::watcher::release_digest;
 use cluster::objects::{PodRevision, canonical, without_restart};
-use cluster::views::{Workload, WorkloadKind, core::PodTemplateSpec, typed};
+use cluster::views::{Workload, core::PodTemplateSpec, typed};
 use jiff::Timestamp;
 use ledger::IncidentFilter;
 use model::incident::Group;
-use model::{Danger, ImageRef, Keys, ReleaseHistory, Request, UndoWhen};
+use model::{Danger, ImageRef, Keys, Kind, ReleaseHistory, Request, UndoWhen, WORKLOADS};
 use text::mask::is_image;
 
 /// How many of a workload's newest incidents Petrel compares with its revisions.
@@ -26,11 +26,11 @@ pub struct Rollback;
 const DEFINITION: Definition = Definition {
     name: action_name::ROLLBACK,
     about: "Go back to an earlier revision of a workload's pods",
-    targets: Targets { kinds: &WORKLOADS, refusal: "has no revisions to go back to", many: false },
+    targets: Targets { kinds: WORKLOADS.names, refusal: "has no revisions to go back to", many: false },
     parameters: &[
         Parameter::option(
             "to",
-            Kind::Count(1..=999_999),
+            ValueKind::Count(1..=999_999),
             "The revision, as `describe` lists it; by default the last healthy release",
         ),
         TEMPORARY,
@@ -298,7 +298,7 @@ fn find_revision(revisions: &[PodRevision], to: u64) -> Result<&PodRevision, Str
 fn no_release_text(workload: &Workload, revisions: &[PodRevision]) -> String {
     match revisions {
         [] | [_] => "there is no earlier revision".to_string(),
-        _ if workload.kind != WorkloadKind::Deployment => format!(
+        _ if workload.kind != Kind::Deployment => format!(
             "Petrel cannot tell whether one of the revisions {} is an earlier release; use set-image, \
              or choose a revision with --to",
             list_numbers(revisions)

@@ -12,6 +12,7 @@ use cluster::views::{Pod, ReplicaRange, Replicas, Scaler, WithJson};
 use cluster::{ClusterError, NODES, SCALED_OBJECTS};
 use futures::{TryFutureExt, future::try_join};
 use jiff::{SignedDuration, Timestamp};
+use model::SCALABLE;
 use std::cmp::Ordering;
 
 /// A pod that is not ready for this long counts as failing.
@@ -24,18 +25,22 @@ pub struct Scale;
 const DEFINITION: Definition = Definition {
     name: action_name::SCALE,
     about: "Set the number of replicas of a workload, or the minimum or maximum of its autoscaler",
-    targets: Targets { kinds: &SCALABLE, refusal: "has no replicas", many: false },
+    targets: Targets { kinds: SCALABLE.names, refusal: "has no replicas", many: false },
     parameters: &[
-        Parameter::after_target("replicas", Kind::Change, "How many: 6, or how many more or fewer: +2, -1"),
-        Parameter::option("at-least", Kind::Switch, "Never reduce the number"),
+        Parameter::after_target(
+            "replicas",
+            ValueKind::Change,
+            "How many: 6, or how many more or fewer: +2, -1",
+        ),
+        Parameter::option("at-least", ValueKind::Switch, "Never reduce the number"),
         Parameter::option(
             "min",
-            Kind::Count(0..=999_999),
+            ValueKind::Count(0..=999_999),
             "Lower limit of a change: scale deploy/checkout -2 --min 3",
         ),
         Parameter::option(
             "max",
-            Kind::Count(0..=999_999),
+            ValueKind::Count(0..=999_999),
             "Upper limit of a change: scale deploy/checkout +2 --max 12",
         ),
         TEMPORARY,

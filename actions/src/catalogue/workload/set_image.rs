@@ -3,7 +3,7 @@
 use crate::catalogue::parameter::check_name;
 use crate::catalogue::prelude::*;
 use cluster::views::core::Container;
-use model::ImageRef;
+use model::{ImageRef, WORKLOADS};
 use std::collections::BTreeMap;
 use text::mask::is_image;
 
@@ -13,14 +13,14 @@ const DEFINITION: Definition = Definition {
     name: action_name::SET_IMAGE,
     about: "Set the image of one or more containers",
     targets: Targets {
-        kinds: &WORKLOADS,
+        kinds: WORKLOADS.names,
         refusal: "has no pod template whose images can be set",
         many: false,
     },
     parameters: &[
         Parameter::after_target(
             "images",
-            Kind::KeyValue("container", "image"),
+            ValueKind::KeyValue("container", "image"),
             "Which container gets which image",
         ),
         TEMPORARY,

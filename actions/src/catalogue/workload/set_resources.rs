@@ -4,7 +4,7 @@ use super::{resized, set_image};
 use crate::catalogue::parameter::check_name;
 use crate::catalogue::prelude::*;
 use cluster::views::{Bound, Workload, core::Container};
-use model::Quantity;
+use model::{Kind, Quantity, WORKLOADS};
 use std::collections::BTreeMap;
 
 const MAX_QUANTITY_BYTES: usize = 40;
@@ -16,12 +16,12 @@ const DEFINITION: Definition = Definition {
     name: action_name::SET_RESOURCES,
     about: "Set requests and limits of a container",
     targets: Targets {
-        kinds: &WORKLOADS,
+        kinds: WORKLOADS.names,
         refusal: "has no pod template whose resources can be set",
         many: false,
     },
     parameters: &[
-        Parameter::option("container", Kind::Text, "Which container; needed if there are several"),
+        Parameter::option("container", ValueKind::Text, "Which container; needed if there are several"),
         Parameter::option("requests", AMOUNTS, "Guaranteed resources: cpu=250m,memory=128Mi"),
         Parameter::option("limits", AMOUNTS, "Maximum resources: memory=256Mi"),
         TEMPORARY,
@@ -35,7 +35,7 @@ const DEFINITION: Definition = Definition {
         (&[List], &[AUTOSCALERS, cluster::SCALED_OBJECTS, cluster::POD_METRICS]),
     ],
 };
-const AMOUNTS: Kind = Kind::KeyValue("resource", "quantity");
+const AMOUNTS: Kind = ValueKind::KeyValue("resource", "quantity");
 
 #[derive(Default, Deserialize)]
 #[serde(default)]

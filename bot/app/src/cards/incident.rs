@@ -9,11 +9,10 @@ use crate::shown::Shown;
 use crate::timeline::{TimelineLine, TimelineObject, TimelineSubject};
 use crate::{App, timeline};
 use actions::policy::Access;
-use cluster::objects::WORKLOADS;
 use jiff::Timestamp;
 use ledger::{ActionSuccessRate, LedgerError, RequestFilter, RequestView};
 use model::incident::{End, Handling, Incident, Silence};
-use model::{IncidentId, RequestId, RequestState, Target, action_name};
+use model::{IncidentId, RequestId, RequestState, Target, WORKLOADS, action_name};
 
 /// Returns the card of an incident, or `None` if it does not exist. While a fix is proposed or
 /// running, returns the fix's card with the incident below it. With `details`, returns a full
@@ -130,7 +129,7 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
         namespace: Some(namespace),
         object: Some(TimelineObject { kind, name }),
     }) = &subject
-        && WORKLOADS.contains(&kind.as_str())
+        && WORKLOADS.contains(kind)
         && is_open
     {
         let policy = app.policy.current();

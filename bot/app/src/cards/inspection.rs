@@ -5,10 +5,9 @@ use crate::access::{Guard, findings::access, guard};
 use crate::shown::Shown;
 use actions::catalogue::Action;
 use actions::inspection::UNAPPROVED;
-use cluster::objects::WORKLOADS;
 use heal::inspection::{CheckResult, Findings, StoredFinding};
-use model::action_name;
 use model::event::Fingerprint;
+use model::{WORKLOADS, action_name};
 use std::{cmp::Reverse, collections::BTreeSet};
 
 /// Maximum number of problems on a card, and of objects per problem. The console shows all.
@@ -134,7 +133,7 @@ fn fix(cluster: &str, group: &Findings, one: &StoredFinding, at: usize) -> Optio
         _ if group.advice.name == UNAPPROVED => "drift",
         // Offer `rightsize` instead of `set-resources`, which needs values. `rightsize` recommends
         // them.
-        action_name::SET_RESOURCES if WORKLOADS.contains(&one.kind.as_str()) => "rightsize",
+        action_name::SET_RESOURCES if WORKLOADS.contains(&one.kind) => "rightsize",
         other => other,
     };
     let fits = |action: &'static dyn Action| {

@@ -13,7 +13,8 @@ use actions::policy::Access;
 use jiff::Timestamp;
 use ledger::{InventoryFilter, Ledger, LedgerError, RequestFilter, VersionFilter};
 use model::{
-    ChangedField, ClusterEvent, EventSearch, FieldDifference, ObjectVersion, Request, RequestState, Target,
+    ChangedField, ClusterEvent, EventSearch, FieldDifference, Kind, ObjectVersion, Request, RequestState,
+    Target,
 };
 use std::collections::BTreeSet;
 
@@ -74,7 +75,7 @@ async fn read_node_events(
             events.extend(ledger.inventory().cluster_events(&own).await?);
         }
     }
-    events.retain(|event| event.kind == "Node" && nodes.contains(&event.name));
+    events.retain(|event| event.kind == Kind::Node && nodes.contains(&event.name));
     Ok(events)
 }
 

@@ -2,11 +2,10 @@
 
 use crate::address;
 use cluster::by_word;
-use cluster::objects::WORKLOADS;
 use ledger::IncidentFilter;
-use model::Target;
 use model::event::{NamedObject, Workload};
 use model::incident::Group;
+use model::{Kind, Target, WORKLOADS_AND_JOBS};
 
 /// The subject of a timeline: an object, a namespace or a cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -84,5 +83,5 @@ impl TimelineSubject {
 
 /// Whether objects of this kind are no workloads, but have incidents of their own.
 fn is_own_group(kind: &str) -> bool {
-    by_word(kind).is_some() && !WORKLOADS.contains(&kind) && !["Job", "CronJob", "Pod"].contains(&kind)
+    by_word(kind).is_some() && !WORKLOADS_AND_JOBS.contains(kind) && kind != Kind::Pod
 }

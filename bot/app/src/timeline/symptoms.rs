@@ -13,8 +13,8 @@ use actions::policy::{Access, Scope};
 use heal::intake::messages::{LogMessage, Messages, place_of};
 use jiff::Timestamp;
 use ledger::{IncidentFilter, Ledger, LedgerError};
-use model::EventSearch;
 use model::incident::Incident;
+use model::{EventSearch, Kind};
 
 /// Maximum number of new log messages in a timeline. A new release can write many of them.
 const MAX_MESSAGES: usize = 10;
@@ -30,7 +30,7 @@ pub(super) async fn read_symptoms(
     let mut found: Vec<TimelineLine> =
         incidents.iter().flat_map(|(incident, _)| incident_lines(incident)).collect();
     // Skip the events of nodes, which `read_changes` returns.
-    if subject.object.as_ref().is_none_or(|object| object.kind != "Node") {
+    if subject.object.as_ref().is_none_or(|object| object.kind != Kind::Node) {
         let search = EventSearch {
             object: subject.object.clone().map(|object| (object.kind, object.name)),
             ..important_events(subject, subject.namespace.as_deref(), since)

@@ -6,6 +6,7 @@ use cluster::views::core::Pod;
 use diagnosis::{Log, LogSource, ObjectRef, Scope, Snapshot};
 use heal::why::{Obstacle, Report, Unread, hide_secrets, scope_of_pod};
 use jiff::Timestamp;
+use model::Kind;
 use regex::Regex;
 use serde::Deserialize;
 use serde_json::Value;
@@ -152,7 +153,7 @@ impl Dump {
         let mut snapshot = Snapshot::new(scope, now.unwrap_or_default());
         for (id, object) in &self.objects {
             // A diagnosis skips a pod that it cannot read, which would look like health.
-            if id.kind == "Pod" {
+            if id.kind == Kind::Pod {
                 let failure = || format!("Pod {} is not as kubectl writes it", id.name.escape_debug());
                 Pod::deserialize(object).with_context(failure)?;
             }
@@ -185,7 +186,7 @@ impl Dump {
             }
             Scope::Workload(wanted) => wanted,
         };
-        let pods = || self.objects.iter().filter(|(id, _)| id.kind == "Pod");
+        let pods = || self.objects.iter().filter(|(id, _)| id.kind == Kind::Pod);
         if let Some((_, pod)) = pods().find(|(id, _)| id == wanted) {
             return Ok(scope_of_pod(pod));
         }
@@ -208,7 +209,7 @@ impl Dump {
 }
 
 fn runs_pods(object: &ObjectRef) -> bool {
-    object.kind == "Pod" || cluster::views::WorkloadKind::of("", &object.kind).is_some()
+    object.kind == Kind::Pod || Kind::of_workload("", &object.kind).is_some()
 }
 
 /// A file has no time of its own, so the present is the last thing that has happened in it.

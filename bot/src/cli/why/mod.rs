@@ -10,6 +10,7 @@ use cluster::objects::{KindAndName, parse_target};
 use diagnosis::Scope;
 use dump::Dump;
 use heal::why::{Gathering, Limits, Question, ReadRight, Report, scope_of};
+use model::Kind;
 use std::path::PathBuf;
 use std::time::Duration;
 use text::similar::nearest;
@@ -57,7 +58,7 @@ impl WhyArgs {
 
     fn scope(&self, usual_namespace: impl FnOnce() -> Result<String>) -> Result<Scope> {
         let needs_namespace =
-            |target: &KindAndName| cluster::by_word(&target.kind).is_none_or(|kind| kind.namespaced);
+            |target: &KindAndName| cluster::by_word(&target.kind).is_none_or(Kind::is_namespaced);
         let namespace = match &self.namespace {
             Some(name) => name.clone(),
             None if self.target.as_ref().is_none_or(needs_namespace) => usual_namespace()?,

@@ -3,6 +3,7 @@
 use clap::builder::styling::{AnsiColor, Style};
 use diagnosis::{Finding, Fix, Scope};
 use heal::why::Report;
+use model::Kind;
 use serde_json::{Value, json};
 
 const BOLD: Style = Style::new().bold();
@@ -104,7 +105,7 @@ fn printable(text: &str) -> String {
 fn kubectl(fix: &Fix, context: Option<&str>) -> Option<String> {
     let (object, namespace) = Report::typed(fix)?;
     let command = match fix {
-        Fix::Rollback { workload, revision } if workload.kind == "Rollout" => {
+        Fix::Rollback { workload, revision } if workload.kind == Kind::Rollout => {
             format!("argo rollouts undo {} --to-revision={revision}", workload.name)
         }
         Fix::Rollback { revision, .. } => format!("rollout undo {object} --to-revision={revision}"),

@@ -21,6 +21,7 @@ use axum::routing::get;
 use capacity::query::{PeakQuestion, forecast_peak};
 use document::{StatusError, StatusReason};
 use jiff::Timestamp;
+use model::Kind;
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{net::TcpListener, sync::Semaphore};
@@ -163,7 +164,7 @@ impl Selected {
         let quantile =
             label("quantile").map(|text| text.parse::<f64>().map_err(|_| ForecastOptions::QUANTILE));
         Ok(Selected {
-            workload: format!("{}/{workload}", label("kind").unwrap_or("Deployment")),
+            workload: format!("{}/{workload}", label("kind").unwrap_or(Kind::Deployment.name())),
             options: ForecastOptions::new(label("metric"), label("ahead"), quantile.transpose()?)?,
         })
     }

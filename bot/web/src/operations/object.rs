@@ -5,7 +5,7 @@ use actions::catalogue::Catalogue;
 use app::commands::grammar;
 use cluster::objects::{annotation, namespace};
 use cluster::views::{ObjectMeta, OfKind, Unreadable, View, typed};
-use model::{Actor, Digest, Keys, NotAnActor, RequestId};
+use model::{Actor, Digest, Keys, Kind, NotAnActor, RequestId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -153,7 +153,7 @@ fn line(catalogue: &Catalogue, object: &Value, cluster: &str) -> Result<String, 
     // Refuse commands for other clusters. Each cluster defines its own user names, so a name from
     // this cluster proves nothing in another one.
     let all = definition.map_or(&[][..], |definition| definition.parameters);
-    let next = all.iter().find(|parameter| parameter.kind == actions::catalogue::Kind::NextClusters);
+    let next = all.iter().find(|parameter| parameter.kind == actions::catalogue::ValueKind::NextClusters);
     if let Some(next) = next.filter(|next| parameters.contains_key(&next.field())) {
         return Err(format!("remove `{}`: an Operation changes only its own cluster", next.name));
     }
@@ -163,7 +163,9 @@ fn line(catalogue: &Catalogue, object: &Value, cluster: &str) -> Result<String, 
     }
     let namespace = namespace(object).map(str::to_string);
     let named = catalogue.action(name).and_then(|action| action.read(&target, &parameters).ok());
-    if named.is_some_and(|(named, _)| named.kind == "Namespace" && Some(&named.name) != namespace.as_ref()) {
+    if named
+        .is_some_and(|(named, _)| named.kind == Kind::Namespace && Some(&named.name) != namespace.as_ref())
+    {
         return Err("an Operation cannot target another namespace; create it in that namespace".into());
     }
     let action = ActionBody { name: name.clone(), target, cluster: cluster.into(), namespace, parameters };

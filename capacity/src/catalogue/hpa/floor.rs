@@ -7,13 +7,14 @@ use actions::catalogue::room::growth;
 use actions::catalogue::workload::bounds::ScalerChange;
 use cluster::views::ReplicaRange;
 use cluster::{NODE_METRICS, NODES, SCALED_OBJECTS};
+use model::SCALABLE;
 
 pub struct Floor;
 
 const DEFINITION: Definition = Definition {
     name: action_name::FLOOR,
     about: "Set an autoscaler's minimum to what its standing plan says for now, and let the plan move it again",
-    targets: Targets { kinds: &SCALABLE, refusal: "cannot be scaled", many: false },
+    targets: Targets { kinds: SCALABLE.names, refusal: "cannot be scaled", many: false },
     parameters: &[],
     example: "floor deploy/checkout -n shop -c prod-eu",
     risk: Risk::Low,

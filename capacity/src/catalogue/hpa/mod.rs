@@ -7,9 +7,9 @@ mod set;
 pub(super) mod standing;
 
 use actions::catalogue::prelude::*;
-use cluster::views::{Scaler, WorkloadKind};
+use cluster::views::Scaler;
 use cluster::{NODE_METRICS, NODES, SCALED_OBJECTS};
-use model::Target;
+use model::{Kind, SCALABLE, Target, kinds};
 use std::time::Duration;
 
 pub struct Hpa;
@@ -17,33 +17,33 @@ pub struct Hpa;
 const DEFINITION: Definition = Definition {
     name: action_name::HPA,
     about: "Change an autoscaler, let it follow the forecast of the load, or restore the previous one",
-    targets: Targets { kinds: &[SCALABLE[0], SCALABLE[1], SCALABLE[2], Scaler::KINDS[0], Scaler::KINDS[1]], refusal: "cannot be scaled", many: false },
+    targets: Targets { kinds: kinds![Deployment, StatefulSet, Rollout, HorizontalPodAutoscaler, ScaledObject].names, refusal: "cannot be scaled", many: false },
     parameters: &[
         Parameter::before_target(
             "do",
-            Kind::Choice(&["propose", "set", "rollback"]),
+            ValueKind::Choice(&["propose", "set", "rollback"]),
             "propose: a standing plan that scales ahead of the load. set: change an HPA or ScaledObject. rollback: end the plan",
         )
         .or("propose"),
         Parameter::option(
             "load",
-            Kind::Text,
+            ValueKind::Text,
             "Metric that drives CPU usage, such as qps; by default CPU usage is forecast",
         ),
-        Parameter::option("hours", Kind::Count(1..=8760), "How long the plan lasts; by default it has no end"),
-        Parameter::option("safety", Kind::Choice(&["low", "normal", "high"]), "More safety costs more pods, and is less often short; by default normal"),
+        Parameter::option("hours", ValueKind::Count(1..=8760), "How long the plan lasts; by default it has no end"),
+        Parameter::option("safety", ValueKind::Choice(&["low", "normal", "high"]), "More safety costs more pods, and is less often short; by default normal"),
         Parameter::option(
             "min",
-            Kind::Count(0..=10_000),
+            ValueKind::Count(0..=10_000),
             "Minimum number of replicas; propose takes at least 2 in production",
         ),
-        Parameter::option("max", Kind::Count(1..=10_000), "Maximum number of replicas"),
+        Parameter::option("max", ValueKind::Count(1..=10_000), "Maximum number of replicas"),
         // `target` is the name of the workload in forms and in the API.
-        Parameter::option("target-value", Kind::Text, "For set, also as --target: the metric's value per pod, such as 70 for 70 % of the CPU request").alias("target"),
-        Parameter::option("metric", Kind::Text, "For set: the name, type or number of the metric that gets the target; by default the only one, or cpu"),
+        Parameter::option("target-value", ValueKind::Text, "For set, also as --target: the metric's value per pod, such as 70 for 70 % of the CPU request").alias("target"),
+        Parameter::option("metric", ValueKind::Text, "For set: the name, type or number of the metric that gets the target; by default the only one, or cpu"),
         Parameter::option(
             "external",
-            Kind::Text,
+            ValueKind::Text,
             "Also scale by the forecast, as an external metric with this name: predicted_qps",
         ),
         TEMPORARY,
@@ -123,7 +123,7 @@ async fn workload(context: PlanContext<'_>) -> Result<Target> {
     let named = LiveTarget::read(&context).await?;
     let scaler = Scaler::read(&named.object).map_err(|why| PlanError::Invalid(why.to_string()))?;
     let ObjectRef { api_version, kind, name, .. } = scaler.workload;
-    if !SCALABLE.contains(&kind.as_str()) || WorkloadKind::of(&api_version, &kind).is_none() {
+    if !SCALABLE.contains(&kind) || Kind::of_workload(&api_version, &kind).is_none() {
         let why = format!(
             "{} does not scale a Deployment, StatefulSet or Rollout; use apply",
             named.kind_and_name()

@@ -4,6 +4,7 @@ use actions::catalogue::{POOL, prelude::*};
 use actions::nodes::{Autoscaler, Layout, Pool, Provider, karpenter_limits, karpenter_max_nodes};
 use cluster::PoolConfig;
 use cluster::views::{KarpenterPool, Machine, MachineDeployment, Replicas};
+use model::Kind;
 
 pub(super) struct PoolOwner<'a> {
     pub subject: LiveTarget,
@@ -27,7 +28,7 @@ impl<'a> PoolOwner<'a> {
         }
         let subject = LiveTarget::read(context).await?;
         let name = context.target.name.as_str();
-        if subject.reference.kind == "NodePool" {
+        if subject.reference.kind == Kind::NodePool {
             let (found, pool) = (KarpenterPool::from(&subject.object), named_pool(layout, name)?);
             let size = found.replicas.unwrap_or_else(|| karpenter_max_nodes(&found, &pool));
             return Ok(PoolOwner { subject, size, pool: Some(pool), setting: Setting::Karpenter(found) });

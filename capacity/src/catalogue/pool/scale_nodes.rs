@@ -30,11 +30,11 @@ const DEFINITION: Definition = Definition {
     parameters: &[
         Parameter::after_target(
             "nodes",
-            Kind::Count(1..=MAX_NODES),
+            ValueKind::Count(1..=MAX_NODES),
             "Number of nodes, or the limit of an autoscaler; by default what the pods will need",
         )
         .optional(),
-        Parameter::option("days", Kind::Count(1..=180), "How far the forecast looks ahead").or("30"),
+        Parameter::option("days", ValueKind::Count(1..=180), "How far the forecast looks ahead").or("30"),
     ],
     example: "scale-nodes md/workers -n capi -c prod-eu --why \"it runs out in a week\"",
     risk: Risk::High,

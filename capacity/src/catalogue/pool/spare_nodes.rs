@@ -7,7 +7,7 @@ use actions::catalogue::effect::{self, Diff, Effect};
 use actions::catalogue::{POOL, prelude::*};
 use actions::nodes::{ClusterNode, Layout, PROVIDERS, SPARE_PREFIX, providers};
 use cluster::{CONFIG_MAPS, NODES, PERSISTENT_VOLUMES, PRIORITY_CLASSES, is_dns_label};
-use model::{Flow, Quantity};
+use model::{Flow, Kind, Quantity};
 
 const PRIORITY_CLASS: &str = "petrel-spare";
 /// The lowest priority for which the Cluster Autoscaler adds nodes by default.
@@ -22,14 +22,14 @@ const DEFINITION: Definition = Definition {
     about: "Keep empty nodes ready in an autoscaled pool for some time",
     targets: Targets { kinds: &[POOL], refusal: "is not a node pool", many: false },
     parameters: &[
-        Parameter::after_target("nodes", Kind::Count(1..=MAX_SPARE_NODES), "Number of empty nodes"),
+        Parameter::after_target("nodes", ValueKind::Count(1..=MAX_SPARE_NODES), "Number of empty nodes"),
         Parameter { help: "How long, such as 2h", ..TEMPORARY.required() },
         Parameter::option(
             "cpu",
-            Kind::Text,
+            ValueKind::Text,
             "Cores to reserve for each node, such as 3; by default most of a node",
         ),
-        Parameter::option("memory", Kind::Text, "Memory to reserve for each node, such as 12Gi"),
+        Parameter::option("memory", ValueKind::Text, "Memory to reserve for each node, such as 12Gi"),
     ],
     example: "spare-nodes pool/web 2 --for 3h -n default -c prod-eu --why \"the sale starts\"",
     risk: Risk::Medium,
@@ -98,7 +98,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         Some(pool.name.as_str()).filter(|name| is_dns_label(name) && name.len() <= 32).unwrap_or("nodes");
     let name = format!("{SPARE_PREFIX}{own}-{}", context.request.short());
     let class = ObjectRef::new("scheduling.k8s.io/v1", "PriorityClass", None, PRIORITY_CLASS);
-    let object = ObjectRef::new("apps/v1", "Deployment", target.namespace.as_deref(), &name);
+    let object = Kind::Deployment.object(target.namespace.as_deref(), &name);
     let [usual_cpu, usual_memory] = pool.template().placeholder();
     let amounts = json!({"cpu": cpu.unwrap_or(usual_cpu), "memory": memory.unwrap_or(usual_memory)});
     let mut new = vec![(object.clone(), placeholders(&object, pool.template(), nodes, &amounts))];

@@ -2,14 +2,14 @@
 
 use cluster::objects::MAX_PODS;
 use cluster::views::core::PodSpec;
-use cluster::views::{Hpa, Listing, OfKind, Pod, Scaler, View, Workload, WorkloadKind};
+use cluster::views::{Hpa, Listing, OfKind, Pod, Scaler, View, Workload};
 use cluster::{Cluster, ClusterError, PartialList};
 use jiff::Timestamp;
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-const KINDS: [WorkloadKind; 3] = [WorkloadKind::Deployment, WorkloadKind::StatefulSet, WorkloadKind::Rollout];
+const KINDS: [Kind; 3] = [Kind::Deployment, Kind::StatefulSet, Kind::Rollout];
 
 /// A workload of a namespace.
 pub struct Member {
@@ -48,8 +48,9 @@ pub async fn members(cluster: &Cluster, namespace: &str) -> Result<Vec<Member>, 
         workloads.extend(list::<Workload>(cluster, kind.api_version(), kind.name(), listing).await?);
     }
     let mut scalers: Vec<Scaler> = list(cluster, Hpa::API_VERSION, Hpa::KIND, listing).await?;
-    scalers
-        .retain(|hpa| hpa.metadata.owner_references.iter().flatten().all(|one| one.kind != "ScaledObject"));
+    scalers.retain(|hpa| {
+        hpa.metadata.owner_references.iter().flatten().all(|one| one.kind != Kind::ScaledObject)
+    });
     scalers.extend(list::<Scaler>(cluster, "keda.sh/v1alpha1", "ScaledObject", listing).await?);
     // KEDA's HPAs show the triggers of its ScaledObjects.
     let hpas: Vec<Hpa> = list(cluster, Hpa::API_VERSION, Hpa::KIND, listing).await?;

@@ -18,10 +18,11 @@ use actions::catalogue::effect::{CONCURRENT_CALLS, Diff, add_missing, label};
 use actions::catalogue::prelude::*;
 use cluster::gitops::{self, PauseError};
 use futures::future::try_join_all;
-use model::{Danger, Flow, Target, UndoWhen};
+use model::{Danger, Flow, Target, UndoWhen, kinds};
 use std::time::Duration;
 
-const NAMESPACE: Targets = Targets { kinds: &["Namespace"], refusal: "is not a namespace", many: false };
+const NAMESPACE: Targets =
+    Targets { kinds: kinds![Namespace].names, refusal: "is not a namespace", many: false };
 /// Planning makes a dry run for each workload.
 const PLANNING_TIME: Duration = Duration::from_secs(30);
 /// A card names at most this many workloads in one field.

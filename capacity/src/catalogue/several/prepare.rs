@@ -13,19 +13,19 @@ use actions::catalogue::room::quota::warn_of_total;
 use actions::nodes::{PROVIDERS, PodShape, SPARE_PREFIX};
 use actions::policy::Access;
 use cluster::views::core::PodSpec;
-use cluster::views::{WorkloadKind, requests};
+use cluster::views::requests;
 use cluster::{
     CONFIG_MAPS, MACHINE_DEPLOYMENTS, MACHINES, NODE_POOLS, NODES, PERSISTENT_VOLUMES, POD_EVICTIONS,
     SCALED_OBJECTS,
 };
 use jiff::SignedDuration;
-use model::{LoadSummary, Target};
+use model::{Kind, LoadSummary, Target};
 use serde::Serialize;
 use std::time::Duration;
 
 const MAX_FACTOR: f64 = 100.0;
 const SECONDS_PER_MONTH: f64 = 730.0 * 3600.0;
-const LEAD: Kind = Kind::Duration(Duration::from_secs(1)..=Duration::from_secs(6 * 3600));
+const LEAD: Kind = ValueKind::Duration(Duration::from_secs(1)..=Duration::from_secs(6 * 3600));
 
 pub struct Prepare;
 
@@ -34,7 +34,7 @@ const DEFINITION: Definition = Definition {
     about: "Give the workloads of a namespace more pods and nodes for an expected load, for some time",
     targets: NAMESPACE,
     parameters: &[
-        Parameter::option("load", Kind::Text, "How many times the load of the usual busy hours: 3x")
+        Parameter::option("load", ValueKind::Text, "How many times the load of the usual busy hours: 3x")
             .required(),
         Parameter { help: "How long the load lasts, such as 4h", ..TEMPORARY.required() },
         Parameter::option(
@@ -43,8 +43,8 @@ const DEFINITION: Definition = Definition {
             "How long nodes and pods need to start. The change begins this much earlier",
         )
         .or("15m"),
-        Parameter::option("only", Kind::Text, "Change only these workloads: web,sts/queue"),
-        Parameter::option("no-nodes", Kind::Switch, "Change no node pool"),
+        Parameter::option("only", ValueKind::Text, "Change only these workloads: web,sts/queue"),
+        Parameter::option("no-nodes", ValueKind::Switch, "Change no node pool"),
     ],
     example: "prepare ns/shop --load 3x --for 4h -c prod-eu --at \"Fri 18:00\" --why \"the sale starts\"",
     risk: Risk::Medium,
@@ -269,7 +269,7 @@ fn why_unchanged(member: &Member, wanted: Raise, is_named: bool) -> Option<&'sta
         }
         _ if replicas >= wanted.min => Some("it has enough pods"),
         _ if is_named => None,
-        _ if workload.kind == WorkloadKind::StatefulSet => Some("a StatefulSet; name it with --only"),
+        _ if workload.kind == Kind::StatefulSet => Some("a StatefulSet; name it with --only"),
         _ => (replicas == 1).then_some("a single pod; name it with --only"),
     }
 }

@@ -7,8 +7,7 @@ use crate::load::{LoadSource, Sizing, share_quotas, sizings};
 use actions::catalogue::prelude::*;
 use actions::policy::{Access, Scope};
 use cluster::SCALED_OBJECTS;
-use cluster::views::WorkloadKind;
-use model::Target;
+use model::{Kind, Target};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,7 +20,7 @@ const DEFINITION: Definition = Definition {
     targets: NAMESPACE,
     parameters: &[Parameter::option(
         "only",
-        Kind::Text,
+        ValueKind::Text,
         "Change only these workloads, also of other namespaces: web,sts/db,data/deploy/search",
     )],
     example: "resize ns/shop --only checkout,cart -c prod-eu --why \"they use a third of their requests\"",
@@ -160,7 +159,7 @@ fn candidates(named: &[NamedWorkload], stored: &[Sizing]) -> Result<BTreeSet<Obj
     for one in named {
         let mut same =
             stored.iter().map(|sizing| sizing.workload.clone()).filter(|workload| one.is(workload));
-        let workload = match (one.kind.and_then(|kind| WorkloadKind::of("", kind)), same.next(), same.next())
+        let workload = match (one.kind.and_then(|kind| Kind::of_workload("", kind)), same.next(), same.next())
         {
             (Some(kind), ..) => {
                 ObjectRef::new(kind.api_version(), kind.name(), Some(&one.namespace), &one.name)

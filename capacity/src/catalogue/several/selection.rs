@@ -2,6 +2,7 @@
 
 use actions::catalogue::prelude::*;
 use cluster::{by_word, is_dns_label};
+use model::{Kind, WORKLOADS};
 
 /// The most workloads that one request changes.
 pub const MAX_WORKLOADS: usize = 50;
@@ -34,12 +35,12 @@ impl NamedWorkload {
         let parts: Vec<&str> = word.split('/').collect();
         let (namespace, kind, name) = match *parts.as_slice() {
             [name] => (home, None, name),
-            [kind, name] => (home, Some(by_word(&kind.to_ascii_lowercase())?.kind), name),
-            [namespace, kind, name] => (namespace, Some(by_word(&kind.to_ascii_lowercase())?.kind), name),
+            [kind, name] => (home, Some(by_word(&kind.to_ascii_lowercase())?.name()), name),
+            [namespace, kind, name] => (namespace, Some(by_word(&kind.to_ascii_lowercase())?.name()), name),
             _ => return None,
         };
-        let any_kind = kind.unwrap_or("Deployment");
-        (is_dns_label(namespace) && WORKLOADS.contains(&any_kind) && KindAndName::new(any_kind, name).is_ok())
+        let any_kind = kind.unwrap_or(Kind::Deployment.name());
+        (is_dns_label(namespace) && WORKLOADS.contains(any_kind) && KindAndName::new(any_kind, name).is_ok())
             .then(|| NamedWorkload { namespace: namespace.into(), kind, name: name.into() })
     }
 

@@ -5,8 +5,9 @@ use crate::ast::{ParsedObjective, Text};
 use crate::problem::{Problem, Problems, safe_excerpt};
 use crate::promql;
 use cluster::is_dns_label;
-use cluster::objects::{WORKLOADS, accept, parse_target};
+use cluster::objects::{accept, parse_target};
 use connect::metric::check_template;
+use model::WORKLOADS;
 
 pub(super) fn check(problems: &mut Problems, objective: &ParsedObjective) {
     if objective.name.value.trim().is_empty() {
@@ -15,7 +16,7 @@ pub(super) fn check(problems: &mut Problems, objective: &ParsedObjective) {
     let workload = &objective.workload.value;
     let accepted = parse_target(&workload.value)
         .map_err(String::from)
-        .and_then(|named| accept(&named.kind, &WORKLOADS, "has no continuous load"));
+        .and_then(|named| accept(&named.kind, WORKLOADS.names, "has no continuous load"));
     if let Err(why) = accepted {
         problems.push(Problem::error(workload.span, why));
     }

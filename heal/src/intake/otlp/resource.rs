@@ -7,9 +7,9 @@ use crate::intake::{
     fields::{LONGEST_NAME, MAX_LABELS, truncate_bytes},
     labels,
 };
-use cluster::objects::WORKLOADS;
 use jiff::Timestamp;
 use ledger::{InventoryFilter, Ledger, LedgerError};
+use model::WORKLOADS;
 use model::event::{Subject, Workload};
 use opentelemetry_proto::tonic::{
     common::v1::{AnyValue, KeyValue, any_value::Value as Any},
@@ -120,7 +120,7 @@ pub(super) async fn find_workload(
         }
         let filter = InventoryFilter {
             clusters: vec![cluster.clone()],
-            kinds: WORKLOADS.map(String::from).to_vec(),
+            kinds: WORKLOADS.to_strings(),
             namespace: subject.namespace.clone(),
             name: Some(service.clone()),
             limit: 2,

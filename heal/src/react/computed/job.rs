@@ -2,12 +2,13 @@
 
 use super::{ComputedStep, StepTarget};
 use actions::catalogue::{PlanError, RUN_OF};
-use cluster::views::{Listing, View, Workload, WorkloadKind};
+use cluster::views::{Listing, View, Workload};
+use model::Kind;
 use serde_json::json;
 
 pub(super) async fn retry(at: &StepTarget) -> Result<ComputedStep, PlanError> {
     let job = at.workload().await?;
-    if job.kind != WorkloadKind::Job {
+    if job.kind != Kind::Job {
         return Err(PlanError::Invalid(format!("{} {} is not a Job", at.target.kind, job.name())));
     }
     let is_later_run = |other: &Workload| is_later_run(&job, other);
@@ -47,7 +48,7 @@ mod tests {
             "name": name, "creationTimestamp": format!("2026-03-01T0{hour}:00:00Z"),
             "annotations": annotations, "ownerReferences": Vec::from_iter(schedule.map(owner)),
         });
-        Workload::of(WorkloadKind::Job, &json!({ "metadata": metadata }))
+        Workload::of(Kind::Job, &json!({ "metadata": metadata }))
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The Kubernetes object that an event is about.
 
+use crate::Kind;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -51,9 +52,9 @@ impl Workload {
     /// Returns the CronJob that has created this Job. The name of such a Job ends with its scheduled
     /// time, in minutes since 1970. The range covers 2010 to 2045, and no date such as `20270131`.
     pub fn cron_job(&self) -> Option<Workload> {
-        let (name, minute) = self.name.rsplit_once('-').filter(|_| self.kind == "Job")?;
+        let (name, minute) = self.name.rsplit_once('-').filter(|_| self.kind == Kind::Job)?;
         let is_scheduled = (21_000_000..40_000_000).contains(&minute.parse::<u32>().ok()?);
-        is_scheduled.then(|| Workload { kind: "CronJob".into(), name: name.into() })
+        is_scheduled.then(|| Workload { kind: Kind::CronJob.into(), name: name.into() })
     }
 }
 
@@ -82,7 +83,7 @@ impl fmt::Display for Subject {
         if let Some(Workload { kind, name }) = self.workload.as_ref().and_then(Workload::cron_job) {
             write!(f, " of {kind} {name}")?;
         }
-        if let Some(NamedObject { kind, name }) = self.object.as_ref().filter(|one| one.kind != "Pod") {
+        if let Some(NamedObject { kind, name }) = self.object.as_ref().filter(|one| one.kind != Kind::Pod) {
             write!(f, " {kind} {name}")?;
         }
         if let Some(pod) = &self.pod {

@@ -1,5 +1,6 @@
 //! Kubernetes events, which Petrel keeps longer than clusters do.
 
+use crate::Kind;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -69,9 +70,11 @@ pub fn family<'n>(kind: &str, name: &'n str) -> &'n str {
         Some((rest, end)) if is_generated(end) => rest,
         _ => name,
     };
-    match kind {
-        "Pod" => cut(cut(name, |end| is_number(end) || end.len() == 5 && is_random(end)), is_of_owner),
-        "ReplicaSet" | "Job" => cut(name, is_of_owner),
+    match Kind::named(kind) {
+        Some(Kind::Pod) => {
+            cut(cut(name, |end| is_number(end) || end.len() == 5 && is_random(end)), is_of_owner)
+        }
+        Some(Kind::ReplicaSet | Kind::Job) => cut(name, is_of_owner),
         _ => name,
     }
 }

@@ -1,7 +1,7 @@
 //! Standing plans: one approval for all steps of an autoscaler within bounds, and for the way back
 //! (G3, G6).
 
-use crate::{ObjectRef, RequestId, Resources, SignalFigures, Target};
+use crate::{Kind, ObjectRef, RequestId, Resources, SignalFigures, Target};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -75,7 +75,7 @@ impl StandingTerms {
     pub fn moved_field(&self) -> (&ObjectRef, &'static str) {
         match self.previous {
             PreviousScaling::Fixed(_) => (&self.workload, "replicas"),
-            _ if self.scaler.kind == "ScaledObject" => (&self.scaler, "minReplicaCount"),
+            _ if self.scaler.kind == Kind::ScaledObject => (&self.scaler, "minReplicaCount"),
             _ => (&self.scaler, "minReplicas"),
         }
     }

@@ -1,12 +1,11 @@
 //! The watch of a service's own signals after a change: what a plan watches, and what was found.
 
-use crate::{Condition, EffectVerb, MaskedEffect, ObjectRef, Plan, Step, Timing, UndoWhen};
+use crate::{Condition, EffectVerb, Kind, MaskedEffect, ObjectRef, Plan, Step, Timing, UndoWhen, WORKLOADS};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-const KINDS: [&str; 4] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout"];
 /// Helm hooks at these events can migrate data, which the previous version may not understand.
 const MIGRATIONS: [&str; 4] = ["pre-upgrade", "post-upgrade", "pre-rollback", "post-rollback"];
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
@@ -188,13 +187,13 @@ impl<S: AsRef<Step>> Plan<S> {
         for object in changed.chain(patched).chain(counts().map(|(object, _)| object)) {
             let is_stopped = counts().any(|(other, count)| count == 0 && other.is_same(object));
             let is_new = !found.iter().any(|other| other.is_same(object));
-            if KINDS.contains(&object.kind.as_str()) && !is_stopped && is_new {
+            if WORKLOADS.contains(&object.kind) && !is_stopped && is_new {
                 found.push(object);
             }
         }
         // An Argo Rollout can take its template from a Deployment, which then has no pods itself.
         let is_unchanged = |rollout: &&ObjectRef| !found.iter().any(|other| other.is_same(rollout));
-        let rollouts = self.awaited_rollouts().filter(|object| object.kind == "Rollout");
+        let rollouts = self.awaited_rollouts().filter(|object| object.kind == Kind::Rollout);
         let rollouts: Vec<_> = rollouts.filter(is_unchanged).collect();
         if !rollouts.is_empty() {
             found.retain(|object| self.awaited_rollouts().any(|other| other.is_same(object)));
@@ -242,7 +241,7 @@ impl<S: AsRef<Step>> Plan<S> {
     pub fn changes_version(&self) -> bool {
         self.lasting_effects().any(|effect| match effect.object.as_ref().map(|object| object.kind.as_str()) {
             Some("ConfigMap" | "Secret") => true,
-            Some(kind) if KINDS.contains(&kind) => {
+            Some(kind) if WORKLOADS.contains(kind) => {
                 [&effect.old, &effect.new].into_iter().any(changes_template)
             }
             _ => false,

@@ -9,7 +9,7 @@ use crate::client::registry::Cluster;
 use crate::client::transport::call::ApiCall;
 use crate::footprint::AppliedFields;
 use http::Method;
-use model::{ObjectRef, PatchKind};
+use model::{Kind, ObjectRef, PatchKind};
 use serde_json::{Value, json};
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -92,7 +92,7 @@ impl Cluster {
         body: &Value,
         mode: WriteMode<'_>,
     ) -> Result<Value> {
-        let is_add_on = kind::by_kind(&object.api_version, &object.kind).is_some_and(|one| one.is_add_on());
+        let is_add_on = kind::by_kind(&object.api_version, &object.kind).is_some_and(Kind::is_add_on);
         if kind == PatchKind::Strategic && is_add_on {
             let live = Box::pin(self.get(object)).await?;
             let body = crate::footprint::as_merge_patch(body, &live);
@@ -418,8 +418,8 @@ impl Cluster {
     /// If the cluster does not serve this version, returns another version that has the kind.
     pub async fn locate_kind(&self, api_version: &str, name: &str) -> Result<KindLocation> {
         if let Some(known) = kind::by_kind(api_version, name).filter(|known| !known.is_add_on()) {
-            let (api_version, plural) = (known.api_version.into(), known.plural.into());
-            return Ok(KindLocation { api_version, plural, namespaced: known.namespaced });
+            let (api_version, plural) = (known.api_version().into(), known.plural().into());
+            return Ok(KindLocation { api_version, plural, namespaced: known.is_namespaced() });
         }
         let key = (api_version.to_string(), name.to_string());
         if let Some(found) = self.0.discovered.read().unwrap_or_else(PoisonError::into_inner).get(&key) {

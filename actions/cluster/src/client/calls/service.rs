@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use connect::endpoint::{Endpoint, EndpointResponse, SecretKey};
 use connect::outside::CallError;
 use http::Method;
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use serde_json::Value;
 use text::mask::Secrets;
 
@@ -67,7 +67,7 @@ impl Cluster {
     }
 
     async fn secret(&self, SecretKey { namespace, name, key }: &SecretKey) -> Result<String, CallError> {
-        let object = ObjectRef::new("v1", "Secret", Some(namespace), name);
+        let object = Kind::Secret.object(Some(namespace), name);
         let found = self.as_petrel().get(&object).await.map_err(|error| match error {
             ClusterError::Unreachable { .. }
             | ClusterError::CircuitOpen { .. }

@@ -10,7 +10,7 @@ use crate::objects::Selector;
 use crate::views::core::{self, Service};
 use crate::views::{IntOrString, Listing, Pod, View};
 use kube::api::{Api, Portforwarder};
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -118,7 +118,7 @@ impl Cluster {
 
     async fn forward_port(&self, address: &ServiceAddress) -> Result<(Portforwarder, DuplexStream), String> {
         let namespace = address.namespace.as_str();
-        let object = ObjectRef::new("v1", "Service", Some(namespace), &address.name);
+        let object = Kind::Service.object(Some(namespace), &address.name);
         let service: Service = self.view(&object).await.map_err(|error| error.to_string())?;
         let selector = Selector::of_service(&service).ok_or("the Service selects no pods")?.to_string();
         let listing = Listing { labels: Some(&selector), ..Listing::of(Some(namespace)) };

@@ -1,11 +1,11 @@
 //! Kubernetes permissions: those that Petrel needs, and those that its credentials have.
 
 use crate::client::error::ClusterError;
-use crate::client::kinds::kind::KINDS;
+use crate::client::kinds::kind::known_kinds;
 use crate::client::registry::Cluster;
 use crate::client::transport::call::ApiCall;
 use http::Method;
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use serde_json::{Value, json};
 use std::fmt;
 
@@ -96,8 +96,8 @@ pub fn may<const V: usize, const R: usize>(verbs: [Verb; V], resources: [RbacRes
 /// The permission to list Secrets includes their content.
 pub fn may_read_all() -> Vec<Right> {
     let kinds =
-        KINDS.iter().filter(|kind| kind.kind != "Secret" && !kind.api_version.starts_with("metrics."));
-    let resources = kinds.map(|kind| RbacResource(kind.group(), kind.plural));
+        known_kinds().filter(|kind| *kind != Kind::Secret && !kind.api_version().starts_with("metrics."));
+    let resources = kinds.map(|kind| RbacResource(kind.group(), kind.plural()));
     resources.flat_map(|resource| may([Verb::Get, Verb::List], [resource])).collect()
 }
 
@@ -117,7 +117,7 @@ impl Cluster {
 
     /// Returns true if Petrel's credentials allow to read the logs of all pods in a namespace.
     pub async fn may_read_logs(&self, namespace: Option<&str>) -> Result<bool, ClusterError> {
-        self.may_do(Verb::Get, &ObjectRef::new("v1", "Pod", namespace, ""), "log").await
+        self.may_do(Verb::Get, &Kind::Pod.object(namespace, ""), "log").await
     }
 
     /// Returns true if Petrel's credentials allow this verb for an object.

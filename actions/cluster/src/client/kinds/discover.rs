@@ -1,6 +1,6 @@
 //! Finds the API path of a kind that runbooks name, such as `KafkaNodePool.kafka.strimzi.io`.
 
-use super::kind::{BuiltInKind, KINDS};
+use super::kind::by_full_name;
 use super::path;
 use super::path::is_dns_subdomain;
 use crate::client::error::{ClusterError, Missing, Result};
@@ -52,10 +52,9 @@ impl Cluster {
     /// Finds a kind by its name and group. Built-in kinds need no group.
     pub async fn kind_of(&self, kind: &str) -> Result<DiscoveredKind> {
         let (name, group) = kind.split_once('.').unwrap_or((kind, ""));
-        let is_it = |known: &&BuiltInKind| known.kind == name && (group.is_empty() || known.group() == group);
-        if let Some(known) = KINDS.iter().find(is_it) {
-            let (api_version, kind) = (known.api_version.into(), known.kind.into());
-            return Ok(DiscoveredKind { api_version, kind, namespaced: known.namespaced });
+        if let Some(known) = by_full_name(kind) {
+            let (api_version, kind) = (known.api_version().into(), known.name().into());
+            return Ok(DiscoveredKind { api_version, kind, namespaced: known.is_namespaced() });
         }
         if !is_dns_subdomain(group) {
             return Err(ClusterError::Invalid {

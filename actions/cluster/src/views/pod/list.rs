@@ -4,7 +4,7 @@ use super::Pod;
 use crate::objects::{NOT_ENDED, as_workload};
 use crate::views::{Listing, OfKind, View};
 use crate::{Cluster, ListMemory, Result};
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use serde_json::Value;
 use text::json::retain_fields;
 
@@ -32,7 +32,7 @@ impl Pod {
             let pod = Pod::from(&object);
             if !pod.is_live()
                 || pod.is_static()
-                || pod.controller().is_some_and(|one| one.kind == "DaemonSet")
+                || pod.controller().is_some_and(|one| one.kind == Kind::DaemonSet)
             {
                 return Ok(Vec::new());
             }

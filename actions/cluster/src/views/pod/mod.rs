@@ -5,11 +5,12 @@ mod list;
 mod spec;
 
 pub use container::Container;
+use model::Kind;
 use spec::tolerates;
 pub use spec::{Resources, limits, millis, pod_spec, requests, short_lived_volumes};
 
 use super::lenient::typed;
-use super::{ObjectMeta, OfKind, ROLLOUT_HASH_LABEL, Unreadable, View, WorkloadKind};
+use super::{ObjectMeta, OfKind, ROLLOUT_HASH_LABEL, Unreadable, View};
 use crate::may_be_shortened;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{self, PodCondition, PodSpec, PodStatus};
@@ -145,14 +146,10 @@ impl Pod {
 
     /// Returns the kind and the name of the Deployment or Rollout of this pod. The name of their
     /// ReplicaSets ends with the hash of the template.
-    pub fn owner_of_replica_set(&self) -> Option<(WorkloadKind, &str)> {
+    pub fn owner_of_replica_set(&self) -> Option<(Kind, &str)> {
         let owner = self.controller()?;
-        let is_set = WorkloadKind::of(&owner.api_version, &owner.kind) == Some(WorkloadKind::ReplicaSet);
-        let kind = if self.label(ROLLOUT_HASH_LABEL).is_some() {
-            WorkloadKind::Rollout
-        } else {
-            WorkloadKind::Deployment
-        };
+        let is_set = Kind::of_workload(&owner.api_version, &owner.kind) == Some(Kind::ReplicaSet);
+        let kind = if self.label(ROLLOUT_HASH_LABEL).is_some() { Kind::Rollout } else { Kind::Deployment };
         Some((kind, owner.name.strip_suffix(self.template_hash().filter(|_| is_set)?)?.strip_suffix('-')?))
     }
 

@@ -1,6 +1,7 @@
 use super::*;
 use crate::gitops::Tool;
 use crate::views::{Bound, Hpa};
+use model::Kind;
 use serde_json::json;
 
 fn read(api_version: &str, kind: &str, spec: Value, status: Value) -> Workload {
@@ -72,7 +73,7 @@ fn an_argo_rollout_owns_the_pods_of_its_replica_sets() {
 #[test]
 fn a_workload_knows_the_owners_of_its_manifest_and_of_its_replicas() {
     let metadata = json!({"annotations": {"meta.helm.sh/release-name": "shop"}});
-    let workload = Workload::of(WorkloadKind::Deployment, &json!({"metadata": metadata}));
+    let workload = Workload::of(Kind::Deployment, &json!({"metadata": metadata}));
     assert_eq!(
         workload.manifest_owner.map(|owner| (owner.tool, owner.name)),
         Some((Tool::Helm, "shop".into()))

@@ -14,7 +14,7 @@ use actions::health::{self, WatchLimits};
 use connect::metric::{SignalLook, WatchTimes};
 use jiff::Timestamp;
 use ledger::RunWait;
-use model::{Health, Outcome, Plan, SignalSearch, SignalWatch, WatchedWorkload, WhyKept};
+use model::{Health, Kind, Outcome, Plan, SignalSearch, SignalWatch, WatchedWorkload, WhyKept};
 use std::time::Duration;
 
 /// A watch that should have ended longer ago only warns. People rely on the change by then.
@@ -120,7 +120,7 @@ fn first_change(history: History<'_>) -> Option<Timestamp> {
 /// have the same target as `apply`, but do not matter.
 fn keys_of_objects(plan: &Plan, workloads: &[WatchedWorkload]) -> Vec<String> {
     let mut keys = plan.changed();
-    if plan.target.kind == "Namespace" {
+    if plan.target.kind == Kind::Namespace {
         keys.remove(&plan.target.key());
     }
     keys.extend(workloads.iter().map(|one| target_of(plan, &one.object).key()));

@@ -255,7 +255,7 @@ pub(crate) fn classify(
 
 /// Returns [`ASSUMED_LIFETIME_S`], or less for a Job that Kubernetes deletes sooner.
 fn assumed_lifetime_s(manifest: &Value) -> i64 {
-    let has_cron_job = matches!(controlled_by(manifest), Some(("CronJob", _)));
+    let has_cron_job = controlled_by(manifest).is_some_and(|(kind, _)| kind == Kind::CronJob);
     let lifetime_s = if has_cron_job { SCHEDULED_JOB_LIFETIME_S } else { ASSUMED_LIFETIME_S };
     time_to_live_s(manifest).map_or(lifetime_s, |ttl_s| ttl_s.min(lifetime_s))
 }

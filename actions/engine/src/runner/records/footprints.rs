@@ -7,9 +7,9 @@ use super::history::History;
 use cluster::footprint::{
     AppliedFields, Comparison, FieldPath, Footprint, Foreign, changed_by, writes_template,
 };
-use cluster::objects::{RESTARTED_AT, RolloutControls, WORKLOADS};
+use cluster::objects::{RESTARTED_AT, RolloutControls};
 use cluster::{gitops, readiness};
-use model::{Keys, ObjectRef, RequestId, Step, StepRecord, StepState};
+use model::{Keys, ObjectRef, RequestId, Step, StepRecord, StepState, WORKLOADS};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -150,7 +150,7 @@ fn is_computed(plan: &model::Plan, undo: &Step) -> bool {
 }
 
 fn is_workload(object: &ObjectRef) -> bool {
-    WORKLOADS.contains(&object.kind.as_str())
+    WORKLOADS.contains(&object.kind)
 }
 
 /// Returns the kind and the name of a step's object, such as `Deployment checkout`.

@@ -9,13 +9,12 @@ use crate::runner::records::footprints::Footprints;
 use crate::runner::records::history::History;
 use actions::catalogue::{helm_undo_differs, is_refusal, with_release_metadata};
 use cluster::footprint::{Comparison, Footprint, Foreign, ObjectManifests};
-use cluster::objects::WORKLOADS;
 use cluster::objects::harm::deletion_loses_data;
 use cluster::readiness::is_terminating;
 use cluster::{Cluster, ClusterError, Result, holds_data};
 use helm::ReleaseSnapshots;
 use helm::names::MANAGER;
-use model::{EffectVerb, Keys, ObjectRef, Phase, Plan, Request, Step, Timing};
+use model::{EffectVerb, Keys, Kind, ObjectRef, Phase, Plan, Request, Step, Timing, WORKLOADS, kinds};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -145,7 +144,7 @@ fn is_switched_off(
     object: &ObjectRef,
     ObjectManifests { new, old }: &ObjectManifests,
 ) -> bool {
-    let is_needed = WORKLOADS.iter().chain(&["ConfigMap", "Secret"]).any(|kind| *kind == object.kind);
+    let is_needed = WORKLOADS.contains(&object.kind) || kinds![ConfigMap, Secret].contains(&object.kind);
     let was_missing = history.plan.effects.iter().any(|effect| {
         (effect.verb, &effect.timing) == (EffectVerb::Create, &Timing::Run)
             && effect.object.as_ref().is_some_and(|created| created.is_same(object))
@@ -158,7 +157,7 @@ fn is_switched_off(
 
 /// Returns a warning if the change has deleted a volume claim that still exists, or else "".
 async fn describe_deleted_claim(cluster: &Cluster, all: &BTreeMap<ObjectRef, ObjectManifests>) -> String {
-    for claim in all.keys().filter(|object| object.kind == "PersistentVolumeClaim") {
+    for claim in all.keys().filter(|object| object.kind == Kind::PersistentVolumeClaim) {
         if cluster.get(claim).await.is_ok_and(|live| is_terminating(&live)) {
             return format!("claim {} is being deleted, so save its data now; ", claim.name);
         }
@@ -227,7 +226,7 @@ pub(crate) async fn kept_by_helm_undo(
     deletes: &[ObjectRef],
 ) -> Result<Vec<ObjectRef>> {
     let (cluster, mut kept) = (access.as_requester()?, Vec::new());
-    for object in deletes.iter().filter(|object| holds_data(object) || object.kind == "StatefulSet") {
+    for object in deletes.iter().filter(|object| holds_data(object) || object.kind == Kind::StatefulSet) {
         let live = cluster.find(object).await?.filter(|live| !is_terminating(live));
         if live.is_some_and(|live| deletion_loses_data(object, &live)) {
             kept.push(object.clone());

@@ -13,7 +13,7 @@ use cluster::objects::{annotation, is_live, listed};
 use cluster::readiness::is_terminating;
 use helm::names::{HOOK_ANNOTATION, RELEASE_NAME_ANNOTATION, RESOURCE_POLICY_ANNOTATION};
 use model::outcome::{Reason, Remark, plain};
-use model::{ObjectRef, Outcome, Phase, Plan, RequestState, Step, StepState};
+use model::{Kind, ObjectRef, Outcome, Phase, Plan, RequestState, Step, StepState, kinds};
 use serde_json::Value;
 use text::json::has_condition;
 use tokio::time::Instant;
@@ -119,7 +119,7 @@ async fn unfinished_hooks(
     };
     // `deletes` contains the objects of all hooks that the step or its undo can run.
     for object in deletes {
-        if !matches!(object.kind.as_str(), "Job" | "Pod") {
+        if !kinds![Job, Pod].contains(&object.kind) {
             continue;
         }
         let problem = match read_with_retries(access, retry_until, || access.cluster.find(object)).await? {
@@ -151,7 +151,7 @@ fn why_not_restored(object: &ObjectRef, found: ReadOutcome<Option<Value>>) -> Op
     match found {
         ReadOutcome::Read(Some(live)) => is_terminating(&live).then(|| "is still being deleted".to_string()),
         // Kubernetes can delete a Job as soon as it ends.
-        ReadOutcome::Read(None) if object.kind == "Job" => None,
+        ReadOutcome::Read(None) if object.kind == Kind::Job => None,
         ReadOutcome::Read(None) => Some("is gone".to_string()),
         ReadOutcome::Unreadable(error) => Some(format!("cannot be checked: {error}")),
     }

@@ -17,11 +17,11 @@ use crate::runner::records::result::StepResult;
 use crate::runner::start::compare::IMPACT_LASTS;
 use cluster::footprint::{Comparison, changed_by, fit_undo, patched, with_missing_maps};
 use cluster::objects::spec::has_same_spec;
-use cluster::objects::{WORKLOADS, lacks_annotations, resource_version, step_key, template};
+use cluster::objects::{lacks_annotations, resource_version, step_key, template};
 use cluster::views::{Pod, Replicas};
 use cluster::{ClusterError, KnownObject, Permit};
 use jiff::Timestamp;
-use model::{ObjectRef, PatchKind, Phase, Plan, Step, has_placeholder};
+use model::{ObjectRef, PatchKind, Phase, Plan, Step, WORKLOADS, has_placeholder};
 use serde::Deserialize;
 use serde_json::Value;
 use std::borrow::Cow;
@@ -483,7 +483,7 @@ fn is_overruled(phase: Phase, step: &Step, before: &Value, stored: &Value) -> bo
     let is_unchanged = has_same_spec(before, stored);
     if phase == Phase::Undo {
         let has_other_replicas =
-            WORKLOADS.contains(&object.kind.as_str()) && Replicas::of(&wanted) != Replicas::of(stored);
+            WORKLOADS.contains(&object.kind) && Replicas::of(&wanted) != Replicas::of(stored);
         return in_spec.any(|path| is_unchanged || has_other_replicas && path.is_in(Replicas::POINTER));
     }
     // Defaults can turn a manifest, a list or a removed field back into the old value.

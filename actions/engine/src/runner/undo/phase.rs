@@ -23,13 +23,13 @@ use crate::runner::verify::remaining::pods_with_change;
 use crate::runner::worker::RunnerConfig;
 use actions::catalogue::{label, restores_settings};
 use actions::manual_undo::{SEE_DIFF, has_runbook_patched, how_to_remove, offer_new_request, prior_state};
-use cluster::objects::{WORKLOADS, listed};
+use cluster::objects::listed;
 use model::outcome::{Advice, Ending, Kept, Left, Problem, Progress, Reason, Remark, UndoObstacle, plain};
-use model::{ObjectRef, Outcome, Phase, Plan, Request, Step, StepRecord, StepState};
+use model::{Kinds, ObjectRef, Outcome, Phase, Plan, Request, Step, StepRecord, StepState, WORKLOADS, kinds};
 use std::ops::ControlFlow::Continue;
 
 /// The kinds that run pods, apart from [`WORKLOADS`].
-const OTHER_WORKLOADS: [&str; 4] = ["ReplicaSet", "Job", "CronJob", "Pod"];
+const OTHER_WORKLOADS: Kinds = kinds![ReplicaSet, Job, CronJob, Pod];
 
 /// The results of all undo steps of a run.
 #[derive(Default)]
@@ -460,5 +460,5 @@ impl UndoResults {
 }
 
 fn runs_pods(object: &ObjectRef) -> bool {
-    WORKLOADS.contains(&object.kind.as_str()) || OTHER_WORKLOADS.contains(&object.kind.as_str())
+    WORKLOADS.contains(&object.kind) || OTHER_WORKLOADS.contains(&object.kind)
 }

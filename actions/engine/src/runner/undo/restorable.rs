@@ -11,7 +11,7 @@ use cluster::objects::harm::step_loses_data;
 use cluster::objects::{can_adopt, has_adopted};
 use cluster::readiness;
 use model::outcome::UndoObstacle;
-use model::{ObjectRef, Step};
+use model::{Kind, ObjectRef, Step};
 use serde_json::Value;
 
 /// Whether an undo step may restore its object.
@@ -69,7 +69,7 @@ pub(crate) async fn check_restorable(
         }
         Comparison::Intact => RestoreCheck::AsLeftByRun(seen, Box::new(undo.clone())),
         // People uncordon a node to stop its drain.
-        Comparison::Restored if object.kind == "Node" && !access.must_undo() => RestoreCheck::Restored,
+        Comparison::Restored if object.kind == Kind::Node && !access.must_undo() => RestoreCheck::Restored,
         Comparison::Restored => RestoreCheck::HasOldValues,
         Comparison::Gone => RestoreCheck::Missing,
         Comparison::Foreign(fields) => {

@@ -8,12 +8,11 @@ use crate::runner::verify::end::{OnCancel, WatchEnd};
 use crate::runner::verify::watch::watch;
 use crate::runner::worker::Runner;
 use cluster::gitops;
-use cluster::objects::WORKLOADS;
 use cluster::readiness::{Readiness, object_of};
 use futures::future::try_join_all;
 use jiff::{SignedDuration, Timestamp};
 use model::outcome::UndoObstacle;
-use model::{Condition, ObjectRef, Phase, Plan, Step};
+use model::{Condition, Kind, ObjectRef, Phase, Plan, Step, WORKLOADS};
 use serde_json::Value;
 use std::sync::atomic::Ordering::Relaxed;
 use text::json::items;
@@ -117,15 +116,13 @@ fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
     let mut conditions = Vec::new();
     for step in undone {
         let restored: Vec<&ObjectRef> = match step {
-            Step::Patch { object, body, .. }
-                if WORKLOADS.contains(&object.kind.as_str()) && writes_spec(body) =>
-            {
+            Step::Patch { object, body, .. } if WORKLOADS.contains(&object.kind) && writes_spec(body) => {
                 // The Rollout that takes its template from this object has the pods.
                 let is_holder =
-                    object.kind == "Deployment" && !verified.clone().any(|one| one.is_same(object));
+                    object.kind == Kind::Deployment && !verified.clone().any(|one| one.is_same(object));
                 let stays = |other: &ObjectRef| !plan.steps.iter().any(|step| step.creates(other));
                 let rollouts =
-                    verified.clone().filter(|other| is_holder && other.kind == "Rollout" && stays(other));
+                    verified.clone().filter(|other| is_holder && other.kind == Kind::Rollout && stays(other));
                 std::iter::once(object).chain(rollouts).collect()
             }
             Step::Helm { deletes, command, .. } if !is_uninstall(command) => verified
@@ -138,7 +135,7 @@ fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
             conditions.push(Condition::RolloutComplete { object: object.clone() });
             conditions.push(Condition::NotCrashLooping { object: object.clone() });
             // The controller keeps surplus pods for good if several of them are not ready.
-            if object.kind == "StatefulSet" && may_remove_pods(step) {
+            if object.kind == Kind::StatefulSet && may_remove_pods(step) {
                 conditions.push(Condition::NoSurplusPods { object: object.clone() });
             }
         }

@@ -10,11 +10,11 @@ use crate::runner::records::interference::Interference;
 use crate::runner::release::fixes::{foreign_fields, read_manifests, release_footprint};
 use crate::runner::release::history::is_uninstall;
 use cluster::footprint::{FieldPath, Foreign};
-use cluster::objects::{RolloutControls, WORKLOADS};
+use cluster::objects::RolloutControls;
 use cluster::readiness::{is_terminating, object_of};
 use cluster::views::{Replicas, Workload};
 use cluster::{ClusterError, Result};
-use model::{ObjectRef, Step};
+use model::{ObjectRef, Step, WORKLOADS, kinds};
 use serde_json::Value;
 
 /// Returns the setting with which somebody has stopped an incomplete rollout since the run's change.
@@ -89,7 +89,7 @@ async fn in_release(
             // With impersonation, Petrel itself can lack the right to read an object.
             _ => continue,
         };
-        let fields = match WORKLOADS.contains(&object.kind.as_str()) {
+        let fields = match WORKLOADS.contains(&object.kind) {
             true => foreign_fields(access, footprints, &object, &manifests, &seen).await?,
             // Hooks may set the fields that the run has left as they were.
             false => release_footprint(footprints.history, &object)
@@ -139,5 +139,5 @@ async fn in_file(access: &ClusterAccess<'_>, footprints: Footprints<'_>) -> Resu
 fn may_disappear(object: &ObjectRef) -> bool {
     let may_be_custom =
         object.api_version.contains('.') && !object.api_version.starts_with("networking.k8s.io/");
-    may_be_custom || matches!(object.kind.as_str(), "Job" | "Pod")
+    may_be_custom || kinds![Job, Pod].contains(&object.kind)
 }

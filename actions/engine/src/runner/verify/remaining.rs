@@ -11,11 +11,11 @@ use crate::runner::records::footprints::{Footprints, object_name};
 use crate::runner::records::history::History;
 use cluster::ClusterError;
 use cluster::footprint::{FieldPath, writes_template};
-use cluster::objects::{PodRevision, RESTARTED_AT, WORKLOADS, canonical, template, with_template};
+use cluster::objects::{PodRevision, RESTARTED_AT, canonical, template, with_template};
 use cluster::readiness::{self, Readiness, is_below_partition};
 use cluster::views::{Pod, Strategy, View, Workload};
 use jiff::Timestamp;
-use model::{Condition, ObjectRef, Phase, Plan, Step};
+use model::{Condition, Kind, ObjectRef, Phase, Plan, Step, WORKLOADS, kinds};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -69,7 +69,7 @@ pub(crate) async fn keeps_changed_pods(
 fn with_restored_template<'s>(plan: &'s Plan, undo: &'s Step) -> &'s [ObjectRef] {
     match undo {
         Step::Helm { .. } => &plan.blast.with_new_template,
-        Step::Patch { object, .. } if WORKLOADS.contains(&object.kind.as_str()) && writes_template(undo) => {
+        Step::Patch { object, .. } if WORKLOADS.contains(&object.kind) && writes_template(undo) => {
             std::slice::from_ref(object)
         }
         _ => &[],
@@ -83,7 +83,7 @@ async fn readers_with_undone_value(
     history: History<'_>,
     restored: &[Step],
 ) -> Result<Option<String>> {
-    let map = restored.iter().filter_map(Step::object).find(|object| object.kind == "ConfigMap");
+    let map = restored.iter().filter_map(Step::object).find(|object| object.kind == Kind::ConfigMap);
     let Some(map) = map.filter(|_| history.plan.flow.restarts_readers) else {
         return Ok(None);
     };
@@ -190,7 +190,7 @@ fn has_change(footprints: Footprints<'_>, object: &ObjectRef, workload: &Value, 
     let seen = with_template(workload, earlier);
     // A restart changes nothing in a pod, unless the pod loads a changed configuration.
     let mut objects = footprints.history.plan.undo.iter().filter_map(Step::object);
-    let has_new_config = objects.any(|one| matches!(one.kind.as_str(), "ConfigMap" | "Secret"));
+    let has_new_config = objects.any(|one| kinds![ConfigMap, Secret].contains(&one.kind));
     let counts =
         |path: &FieldPath| path.is_in("/spec/template") && (has_new_config || !path.has_name(RESTARTED_AT));
     let changes = footprints.history.changes_of(object).filter(|record| record.phase == Phase::Act);

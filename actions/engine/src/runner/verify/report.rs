@@ -8,14 +8,13 @@ use crate::runner::records::journal::Journal;
 use cluster::evidence;
 use cluster::readiness::{Readiness, Unready, object_of};
 use jiff::Timestamp;
-use model::{Condition, ProgressLine};
+use model::{Condition, Kinds, ProgressLine, kinds};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The kinds whose warning events Petrel stores during verification.
-const KINDS_WITH_WARNINGS: [&str; 6] =
-    ["Deployment", "Rollout", "ReplicaSet", "StatefulSet", "DaemonSet", "Job"];
+const KINDS_WITH_WARNINGS: Kinds = kinds![Deployment, Rollout, ReplicaSet, StatefulSet, DaemonSet, Job];
 /// When to first read warnings about a workload that is not ready.
 const FIRST_WARNINGS_AFTER: Duration = Duration::from_secs(2);
 /// How often to read warnings about a workload that is not ready.
@@ -104,7 +103,7 @@ impl<'a> WatchReporter<'a> {
     async fn update_warnings(&mut self, is_last: bool) -> Result<()> {
         let (Journal { lease, has_warnings, .. }, cluster) = (self.journal, &self.access.cluster);
         let mut objects = self.conditions.iter().filter_map(object_of);
-        let about = objects.find(|object| KINDS_WITH_WARNINGS.contains(&object.kind.as_str()));
+        let about = objects.find(|object| KINDS_WITH_WARNINGS.contains(&object.kind));
         // Round down, because the timestamps of Kubernetes events have no fractions of a second.
         let since =
             self.journal.history().last_change().and_then(|at| Timestamp::from_second(at.as_second()).ok());

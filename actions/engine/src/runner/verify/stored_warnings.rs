@@ -4,7 +4,7 @@
 use cluster::evidence::newest_reasons;
 use jiff::Timestamp;
 use ledger::Ledger;
-use model::{ClusterEvent, EventSearch, ObjectRef};
+use model::{ClusterEvent, EventSearch, ObjectRef, kinds};
 
 const MAX_EVENTS: u32 = 30;
 
@@ -31,7 +31,9 @@ pub(crate) async fn stored_warnings(
 
 /// The search also finds other objects with the workload's name, such as its Service.
 fn of_workload(mut events: Vec<ClusterEvent>, kind: &str) -> Vec<String> {
-    events.retain(|event| event.warning && [kind, "ReplicaSet", "Pod"].contains(&event.kind.as_str()));
+    events.retain(|event| {
+        event.warning && (event.kind == kind || kinds![ReplicaSet, Pod].contains(&event.kind))
+    });
     newest_reasons(&events)
 }
 

@@ -9,7 +9,7 @@ use crate::runner::records::history::History;
 use cluster::footprint::writes_template;
 use cluster::readiness::{ChangeContext, Facts, Readiness, Unready, blocking_pods};
 use cluster::{Cluster, ClusterError, Permit};
-use model::{Condition, ObjectRef, Phase, Plan, Step};
+use model::{Condition, ObjectRef, Phase, Plan, Step, kinds};
 use std::collections::BTreeSet;
 
 /// Maximum number of nodes that a message names.
@@ -80,9 +80,7 @@ pub async fn skipped_nodes(cluster: &Cluster, plan: &Plan) -> Option<String> {
         _ => None,
     });
     let verified = plan.verify.conditions.iter().filter_map(|condition| match condition {
-        Condition::RolloutComplete { object }
-            if matches!(object.kind.as_str(), "StatefulSet" | "DaemonSet") =>
-        {
+        Condition::RolloutComplete { object } if kinds![StatefulSet, DaemonSet].contains(&object.kind) => {
             Some(object)
         }
         _ => None,

@@ -1,7 +1,7 @@
 //! The title of a request, which says what changes, and the place of that change.
 
 use super::upper;
-use model::{ImageChange, ImageRef, MaskedPlan, Request, action_name};
+use model::{ImageChange, ImageRef, Kind, MaskedPlan, Request, action_name};
 use text::duration::duration;
 
 /// Returns the change as a title, and marks a break-glass request.
@@ -24,7 +24,7 @@ pub fn listed_title(request: &Request) -> String {
 /// Returns the namespace of a request. The target of `apply` and its like is the namespace itself.
 pub fn namespace(request: &Request) -> Option<&str> {
     let target = &request.plan.target;
-    if target.kind == "Namespace" { Some(&target.name) } else { target.namespace.as_deref() }
+    if target.kind == Kind::Namespace { Some(&target.name) } else { target.namespace.as_deref() }
 }
 
 /// Returns the cluster and the namespace of a request, such as `prod-eu/shop`.

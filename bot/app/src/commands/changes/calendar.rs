@@ -12,7 +12,7 @@ use cluster::ClusterError;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingEntry, InventoryFilter, LedgerError};
 use model::incident::{Matcher, Silence};
-use model::{Digest, ObjectRef, entry_kind};
+use model::{Digest, Kind, ObjectRef, entry_kind};
 use serde_json::json;
 use text::secret::hide_typed;
 use text::similar::nearest;
@@ -121,7 +121,7 @@ async fn require_namespace(app: &App, caller: &Caller, cluster: &str, namespace:
     if known.iter().any(|one| one.name == namespace) {
         return Ok(());
     }
-    let object = ObjectRef::new("v1", "Namespace", None, namespace);
+    let object = Kind::Namespace.object(None, namespace);
     let found = async { app.clusters.get(cluster)?.get(&object).await };
     match found.await {
         Ok(_) => return Ok(()),

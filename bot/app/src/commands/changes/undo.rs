@@ -10,10 +10,9 @@ use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
 use crate::shown::Shown;
 use actions::catalogue::{NoUndo, steps_to_undo, undo_parameters};
 use actions::policy::PlannedStart;
-use cluster::objects::WORKLOADS;
 use jiff::Timestamp;
 use ledger::{LedgerError, RequestView};
-use model::{Actor, Refusal, Request, RequestId, RequestState, RunChoice, UndoWhen, action_name};
+use model::{Actor, Refusal, Request, RequestId, RequestState, RunChoice, UndoWhen, WORKLOADS, action_name};
 
 /// Turns `undo <ID>` into the change that it asks for, if that request has ended.
 pub async fn as_change(app: &App, caller: &Caller, command: OwnLine) -> Result<ParsedCommand, Stop> {
@@ -106,7 +105,7 @@ fn undo_or_keep(request: &Request) -> Card {
 fn cannot_undo(request: &Request, why: NoUndo) -> Card {
     let (target, id) = (&request.plan.target, request.id.short());
     let (line, shows) = match why {
-        NoUndo::HasSecrets | NoUndo::Irreversible if WORKLOADS.contains(&target.kind.as_str()) => {
+        NoUndo::HasSecrets | NoUndo::Irreversible if WORKLOADS.contains(&target.kind) => {
             (format!("versions {}", target.command_arguments()), "lists the earlier versions of the workload")
         }
         _ => (format!("request {id}"), "shows what has happened"),

@@ -170,7 +170,7 @@ fn values(
     let fits = |target: &String| {
         let word = target.split('/').next().unwrap_or_default();
         let is_it = |kind: &&str| {
-            kind.eq_ignore_ascii_case(word) || by_word(word).is_some_and(|known| known.kind == *kind)
+            kind.eq_ignore_ascii_case(word) || by_word(word).is_some_and(|known| known.name() == *kind)
         };
         kinds.is_none_or(|kinds| kinds.iter().any(is_it))
     };

@@ -3,7 +3,7 @@
 use super::arguments::{ALL, NAMESPACE};
 use super::split::join;
 use super::tree::{CommandEntry, Grammar};
-use actions::catalogue::Kind;
+use actions::catalogue::ValueKind;
 use clap::{Arg, ArgAction};
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
@@ -57,7 +57,7 @@ pub fn fields(grammar: &Grammar, command: &str) -> Option<Vec<Field>> {
             _ if !choices.is_empty() => {
                 FieldType::Choice(choices.iter().map(|choice| choice.get_name().to_string()).collect())
             }
-            Some(Kind::Count(range)) => FieldType::Number(range.clone()),
+            Some(ValueKind::Count(range)) => FieldType::Number(range.clone()),
             _ => FieldType::Text,
         };
         fields.push(Field {

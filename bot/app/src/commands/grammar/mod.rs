@@ -45,7 +45,7 @@ use clap::{ArgMatches, error::ErrorKind};
 use cluster::argument::ArgumentError;
 use cluster::by_word;
 use cluster::objects::KindAndName;
-use model::Target;
+use model::{Kind, Target};
 use print::CommandScope;
 use split::{Word, split};
 use tree::CommandEntry;
@@ -233,7 +233,7 @@ impl Invocation<'_> {
     fn explain_argument(&self, action: &'static dyn Action, error: ArgumentError) -> UsageError {
         let name_position = self.words.iter().position(|word| word.text.eq_ignore_ascii_case(action.name()));
         let target_position = name_position.map(|position| position + 1);
-        let takes_deployments = action.definition().targets.kinds.contains(&"Deployment");
+        let takes_deployments = action.definition().targets.kinds.contains(&Kind::Deployment.name());
         let mistake = UsageError::from_argument(error, self.words, action.definition().parameters);
         mistake.correct_target(self.words, target_position, takes_deployments)
     }
@@ -283,7 +283,7 @@ impl Invocation<'_> {
 
     /// Returns the namespace of a target. `None` for kinds without a namespace, such as a node.
     fn namespace_for(&self, kind: &str) -> Result<Option<String>, UsageError> {
-        if by_word(&kind.to_ascii_lowercase()).is_some_and(|kind| !kind.namespaced) {
+        if by_word(&kind.to_ascii_lowercase()).is_some_and(|kind| !kind.is_namespaced()) {
             return Ok(None);
         }
         let missing = || UsageError::missing(WHICH_NAMESPACE).lacks(MissingPart::Place);

@@ -5,14 +5,14 @@ use super::kubectl::accept;
 use super::split::{join, split};
 use super::tree::{BREAK_GLASS, Grammar};
 use cluster::by_word;
-use model::Target;
+use model::{Kind, Target};
 
 /// Returns the kind and name of the object that a command names. The kind can be missing.
 pub fn object(grammar: &Grammar, line: &str) -> Option<(Option<&'static str>, String)> {
     let texts = texts(grammar, line)?;
     let text = &texts[position(&texts)?];
     Some(match text.split_once('/') {
-        Some((kind, name)) => (by_word(kind).map(|kind| kind.kind), name.to_string()),
+        Some((kind, name)) => (by_word(kind).map(Kind::name), name.to_string()),
         None => (None, text.clone()),
     })
 }
@@ -23,7 +23,7 @@ pub fn replace_target(grammar: &Grammar, line: &str, object: &Target) -> Option<
     let mut texts = without_place(texts(grammar, line)?);
     let at = position(&texts)?;
     let typed = texts[at].split_once('/').map(|(kind, _)| kind.to_string());
-    let typed = typed.filter(|typed| by_word(typed).is_some_and(|typed| typed.kind == object.kind));
+    let typed = typed.filter(|typed| by_word(typed).is_some_and(|typed| typed.name() == object.kind));
     let kind = typed.unwrap_or_else(|| object.kind.to_lowercase());
     let namespace = object.namespace.iter().flat_map(|name| ["-n".to_string(), name.clone()]);
     let place = namespace.chain(["-c".to_string(), object.cluster.clone()]);

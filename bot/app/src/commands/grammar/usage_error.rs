@@ -8,7 +8,7 @@ use super::split::{MAX_COMMAND_CHARS, SplitError, Word, is_invisible};
 use super::tree::{BREAK_GLASS, CommandEntry, Grammar, example};
 use crate::cards::{Button, Card, Code, Tone, code_span};
 use crate::shown::Shown;
-use actions::catalogue::{Kind, Parameter};
+use actions::catalogue::{Parameter, ValueKind};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use cluster::argument::ArgumentError;
 use cluster::by_word;
@@ -64,7 +64,7 @@ impl UsageError {
         // Add the help text of a numeric parameter. The message gives the valid range, but not the
         // meaning of the number.
         let parameter = parameters.iter().find(|one| Some(one.name) == error.parameter);
-        match parameter.filter(|one| matches!(one.kind, Kind::Count(_))) {
+        match parameter.filter(|one| matches!(one.kind, ValueKind::Count(_))) {
             Some(parameter) => wrong.hint(format!("{}.", parameter.help)),
             None => wrong,
         }

@@ -33,7 +33,7 @@ pub fn filter_of(text: &str, limit: u32) -> InventoryFilter {
         } else if let Some((kind, name)) =
             word.split_once('/').and_then(|(kind, name)| Some((by_word(kind)?, name)))
         {
-            filter.kinds = vec![kind.kind.into()];
+            filter.kinds = vec![kind.name().into()];
             rest.push(name);
         } else {
             rest.push(word);

@@ -10,7 +10,6 @@ use crate::shown::Shown;
 use crate::{App, address};
 use actions::health::{self, WatchLimits, failing_rollout};
 use actions::policy::Access;
-use cluster::objects::WORKLOADS;
 use cluster::readiness::PresentRelease;
 use cluster::views::View;
 use cluster::{Cluster, owner};
@@ -19,7 +18,7 @@ use forecast::verdict::STEPS;
 use jiff::{SignedDuration, Timestamp};
 use ledger::LedgerError;
 use model::outcome::plain;
-use model::{Health, ImageRef, Occasion, Target};
+use model::{Health, ImageRef, Occasion, Target, WORKLOADS};
 
 /// Petrel compares with no older time, because Prometheus refuses queries with too many steps.
 const OLDEST_BASELINE: SignedDuration = SignedDuration::from_hours(3);
@@ -38,7 +37,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         Ok(Reply::private_error(Card { text: Some(Shown::own(text)), ..card }))
     };
     let object = owner::object(target.namespace.as_deref(), &target.kind, &target.name);
-    let Some(object) = object.filter(|object| WORKLOADS.contains(&object.kind.as_str())) else {
+    let Some(object) = object.filter(|object| WORKLOADS.contains(&object.kind)) else {
         return failure("Name a Deployment, a StatefulSet, a DaemonSet or a Rollout.".into());
     };
     if command.text("image").is_some_and(|image| image.trim().is_empty()) {

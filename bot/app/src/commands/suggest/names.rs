@@ -4,7 +4,7 @@ use crate::cache::Cache;
 use actions::catalogue::Catalogue;
 use cluster::{Cluster, ClusterError, KubernetesUser, by_word};
 use futures::future::{join, join_all};
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// Names older than this are read again in the background.
@@ -13,26 +13,26 @@ const CACHE_TTL: Duration = Duration::from_secs(20);
 const FIRST: Duration = Duration::from_millis(500);
 /// Maximum number of objects of each kind.
 const MAX_OBJECTS: u32 = 500;
-/// API version, kind, and the short form that people type.
-const KINDS: [(&str, &str, &str); 7] = [
-    ("apps/v1", "Deployment", "deploy"),
-    ("apps/v1", "StatefulSet", "sts"),
-    ("apps/v1", "DaemonSet", "ds"),
-    ("argoproj.io/v1alpha1", "Rollout", "rollout"),
-    ("v1", "Pod", "pod"),
-    ("batch/v1", "Job", "job"),
-    ("batch/v1", "CronJob", "cj"),
+/// Each kind with the short form that people type.
+const KINDS: [(Kind, &str); 7] = [
+    (Kind::Deployment, "deploy"),
+    (Kind::StatefulSet, "sts"),
+    (Kind::DaemonSet, "ds"),
+    (Kind::Rollout, "rollout"),
+    (Kind::Pod, "pod"),
+    (Kind::Job, "job"),
+    (Kind::CronJob, "cj"),
 ];
 
 /// Returns the short form of a kind, such as `deploy`.
 pub fn short(kind: &str) -> String {
-    let known = KINDS.iter().find(|(_, known, _)| *known == kind);
+    let known = KINDS.iter().find(|(known, _)| kind == *known);
     known.map_or_else(|| kind.to_lowercase(), |(.., short)| short.to_string())
 }
 
 /// Returns the kinds that a name without a kind can stand for.
 pub fn kinds() -> Vec<String> {
-    KINDS.iter().map(|(_, kind, _)| *kind).chain(["Node"]).map(String::from).collect()
+    KINDS.iter().map(|(kind, _)| *kind).chain([Kind::Node]).map(String::from).collect()
 }
 
 /// Pairs of a namespace and a target such as `deploy/checkout`, in the order of `KINDS`.
@@ -74,8 +74,8 @@ impl NameCache {
 }
 
 async fn read(cluster: &Cluster, catalogue: &Catalogue) -> ClusterNames {
-    let built_in = KINDS.map(|(version, kind, short)| async move {
-        let objects = cluster.list_names(version, kind, MAX_OBJECTS).await;
+    let built_in = KINDS.map(|(kind, short)| async move {
+        let objects = cluster.list_names(kind.api_version(), kind.name(), MAX_OBJECTS).await;
         named(short, objects)
     });
     // Also read the custom resources that runbooks work with.

@@ -16,10 +16,9 @@ use crate::commands::reply::{Caller, Reply};
 use crate::shown::Shown;
 use actions::policy::{Principal, RequestFacts};
 use cluster::by_word;
-use cluster::objects::WORKLOADS;
 use jiff::Timestamp;
 use ledger::{Activity, InventoryFilter};
-use model::{KnownObject, Target};
+use model::{Kind, KnownObject, Target, WORKLOADS};
 use text::similar::nearest;
 
 const MAX_SUGGESTIONS: usize = 3;
@@ -32,9 +31,7 @@ const MAX_COMPARED_OBJECTS: u32 = 5_000;
 /// workload, or if the inventory cannot tell.
 pub async fn is_missing(app: &App, who: &Principal, target: &Target, now: Timestamp) -> bool {
     let Target { cluster, namespace, kind, name, .. } = target;
-    if !WORKLOADS.contains(&kind.as_str())
-        || !app.may_get(who, cluster, kind, namespace.as_deref(), name, now).await
-    {
+    if !WORKLOADS.contains(kind) || !app.may_get(who, cluster, kind, namespace.as_deref(), name, now).await {
         return false;
     }
     let any = || InventoryFilter {
@@ -119,8 +116,8 @@ async fn suggest(app: &App, who: &Principal, line: &str, card: &Card, now: Times
         // Search the typed cluster first, because many clusters can have an object of this name.
         let mut searches = vec![in_cluster, anywhere];
         // People often type the name of a workload for its pods, or mistake the workload's kind.
-        if kind == "Pod" || WORKLOADS.contains(&kind) {
-            searches.insert(1, InventoryFilter { kinds: WORKLOADS.map(String::from).to_vec(), ..typed });
+        if kind == "Pod" || WORKLOADS.contains(kind) {
+            searches.insert(1, InventoryFilter { kinds: WORKLOADS.to_strings(), ..typed });
         }
         lines = commands_for_first_match(app, who, line, searches, &context, now).await;
     }
@@ -282,7 +279,7 @@ pub async fn similar_workloads(
     let Some(text) = search.text.take() else { return Vec::new() };
     let (name, rest) = text.split_once(' ').map_or((text.as_str(), None), |(name, rest)| (name, Some(rest)));
     if search.kinds.is_empty() {
-        search.kinds = WORKLOADS.map(String::from).to_vec();
+        search.kinds = WORKLOADS.to_strings();
     }
     let objects = InventoryFilter { text: rest.map(String::from), limit: MAX_COMPARED_OBJECTS, ..search };
     let mut found = app.objects_for(who, objects, now).await.unwrap_or_default();
@@ -354,7 +351,7 @@ fn corrected(line: &str, names: &CompletionNames) -> Option<String> {
     };
     // Suggest nothing with `-A`, because a command about one object needs that object's namespace.
     let kind = right.split_once('/').and_then(|(kind, _)| by_word(kind));
-    if kind.is_some_and(|kind| kind.namespaced) && words.iter().any(|word| word == "-A") {
+    if kind.is_some_and(Kind::is_namespaced) && words.iter().any(|word| word == "-A") {
         return None;
     }
     words[at] = right;

@@ -17,7 +17,7 @@ use cluster::objects::{STEP_ANNOTATION, annotation, name, namespace, request_of_
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use ledger::{DecisionOutcome, Head, Hold, Ledger, LedgerError, LossEvidence, RequestFilter};
-use model::{Actor, Request, RequestId, RequestState, Target};
+use model::{Actor, Kinds, Request, RequestId, RequestState, Target, kinds};
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -28,13 +28,7 @@ pub const WAITING: [RequestState; 2] = [RequestState::Awaiting, RequestState::Ap
 /// How long a start waits for each kind of evidence. A dead cluster must not prevent it.
 const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The kinds that most changes write.
-const ANNOTATED: [(&str, &str); 5] = [
-    ("apps/v1", "Deployment"),
-    ("apps/v1", "StatefulSet"),
-    ("apps/v1", "DaemonSet"),
-    ("autoscaling/v2", "HorizontalPodAutoscaler"),
-    ("v1", "Node"),
-];
+const ANNOTATED: Kinds = kinds![Deployment, StatefulSet, DaemonSet, HorizontalPodAutoscaler, Node];
 const LISTS_AT_ONCE: usize = 8;
 const MAX_OBJECTS: u32 = 10_000;
 const MAX_REQUESTS: u32 = 1_000;
@@ -78,7 +72,7 @@ async fn lost_checkpoint(app: &App) -> Result<Option<LossEvidence>, LedgerError>
 async fn forgotten_change(app: &App) -> Result<Option<LossEvidence>, LedgerError> {
     let Some(down_since) = app.ledger.replicas().down_since().await? else { return Ok(None) };
     let mut lists = Vec::new();
-    for (api_version, kind) in ANNOTATED {
+    for (api_version, kind) in ANNOTATED.iter().map(|kind| (kind.api_version(), kind.name())) {
         lists.extend(app.clusters.all().iter().map(|cluster| authors(cluster.clone(), api_version, kind)));
     }
     let lists = stream::iter(lists).buffer_unordered(LISTS_AT_ONCE).take_until(sleep(EVIDENCE_TIMEOUT));

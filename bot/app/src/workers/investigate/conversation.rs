@@ -340,8 +340,8 @@ fn page(arguments: &Map<String, Value>, link: Option<&str>) -> String {
     let object = || {
         let (kind, name) = text("target")?.split_once('/')?;
         let kind = by_word(kind)?;
-        let namespace = text("namespace").filter(|_| kind.namespaced);
-        address::object(text("cluster")?, namespace, kind.kind, name)
+        let namespace = text("namespace").filter(|_| kind.is_namespaced());
+        address::object(text("cluster")?, namespace, kind.name(), name)
     };
     object().or(link.map(String::from)).unwrap_or_default()
 }

@@ -223,7 +223,7 @@ async fn may_have_effect(app: &App, request: &Request) -> Result<bool, LedgerErr
 /// clusters stay in `then`.
 fn next(ask: &Ask, key: &str) -> Option<Ask> {
     let definition = capacity::BUILT_IN.action(&ask.action)?.definition();
-    let (parameter, then) = definition.given(catalogue::Kind::NextClusters, &ask.parameters)?;
+    let (parameter, then) = definition.given(catalogue::ValueKind::NextClusters, &ask.parameters)?;
     let (cluster, rest) = then.split_once(',').unwrap_or((then, ""));
     let target = Target { cluster: cluster.trim().into(), uid: None, ..ask.target.clone() };
     let mut parameters = ask.parameters.clone();

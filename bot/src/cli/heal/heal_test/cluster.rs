@@ -7,7 +7,7 @@ use cluster::is_served;
 use cluster::readiness::Readiness;
 use cluster::views::{View, Workload};
 use cluster::{Cluster, Permit};
-use model::{ObjectRef, PatchKind};
+use model::{Kinds, ObjectRef, PatchKind, kinds};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,8 +19,8 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum time for the simulated cluster to start, and for its workloads to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// The simulated cluster sets the status of these kinds itself.
-const KINDS_WITH_SIMULATED_STATUS: [&str; 7] =
-    ["Pod", "Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob"];
+const KINDS_WITH_SIMULATED_STATUS: Kinds =
+    kinds![Pod, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob];
 
 /// Starts the program `practice` and waits until its simulated cluster answers.
 pub(super) async fn start(kubeconfig: &Path) -> Result<Child> {
@@ -76,7 +76,7 @@ async fn write_object(cluster: &Cluster, reference: &ObjectRef, object: &Value) 
         Some(_) => cluster.patch(Permit::FOR_TESTS, reference, PatchKind::Merge, object).await?,
         None => cluster.create(Permit::FOR_TESTS, reference, object).await?,
     };
-    if object["status"].is_object() && !KINDS_WITH_SIMULATED_STATUS.contains(&reference.kind.as_str()) {
+    if object["status"].is_object() && !KINDS_WITH_SIMULATED_STATUS.contains(&reference.kind) {
         let status = json!({"status": object["status"]});
         cluster.patch_subresource(Permit::FOR_TESTS, reference, "status", PatchKind::Merge, &status).await?;
     }
@@ -85,7 +85,7 @@ async fn write_object(cluster: &Cluster, reference: &ObjectRef, object: &Value) 
 
 /// Waits until all pods of a Deployment or StatefulSet are ready. Ignores other kinds.
 pub(super) async fn wait_until_ready(cluster: &Cluster, object: &Value) -> Result<()> {
-    if !matches!(object["kind"].as_str(), Some("Deployment" | "StatefulSet")) {
+    if !object["kind"].as_str().is_some_and(|kind| kinds![Deployment, StatefulSet].contains(kind)) {
         return Ok(());
     }
     let (began, reference) = (Instant::now(), ObjectRef::of(object));

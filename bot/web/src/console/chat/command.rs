@@ -19,11 +19,11 @@ use app::commands::{answer, grammar, line};
 use app::settings::Room;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Redirect, Response};
-use cluster::objects::{WORKLOADS, parse_target};
+use cluster::objects::parse_target;
 use jiff::Timestamp;
 use ledger::{InventoryFilter, LedgerError};
 use maud::Html;
-use model::{KnownObject, RoomId, Target, action_name};
+use model::{KnownObject, RoomId, Target, WORKLOADS, action_name};
 use std::collections::BTreeMap;
 use text::compute::in_queue_of;
 
@@ -244,7 +244,7 @@ async fn workload(
     values: &FieldValues,
     now: Timestamp,
 ) -> Result<Vec<KnownObject>, LedgerError> {
-    let Some(target) = named_object(values).filter(|target| WORKLOADS.contains(&target.kind.as_str())) else {
+    let Some(target) = named_object(values).filter(|target| WORKLOADS.contains(&target.kind)) else {
         return Ok(Vec::new());
     };
     let filter = InventoryFilter {

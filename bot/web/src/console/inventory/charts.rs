@@ -1,7 +1,6 @@
 //! The charts `usage`, `forecast` and `plan` below `/charts/` show metrics of a workload: as `.json` for
 //! the script of the page, and as `.svg` for browsers without scripts.
 
-use super::links::MEASURED;
 use super::query::ask;
 use crate::console::auth::viewer::{Viewer, in_page_queue};
 use crate::console::chat::picture::svg;
@@ -27,7 +26,7 @@ use cluster::{Cluster, by_word};
 use connect::metric::{CLUSTER, MetricScope, Range};
 use jiff::{Timestamp, tz::TimeZone};
 use maud::html;
-use model::{ObjectRef, Target};
+use model::{MEASURED, ObjectRef, Target};
 use serde::Deserialize;
 use serde_json::json;
 use std::time::Duration;
@@ -206,15 +205,15 @@ async fn read(cluster: &Cluster, subject: &ChartQuery, now: Timestamp) -> Result
     let is_there = match target.kind.as_str() {
         "Namespace" => target.name == subject.namespace,
         CLUSTER => subject.namespace.is_empty(),
-        kind => MEASURED.contains(&kind),
+        kind => MEASURED.contains(kind),
     };
     if !is_there {
         return Err("There are no metrics for this object.".into());
     }
     if target.kind != CLUSTER {
         let kind = by_word(&target.kind).ok_or("There are no metrics for this object.")?;
-        let namespace = kind.namespaced.then_some(subject.namespace.as_str());
-        let object = ObjectRef::new(kind.api_version, kind.kind, namespace, target.name.as_str());
+        let namespace = kind.is_namespaced().then_some(subject.namespace.as_str());
+        let object = kind.object(namespace, target.name.as_str());
         cluster.get(&object).await.map_err(|error| error.to_string())?;
     }
     let scope = MetricScope { kind: &target.kind, namespace: &subject.namespace, name: &target.name };

@@ -20,24 +20,23 @@ use app::cards::note::InventoryNote;
 use app::timeline::TimelineSubject;
 use app::{App, address};
 use axum::extract::{Path, Query, State};
-use cluster::objects::WORKLOADS;
 use cluster::{Cluster, is_dns_label};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{IncidentFilter, InventoryFilter, LedgerError};
 use maud::{Html, html};
 use model::incident::Silence;
-use model::{KnownObject, Target};
+use model::{Kinds, KnownObject, Target, WORKLOADS, kinds};
 
-const IN_CLUSTER: [&str; 2] = ["Node", "PersistentVolume"];
-const IN_NAMESPACE: [&str; 8] = [
-    "CronJob",
-    "Service",
-    "Ingress",
-    "NetworkPolicy",
-    "PersistentVolumeClaim",
-    "ConfigMap",
-    "HorizontalPodAutoscaler",
-    "ResourceQuota",
+const IN_CLUSTER: Kinds = kinds![Node, PersistentVolume];
+const IN_NAMESPACE: Kinds = kinds![
+    CronJob,
+    Service,
+    Ingress,
+    NetworkPolicy,
+    PersistentVolumeClaim,
+    ConfigMap,
+    HorizontalPodAutoscaler,
+    ResourceQuota
 ];
 /// Frequent commands about a cluster, with their labels.
 const USUAL: [(&str, &str); 3] =
@@ -181,10 +180,10 @@ async fn readable(
     namespace: Option<&str>,
     now: Timestamp,
 ) -> Result<(Vec<KnownObject>, Vec<InventoryNote>), LedgerError> {
-    let kinds = if namespace.is_some() { &IN_NAMESPACE[..] } else { &IN_CLUSTER[..] };
+    let kinds = if namespace.is_some() { IN_NAMESPACE } else { IN_CLUSTER };
     let filter = InventoryFilter {
         clusters: vec![cluster.into()],
-        kinds: WORKLOADS.iter().chain(kinds).map(|kind| kind.to_string()).collect(),
+        kinds: WORKLOADS.iter().chain(kinds.iter()).map(String::from).collect(),
         namespace: namespace.map(String::from),
         limit: MAX_OBJECTS,
         ..InventoryFilter::default()
@@ -195,7 +194,7 @@ async fn readable(
 
 /// Separates workloads from other objects.
 fn split(objects: Vec<KnownObject>) -> (Vec<KnownObject>, Vec<KnownObject>) {
-    objects.into_iter().partition(|one| WORKLOADS.contains(&one.kind.as_str()))
+    objects.into_iter().partition(|one| WORKLOADS.contains(&one.kind))
 }
 
 /// Whether a silence or a maintenance covers a place or an object now, or a part of that place.

@@ -5,7 +5,7 @@ use crate::console::chat::command::EDIT;
 use crate::console::chat::rooms::{offers, rooms};
 use crate::console::draw::object::CommandLink;
 use app::{App, address};
-use model::{Target, action_name};
+use model::{Kind, Kinds, MEASURED, Target, action_name, kinds};
 
 type FormValues = &'static [(&'static str, &'static str)];
 /// Frequent commands, each with its label and further fields of its form.
@@ -19,9 +19,7 @@ const USUAL: [(&str, &str, FormValues); 8] = [
     (action_name::APPLY, "Apply files", &[]),
     (action_name::PREPARE, "Prepare for load", &[]),
 ];
-/// Kinds of objects that have metrics.
-pub const MEASURED: [&str; 5] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout", "Namespace"];
-const WITH_LOGS: [&str; 6] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout", "Pod", "Job"];
+const WITH_LOGS: Kinds = kinds![Deployment, StatefulSet, DaemonSet, Rollout, Pod, Job];
 
 /// Returns links to frequent commands about an object, then to all other commands for it.
 pub fn links(app: &App, viewer: &Viewer, target: &Target) -> (Vec<CommandLink>, Vec<CommandLink>) {
@@ -39,10 +37,9 @@ pub fn links(app: &App, viewer: &Viewer, target: &Target) -> (Vec<CommandLink>, 
         .filter(|action| offers(app, viewer, action.name()))
         .collect();
     let mut usual = Vec::new();
-    for (kinds, command, label) in
-        [(&WITH_LOGS[..], "logs", "Show logs"), (&MEASURED[..], "forecast", "Show forecast")]
+    for (kinds, command, label) in [(WITH_LOGS, "logs", "Show logs"), (MEASURED, "forecast", "Show forecast")]
     {
-        if kinds.contains(&target.kind.as_str()) && is_taken(command) {
+        if kinds.contains(&target.kind) && is_taken(command) {
             usual.push(link(command, label, "", &[]));
         }
     }
@@ -56,13 +53,13 @@ pub fn links(app: &App, viewer: &Viewer, target: &Target) -> (Vec<CommandLink>, 
         .action(action_name::RESTORE)
         .is_some_and(|restore| restore.definition().targets.kinds.contains(&target.kind.as_str()));
     let namespace =
-        if target.kind == "Namespace" { Some(target.name.as_str()) } else { target.namespace.as_deref() };
+        if target.kind == Kind::Namespace { Some(target.name.as_str()) } else { target.namespace.as_deref() };
     if let Some(namespace) = namespace.filter(|_| has_versions && offers(app, viewer, action_name::APPLY)) {
         let place = format!("ns/{namespace}");
         let address = address::command(action_name::APPLY, &target.cluster, None, &place, &[(EDIT, &typed)]);
         usual.push(CommandLink { address, label: "Edit".into(), about: String::new(), is_reference: false });
     }
-    let is_measured = MEASURED.contains(&target.kind.as_str());
+    let is_measured = MEASURED.contains(&target.kind);
     let place =
         address::query([("cluster", target.cluster.as_str()), ("namespace", namespace.unwrap_or_default())]);
     let of_object = |command: &str| link(command, "", "", &[]).address;

@@ -3,7 +3,7 @@
 
 use super::charts::Period;
 use super::cluster::{recent_history, visible_cluster};
-use super::links::{MEASURED, links};
+use super::links::links;
 use super::query::ask;
 use crate::console::auth::viewer::Viewer;
 use crate::console::draw::object::Object;
@@ -13,7 +13,7 @@ use app::{App, address};
 use axum::extract::{Path, Query, State};
 use cluster::{by_word, is_dns_label, is_dns_subdomain};
 use maud::Html;
-use model::Target;
+use model::{Kind, MEASURED, Target};
 
 const NO_SUCH: ErrorPage = ErrorPage::NotFound("This object does not exist.");
 
@@ -27,12 +27,12 @@ pub(crate) async fn page(
     let found = visible_cluster(&app, &who, &cluster, now).ok_or(NO_SUCH)?;
     let kind = by_word(&kind).ok_or(NO_SUCH)?;
     let has_place =
-        if kind.namespaced { is_dns_label(&namespace) } else { namespace == address::NO_NAMESPACE };
+        if kind.is_namespaced() { is_dns_label(&namespace) } else { namespace == address::NO_NAMESPACE };
     if !has_place || !is_dns_subdomain(&name) {
         return Err(NO_SUCH);
     }
-    let namespace = kind.namespaced.then_some(namespace);
-    let target = Target { cluster, namespace, kind: kind.kind.into(), name, uid: None };
+    let namespace = kind.is_namespaced().then_some(namespace);
+    let target = Target { cluster, namespace, kind: kind.name().into(), name, uid: None };
     let typed = format!("{}/{}", target.kind.to_ascii_lowercase(), target.name);
     let mut place = vec!["-c", target.cluster.as_str()];
     place.extend(target.namespace.iter().flat_map(|namespace| ["-n", namespace.as_str()]));
@@ -48,13 +48,13 @@ pub(crate) async fn page(
     );
     let mut objectives = app.objectives_for(&who, now).await;
     objectives.retain(|one| one.objective.target == target);
-    let is_measured = MEASURED.contains(&target.kind.as_str()) && found.prometheus().is_ok();
+    let is_measured = MEASURED.contains(&target.kind) && found.prometheus().is_ok();
     let has_plan =
         is_measured && state.is_ok() && app.ledger.standing().of_workload(&target).await?.is_some();
     let (usual, mut more) = links(&app, &viewer, &target);
     // Runbooks for machines need a Kubespray inventory: a ConfigMap with the key `hosts.yaml`.
     let text = state.as_ref().ok().and_then(|state| state.code.as_deref()).unwrap_or_default();
-    if target.kind == "ConfigMap" && !text.contains("hosts.yaml") {
+    if target.kind == Kind::ConfigMap && !text.contains("hosts.yaml") {
         more.retain(|link| !["node-add", "node-reset"].contains(&link.label.as_str()));
     }
     Ok(Object {

@@ -8,14 +8,13 @@ use crate::console::problem::ErrorPage;
 use app::App;
 use app::releases::{ReleaseFilter, access, find};
 use axum::extract::{Path, State};
-use cluster::objects::WORKLOADS;
 use cluster::{is_dns_label, is_dns_subdomain};
 use engine::identity;
 use futures::future::join_all;
 use helm::Revision;
 use ledger::{InventoryFilter, LabelFilter};
 use maud::Html;
-use model::{KnownObject, action_name};
+use model::{KnownObject, WORKLOADS, action_name};
 use std::time::Duration;
 use text::compute::in_queue_of;
 
@@ -39,7 +38,7 @@ pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Html,
         Ok::<_, String>((cluster, revisions))
     }));
     let workloads = InventoryFilter {
-        kinds: WORKLOADS.map(String::from).into(),
+        kinds: WORKLOADS.to_strings(),
         label: Some(LabelFilter { name: "app.kubernetes.io/managed-by".into(), value: Some("Helm".into()) }),
         limit: MAX_WORKLOADS,
         ..InventoryFilter::default()

@@ -17,24 +17,24 @@ use actions::volumes::{MAX_OBJECTS, USUAL_IDLE_TIME};
 use futures::{FutureExt, future::join_all};
 use jiff::Timestamp;
 use ledger::InventoryFilter;
-use model::KnownObject;
+use model::{Kind, Kinds, KnownObject, kinds};
 use report::{Costs, GroupBy, is_running, object_key};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long the answer waits for the forecast of a cluster's nodes.
 const PATIENCE: Duration = Duration::from_secs(5);
-const KINDS: [&str; 10] = [
-    "Pod",
-    "Node",
-    "Namespace",
-    "Deployment",
-    "StatefulSet",
-    "DaemonSet",
-    "Rollout",
-    "CronJob",
-    "PersistentVolume",
-    "PersistentVolumeClaim",
+const KINDS: Kinds = kinds![
+    Pod,
+    Node,
+    Namespace,
+    Deployment,
+    StatefulSet,
+    DaemonSet,
+    Rollout,
+    CronJob,
+    PersistentVolume,
+    PersistentVolumeClaim
 ];
 
 pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
@@ -54,7 +54,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let mut pods: Vec<&KnownObject> = objects.iter().filter(|one| is_running(one)).collect();
     // Include nodes only if the person may see all pods. Otherwise a node could look idle by
     // mistake.
-    let mut nodes: Vec<&KnownObject> = objects.iter().filter(|one| one.kind == "Node").collect();
+    let mut nodes: Vec<&KnownObject> = objects.iter().filter(|one| one.kind == Kind::Node).collect();
     nodes.retain(|node| namespace.is_none() && app.sees_all(&caller.who, &node.cluster, caller.now));
     needs.extend(nodes.iter().map(|node| Access { scope: Scope::AllNamespaces, ..access(node) }));
     if let Some(namespace) = namespace {
@@ -86,7 +86,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
 fn inventory_filter(clusters: &[String]) -> InventoryFilter {
     InventoryFilter {
         clusters: clusters.to_vec(),
-        kinds: KINDS.map(String::from).to_vec(),
+        kinds: KINDS.to_strings(),
         limit: MAX_OBJECTS,
         ..InventoryFilter::default()
     }

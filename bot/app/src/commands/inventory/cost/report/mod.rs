@@ -7,7 +7,7 @@ use crate::commands::inventory::volumes::Volume;
 use crate::fleet::{Cents, FleetRow};
 use crate::shown::Shown;
 use connect::metric::{amount, digits};
-use model::{KnownObject, Prices, Resources};
+use model::{Kind, KnownObject, Prices, Resources};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 const MAX_ROWS: usize = 50;
@@ -139,7 +139,7 @@ struct Saving {
 }
 
 pub(super) fn is_running(object: &KnownObject) -> bool {
-    object.kind == "Pod" && !matches!(object.details.phase.as_deref(), Some("Succeeded" | "Failed"))
+    object.kind == Kind::Pod && !matches!(object.details.phase.as_deref(), Some("Succeeded" | "Failed"))
 }
 
 /// Returns true for the pods of DaemonSets and for static pods.
