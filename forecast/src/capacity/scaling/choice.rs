@@ -10,11 +10,13 @@ use std::time::Duration;
 const RESERVES: [f64; 10] = [-0.5, -0.25, -0.125, 0.0, 0.125, 0.25, 0.5, 1.0, 2.0, 4.0];
 const TARGETS: [u32; 6] = [LOWEST_TARGET, 50, 60, 70, 80, HIGHEST_TARGET];
 const WINDOW_MINUTES: [u64; 4] = [1, 5, 15, 60];
+/// A plan is short for about this many times as long as in the replay of the history that it fits.
+const FUTURE_MINUTES: f64 = 2.0;
 /// A plan may be short for this many minutes a day longer than the usual autoscaler.
-const TOLERATED_MINUTES: f64 = 1.0;
+const TOLERATED_MINUTES: f64 = 2.0;
 /// In each further minute, this share of the mean load counts as missing. A steady service misses
 /// little CPU when it is short, so the price of that CPU alone would accept many such minutes.
-const ADDED_SHORTAGE: f64 = 0.4;
+const ADDED_SHORTAGE: f64 = 0.25;
 
 /// The settings that stay the same until the next model.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -56,7 +58,7 @@ impl Tuning {
 /// Returns the outcome of a replay with the shortages that count for the choice.
 fn expected(replayed: ReplayOutcome, usual: &ReplayOutcome) -> ReplayOutcome {
     let tolerated = usual.under_minutes + TOLERATED_MINUTES * replayed.hours / 24.0;
-    let added_hours = (HINDSIGHT * replayed.under_minutes - tolerated).max(0.0) / 60.0;
+    let added_hours = (FUTURE_MINUTES * replayed.under_minutes - tolerated).max(0.0) / 60.0;
     let added = ADDED_SHORTAGE * replayed.demand * added_hours / replayed.hours;
     ReplayOutcome { missing: HINDSIGHT * replayed.missing + added, ..replayed }
 }
