@@ -9,7 +9,7 @@ use cluster::{
     Cluster, ClusterError, KubernetesUser, RbacResource, Right, Verb, gitops, host, is_served, may, names_of,
 };
 use connect::endpoint::Endpoint;
-use model::{Kind, ObjectRef};
+use model::Kind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 

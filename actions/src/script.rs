@@ -8,7 +8,7 @@ use cluster::{Cluster, ClusterError, Permit, host};
 use connect::host::{ExecLimits, ExecOutput};
 use connect::outside::CallError;
 use ledger::{Ledger, LedgerError};
-use model::{Actor, Kind, ObjectRef, entry_kind};
+use model::{Actor, Kind, entry_kind};
 use sandbox::{LayerState, RunReport, Sandbox, ScriptEnd};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};

@@ -1,7 +1,8 @@
 //! Describes the steps of plans for approvers, cards and messages, without secrets.
 
 use model::{
-    Condition, Formula, FormulaOperation, ObjectRef, PatchKind, Phase, Read, Step, Target, has_placeholder,
+    Condition, Formula, FormulaOperation, ObjectRef, PatchKind, Phase, Read, Step, Target, WORKLOADS,
+    has_placeholder,
 };
 use serde_json::{Value, json};
 use text::duration::duration;

@@ -11,6 +11,7 @@ use super::stored::check_stored;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use cluster::objects::{annotation, configured};
 use flate2::{Compression, write::GzEncoder};
+use model::Kind;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io::Write;

@@ -10,7 +10,7 @@ use super::room::quota;
 use cluster::views::batch::Job;
 use cluster::views::{OwnerReference, Pod, View, Workload};
 use cluster::{Cluster, ClusterError, JOBS, QUOTAS};
-use model::{Danger, WORKLOADS, kinds};
+use model::{Danger, Kind, WORKLOADS, kinds};
 
 /// Seconds until the new pod must be ready, without the grace period of the old one.
 const WITHIN_S: u32 = 300;

@@ -6,7 +6,7 @@ use crate::policy::Scope;
 use cluster::views::QueryTable;
 use cluster::{Cluster, ResolvedKind, Right, find_kind, is_dns_label, is_dns_subdomain, may_read_all};
 use futures::future::BoxFuture;
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use text::shorten::excerpt;
 
 /// Maximum number of rows in a chat message.

@@ -10,7 +10,7 @@ use cluster::owner::PodPlacement;
 use cluster::views::core::{Event, PodCondition};
 use cluster::views::{Bound, Node, Pod, View, typed};
 use jiff::{SignedDuration, Timestamp};
-use model::{Kinds, kinds};
+use model::{Kind, Kinds, kinds};
 use serde_json::Value;
 use text::mask::redact;
 

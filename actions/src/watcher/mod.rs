@@ -43,7 +43,7 @@ use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::runtime::watcher;
 use ledger::KnownDigest;
 use list_turn::{LONGEST_TURN, ListQueue, list_in_turns};
-use model::{ClusterEvent, Keys, Kind, SeenObject, SeenObjects, Target, WORKLOADS};
+use model::{ClusterEvent, Keys, Kind, Kinds, SeenObject, SeenObjects, Target, WORKLOADS, kinds};
 use problem::{ObjectKey, ObjectKind};
 use releases::Releases;
 pub(crate) use releases::release_digest;

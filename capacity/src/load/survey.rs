@@ -9,7 +9,7 @@ use cluster::views::{Hpa, OfKind};
 use cluster::{Cluster, ClusterError};
 use connect::metric::{Prometheus, pod_group};
 use futures::stream::{FuturesUnordered, StreamExt};
-use model::{KnownObject, LoadDay, LoadMeasure, LoadSummary, ObjectRef};
+use model::{Kind, KnownObject, LoadDay, LoadMeasure, LoadSummary, ObjectRef, WORKLOADS};
 use serde_json::Value;
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;

@@ -18,7 +18,7 @@ use cluster::{
 use connect::metric::{MetricHistory, MissingData, NoForecast, account, amount, moment, steps_over};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use model::Allowance;
+use model::{Allowance, MEASURED};
 use std::time::Duration;
 use text::duration::duration;
 

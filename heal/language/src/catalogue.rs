@@ -5,7 +5,7 @@ use super::ast::SubjectKind;
 use actions::catalogue::{self, Action, Catalogue, Definition, ParameterPosition};
 use actions::runbook::Runbook;
 use cluster::objects::parse_target;
-use model::Risk;
+use model::{Risk, kinds};
 use serde_json::{Map, Value, json};
 
 /// The parameter that sets the namespace of a quoted target.

@@ -32,7 +32,7 @@ impl RoomId {
 
     /// The id of a Slack channel, without its workspace.
     pub fn slack_channel(&self) -> Option<&str> {
-        Some(self.local_id().split_once(':')?.1).filter(|_| self.is_on(Platform::Slack))
+        self.is_on(Platform::Slack).then_some(self.local_id().split_once(':')?.1)
     }
 }
 

@@ -257,7 +257,10 @@ mod tests {
     #[test]
     fn hints_of_thanos_are_no_warnings() {
         let hints = r#""PromQL info: metric might not be a counter","#.repeat(MAX_WARNINGS);
-        assert_eq!(warnings(&format!(r#""warnings":[{hints}"a store is down"]"#)), ["a store is down"]);
+        assert_eq!(
+            warnings(&format!(r#""warnings":[{hints}"a store is down"]"#)),
+            [MissingData::Reported("a store is down".into())]
+        );
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Templates for PromQL queries. All inserted values are escaped.
 
 use super::load::{declared_amounts, present_memory};
+use model::Kind;
 use std::time::Duration;
 
 /// Metrics with a built-in query. `cpu` is in cores, `memory` in bytes.

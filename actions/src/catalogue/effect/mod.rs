@@ -24,7 +24,7 @@ pub(crate) use warning::{NO_REPLICA, Warning, warnings};
 
 use cluster::objects::{controlled_by, spec::scale_target, without_replicas};
 use cluster::views::{Pod, View};
-use model::ObjectRef;
+use model::{Kind, ObjectRef};
 use serde_json::Value;
 
 /// How many dry runs Petrel sends to the cluster at the same time.

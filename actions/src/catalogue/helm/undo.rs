@@ -16,7 +16,7 @@ use cluster::views::{Replicas, Strategy, Workload, typed};
 use cluster::{ClusterError, with_warnings};
 use futures::future::try_join_all;
 use helm::Release;
-use model::{Danger, Timing};
+use model::{Danger, Kind, Timing};
 use text::json::items;
 use text::mask::Secrets;
 

@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use connect::endpoint::{Endpoint, EndpointResponse, SecretKey};
 use connect::outside::CallError;
 use http::Method;
-use model::{Kind, ObjectRef};
+use model::Kind;
 use serde_json::Value;
 use text::mask::Secrets;
 

@@ -10,7 +10,7 @@ use crate::objects::Selector;
 use crate::views::core::{self, Service};
 use crate::views::{IntOrString, Listing, Pod, View};
 use kube::api::{Api, Portforwarder};
-use model::{Kind, ObjectRef};
+use model::Kind;
 use std::fs::Permissions;
 use std::io;
 use std::os::unix::fs::PermissionsExt;

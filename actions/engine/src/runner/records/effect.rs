@@ -18,7 +18,7 @@ use cluster::objects::{
 };
 use cluster::readiness::{deadline_exceeded_at, generation, is_terminating, uid};
 use jiff::Timestamp;
-use model::{Step, StepRecord};
+use model::{Kind, Step, StepRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};

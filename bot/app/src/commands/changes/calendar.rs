@@ -12,7 +12,7 @@ use cluster::ClusterError;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingEntry, InventoryFilter, LedgerError};
 use model::incident::{Matcher, Silence};
-use model::{Digest, Kind, ObjectRef, entry_kind};
+use model::{Digest, Kind, entry_kind};
 use serde_json::json;
 use text::secret::hide_typed;
 use text::similar::nearest;

@@ -26,7 +26,7 @@ use cluster::{Cluster, by_word};
 use connect::metric::{CLUSTER, MetricScope, Range};
 use jiff::{Timestamp, tz::TimeZone};
 use maud::html;
-use model::{MEASURED, ObjectRef, Target};
+use model::{MEASURED, Target};
 use serde::Deserialize;
 use serde_json::json;
 use std::time::Duration;
