@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::time::Duration;
 use text::duration::duration;
 
-const LASTS: Kind = ValueKind::Duration(Duration::from_secs(1)..=Duration::from_secs(7 * 86_400));
+const LASTS: ValueKind = ValueKind::Duration(Duration::from_secs(1)..=Duration::from_secs(7 * 86_400));
 
 /// How long `scale` holds an autoscaler down, so that the next peak does not find it stuck.
 const CAP_LASTS_S: u32 = 3600;
