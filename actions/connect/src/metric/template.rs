@@ -69,13 +69,13 @@ pub(super) fn fill(template: &str, scope: MetricScope<'_>, window: Duration, lab
 pub(super) fn usual(metric: &str, kind: &str) -> Option<String> {
     let memory = |pods: &str| format!("sum(max by (namespace, pod, container) ({}))", present_memory(pods));
     let query = match (metric, Kind::named(kind)) {
-        ("cpu", CLUSTER) => {
+        ("cpu", _) if kind == CLUSTER => {
             r#"sum(max by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{$labels container!="",container!="POD"}[$window])))"#
         }
-        ("memory", CLUSTER) => {
+        ("memory", _) if kind == CLUSTER => {
             return Some(memory(""));
         }
-        (_, CLUSTER) => return None,
+        _ if kind == CLUSTER => return None,
         ("cpu", _) => {
             r#"sum(max by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"}[$window])))"#
         }
