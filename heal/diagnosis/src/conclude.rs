@@ -3,7 +3,7 @@
 use crate::blame::{Service, rank};
 use crate::faults::{self, Own};
 use crate::scene::{LATELY, Scene, Workload};
-use crate::{Evidence, Fault, Finding, Measure, NodeTrouble, Scope};
+use crate::{Delay, Evidence, Fault, Finding, Measure, NodeTrouble, Scope};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,6 +39,19 @@ pub(crate) fn conclude(scene: &Scene<'_>) -> Vec<Finding> {
             .then(slowdown(b).total_cmp(&slowdown(a)))
             .then(b.affected.len().cmp(&a.affected.len()))
     });
+    let is_timed =
+        |at: &usize| scene.workloads[*at].signals().is_some_and(|signals| signals.latency.level().is_some());
+    // A slow workload whose calls are unknown may be waiting for the slowest one.
+    let waits = |one: &Finding| {
+        matches!(one.fault, Fault::Slow { place: Delay::Outside, .. })
+            && scene.workloads.iter().any(|it| it.id == one.object && !it.callees.iter().any(is_timed))
+    };
+    if let Some(first) = findings.iter().position(|one| slowdown(one) > 0.0) {
+        let others = Vec::from_iter(findings.extract_if(first + 1.., |one| waits(one)));
+        findings[first]
+            .affected
+            .extend(others.into_iter().flat_map(|one| one.affected.into_iter().chain([one.object])));
+    }
     findings
 }
 
@@ -74,7 +87,14 @@ fn explain(workload: &Workload<'_>, scene: &Scene<'_>, found: &Found) -> Vec<Fin
         return own.evident.clone();
     }
     let Some(callee) = broken_callee(workload, scene, found).or_else(|| slow_callee(workload, scene)) else {
-        return Vec::from_iter(own.likely.clone());
+        // A question about a caller also deserves a doubt about the Service that it calls.
+        let of_callees = workload
+            .callees
+            .iter()
+            .filter(|_| workload.is_subject())
+            .filter_map(|at| found[at].likely.as_ref());
+        let doubt = of_callees.filter(|one| one.object.kind == "Service");
+        return Vec::from_iter(own.likely.iter().chain(doubt).next().cloned());
     };
     let theirs = &found[&callee.position];
     let finding =

@@ -381,7 +381,12 @@ pub enum DnsProblem {
 #[serde(rename_all = "snake_case")]
 pub enum RouteProblem {
     NoService,
-    Port { asks: String, offers: Vec<i32> },
+    /// The route's path has the name of this Service, and leads elsewhere.
+    Bypassed,
+    Port {
+        asks: String,
+        offers: Vec<i32>,
+    },
 }
 
 /// What uses up the CPU.

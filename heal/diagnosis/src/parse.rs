@@ -42,7 +42,7 @@ pub(crate) fn quantity(text: &str) -> Option<f64> {
             base.powi(power as i32 + 1)
         }
     };
-    Some(number.parse::<f64>().ok()? * factor)
+    Some(number.parse::<f64>().ok()? * factor).filter(|value| value.is_finite())
 }
 
 /// Returns the name of an image without credentials, and without free text.

@@ -19,7 +19,10 @@ pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Fin
 fn unknown_host(workload: &Workload<'_>, scene: &Scene<'_>, address: &Address<'_>) -> Option<Finding> {
     let (snapshot, service) = (scene.snapshot, &address.service);
     let names_it = |line: &str| has_word(line, address.host);
-    let complaint = workload.complaints.iter().rfind(|one| one.sign.is_connection() && names_it(one.line));
+    let complaint = workload
+        .complaints
+        .iter()
+        .rfind(|one| one.sign.is_connection() && one.sign != scene::Sign::Refused && names_it(one.line));
     // `orders.shpo` has a wrong namespace, if there is a Service `orders`. `example.org` has none.
     let is_misplaced = complaint.is_some_and(|one| one.sign == scene::Sign::Lookup)
         && !snapshot.contains(service)

@@ -12,7 +12,9 @@ pub(super) fn find<'a>(workload: &Workload<'a>, _: &Scene<'a>) -> Option<Finding
 }
 
 /// A callee can return wrong answers without counting them as errors.
-pub(super) fn of_callee(caller: &Workload<'_>, scene: &Scene<'_>) -> Option<Finding> {
+pub(super) fn of_callee<'a>(caller: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
+    let errors =
+        super::requests::find(caller, scene).filter(|one| matches!(one.fault, Fault::Errors { .. }))?;
     let signals = caller.signals().filter(|_| caller.recent_change().is_none())?;
     let began =
         caller.now().checked_sub(SignedDuration::try_from_secs_f64(signals.failing_for()?).ok()?).ok()?;
@@ -21,7 +23,10 @@ pub(super) fn of_callee(caller: &Workload<'_>, scene: &Scene<'_>) -> Option<Find
         Vec::from_iter(callees.filter_map(|callee| Some((callee, callee.release_before(began, AT_ONCE)?))));
     let [(callee, release)] = &released[..] else { return None };
     let call = Evidence::Calls { caller: caller.id.clone(), callee: callee.id.clone() };
-    Some(Finding { fix: None, ..finding(callee, release.clone()).since(Some(began)).with([call]) })
+    Some(Finding {
+        fix: None,
+        ..finding(callee, release.clone()).since(Some(began)).with([call]).with(errors.evidence)
+    })
 }
 
 fn finding(workload: &Workload<'_>, change: Change) -> Finding {

@@ -17,8 +17,11 @@ pub(super) fn find<'a>(workload: &Workload<'a>, _: &Scene<'a>) -> Option<Finding
         signals.throttled.iter().filter(|one| *one.1 > THROTTLED).max_by(|a, b| a.1.total_cmp(b.1))?;
     let limit = workload.runs().find(|run| run.name() == container)?.limit("cpu")?;
     let levels = signals.cpu.levels();
-    // It got more CPU while it was well, so the limit is not what has changed.
-    if levels.is_some_and(|(normal, recent)| recent < 0.7 * normal) && workload.recent_release().is_none() {
+    // Many containers are always throttled. If it used more while it was well, the limit is not the cause.
+    let least = if workload.is_subject() { 0.7 } else { 1.2 };
+    if levels.is_some_and(|(normal, recent)| recent < least * normal)
+        && !workload.has_alert(AlertSign::CpuThrottled)
+    {
         return None;
     }
     let burner = match workload.recent_release() {

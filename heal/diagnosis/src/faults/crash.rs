@@ -12,7 +12,7 @@ pub(super) fn find<'a>(workload: &Workload<'a>, _: &Scene<'a>) -> Option<Finding
         workload.runs().find(|run| {
             run.is_init
                 && run.running_since().is_some()
-                && (workload.is_late(run.pod) || workload.has_problem())
+                && (workload.keeps_waiting(run.pod) || workload.is_harmed())
         })
     };
     let run = crashed.or_else(waits)?;
@@ -33,7 +33,7 @@ pub(super) fn unready<'a>(workload: &Workload<'a>, _: &Scene<'a>) -> Option<Find
         let is_late = end.reason.as_deref() == Some("DeadlineExceeded");
         return Some(workload.finding(Fault::JobFailed { is_late }).since(end.last_transition_time));
     }
-    let pod = workload.pods.iter().find(|pod| workload.is_troubled(pod));
+    let pod = workload.pods.iter().find(|pod| workload.is_troubled(pod) || workload.keeps_waiting(pod));
     let status = pod.and_then(|pod| {
         pod.runs().find_map(|run| run.waiting().filter(|why| !why.1.is_empty())).map(|why| pod.quote(why.1))
     });

@@ -13,12 +13,12 @@ pub(super) fn find<'a>(workload: &Workload<'a>, _: &Scene<'a>) -> Option<Finding
     limit.or_else(|| {
         let signals = workload
             .signals()
-            .filter(|_| workload.alerts().next().is_some() || super::serves_badly(workload))?;
+            .filter(|_| workload.is_subject() && workload.has_problem() || super::serves_badly(workload))?;
         // More requests do not explain that each of them costs more.
         let times = signals
             .load()
             .filter(|_| !super::cpu::costs_more(signals) && workload.recent_change().is_none())?;
-        let recent = signals.requests.level()?;
+        let recent = signals.recent_requests();
         let evidence = Evidence::Signal {
             workload: workload.id.clone(),
             measure: Measure::Requests,

@@ -62,17 +62,25 @@ const OF_PODS: [Find; 18] = [
 ];
 
 /// Why requests do not arrive. These can come on top of a fault of the pods.
-const OF_WIRING: [Find; 6] =
-    [service::find, address::find, route::find, network_policy::find, dns::failing, node_network::routing];
+const OF_WIRING: [Find; 7] = [
+    service::find,
+    address::find,
+    route::find,
+    route::mixed_up,
+    network_policy::find,
+    dns::failing,
+    node_network::routing,
+];
 
 /// What a broken callee would explain better. The first one that fits counts.
-const LIKELY: [Find; 12] = [
+const LIKELY: [Find; 13] = [
     database::unreachable,
     probe::kills,
     crash::find,
     probe::fails,
     crash::unready,
     memory::leak,
+    change::of_callee,
     load::find,
     cpu::find,
     disk::busy,

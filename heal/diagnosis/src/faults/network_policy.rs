@@ -1,28 +1,39 @@
 //! A NetworkPolicy blocks a call.
 
 use crate::scene::{Scene, Sign, Workload, pod};
-use crate::{Fault, Finding, ObjectRef};
+use crate::{Evidence, Fault, Finding, ObjectRef};
 use k8s_openapi::api::networking::v1::{NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-/// Not every network plugin enforces policies, so a connection must have failed.
 pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
-    let failures = super::unreachable::failures(workload, scene);
-    failures.into_iter().filter(|(one, _)| one.sign != Sign::Lookup).find_map(|(complaint, callee)| {
-        let policy = blocking(workload, callee, scene)?;
-        let fault = Fault::NetworkPolicy {
-            policy: policy.name.clone(),
-            caller: workload.id.clone(),
-            callee: callee.id.clone(),
-        };
-        Some(
-            workload
-                .finding(fault)
-                .at(policy.clone())
-                .after(workload.change_of(policy))
-                .with([complaint.quote()]),
-        )
-    })
+    let outgoing = workload.callees.iter().map(|at| (workload, &scene.workloads[*at]));
+    let incoming = scene.callers(workload).filter(|_| workload.is_subject()).map(|caller| (caller, workload));
+    outgoing.chain(incoming).find_map(|(caller, callee)| between(caller, callee, scene))
+}
+
+/// Not every network plugin enforces policies. So a connection must have failed, or the caller's harm
+/// must have come with the policy.
+fn between<'a>(caller: &Workload<'a>, callee: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
+    let policy = blocking(caller, callee, scene).filter(|_| callee.ready > 0)?;
+    let mut failures = super::unreachable::failures(caller, scene).into_iter();
+    let failure = failures
+        .find(|(one, other)| one.sign != Sign::Lookup && other.position == callee.position)
+        .map(|(one, _)| one);
+    let edit = caller.change_of(policy);
+    let created = scene.snapshot.objects.policies[policy].metadata.creation_timestamp.as_ref().map(|at| at.0);
+    let since = edit.as_ref().map(|edit| edit.at).or(created).filter(|at| caller.is_shortly_before(*at));
+    let complaint =
+        failure.or(caller.complaints.iter().rfind(|one| one.sign.is_connection() && one.service.is_none()));
+    let fault = Fault::NetworkPolicy {
+        policy: policy.name.clone(),
+        caller: caller.id.clone(),
+        callee: callee.id.clone(),
+    };
+    let call = Evidence::Calls { caller: caller.id.clone(), callee: callee.id.clone() };
+    let finding =
+        caller.finding(fault).at(policy.clone()).since(since).after(edit).unsure_if(failure.is_none());
+    (failure.is_some() || since.is_some() && (complaint.is_some() || caller.is_harmed()))
+        .then(|| finding.with([call]).with(complaint.map(|one| one.quote())))
 }
 
 /// Returns a policy that isolates one side, if none of that side's policies allows the connection.

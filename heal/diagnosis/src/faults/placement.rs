@@ -6,6 +6,8 @@ use crate::scene::{PodExt, Scene, Workload, pod};
 use crate::{Fault, Finding, NodeTrouble};
 use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, NodeSelectorTerm, PodSpec, Taint};
 
+const ROLES: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
+
 pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
     let (pod, message) = workload.pods.iter().find_map(|pod| Some((*pod, pod.unschedulable_because()?)))?;
     let is_listed = scene.snapshot.is_listed("Node", "");
@@ -31,7 +33,7 @@ pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Fin
         (requests, ports, spec.node_selector.clone(), rules)
     };
     let release = workload.release_of(placement).filter(|_| finding.workload.is_some());
-    Some(finding.after(release).with([pod.quote(message.split(" preemption: ").next().unwrap_or(message))]))
+    Some(finding.after(release).with([pod.quote(message.split(". ").next().unwrap_or(message))]))
 }
 
 /// Reads `0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient cpu. preemption: …`.
@@ -107,6 +109,18 @@ fn from_reason(spec: &PodSpec, reason: &str) -> Option<Fault> {
 }
 
 fn from_nodes(workload: &Workload<'_>, spec: &PodSpec, nodes: &[&Node]) -> Option<Finding> {
+    // The control plane takes only pods that ask for it.
+    let rules = terms(spec)
+        .iter()
+        .flat_map(|term| term.match_expressions.iter().flatten())
+        .filter(|rule| matches!(rule.operator.as_str(), "In" | "Exists"));
+    let mut keys =
+        rules.map(|rule| &rule.key).chain(spec.node_selector.iter().flat_map(|labels| labels.keys()));
+    let may_ask =
+        keys.any(|key| ROLES.contains(&key.as_str())) || nodes.iter().all(|node| is_control_plane(node));
+    let is_usable =
+        |node: &&Node| may_ask || !is_control_plane(node) || untolerated(spec, node).next().is_none();
+    let nodes = Vec::from_iter(nodes.iter().copied().filter(is_usable));
     let wanted = Vec::from_iter(
         nodes.iter().copied().filter(|node| has_labels(spec, node) && has_affinity(spec, node)),
     );
@@ -137,8 +151,6 @@ fn from_nodes(workload: &Workload<'_>, spec: &PodSpec, nodes: &[&Node]) -> Optio
                 .map_or(taint.key.clone(), |value| format!("{}={value}", taint.key)),
         )
     };
-    let workers = Vec::from_iter(wanted.iter().copied().filter(|node| !is_control_plane(node)));
-    let wanted = if workers.is_empty() { wanted } else { workers };
     let open = || wanted.iter().copied().filter(|node| own_taint(node).is_none());
     if let Some(broken) =
         open().find(|node| node::trouble(node).is_some_and(|(trouble, _)| trouble != NodeTrouble::Drained))
@@ -156,9 +168,7 @@ fn from_nodes(workload: &Workload<'_>, spec: &PodSpec, nodes: &[&Node]) -> Optio
 }
 
 fn is_control_plane(node: &Node) -> bool {
-    ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"]
-        .iter()
-        .any(|key| label(node, key).is_some())
+    ROLES.iter().any(|key| label(node, key).is_some())
         || label(node, "kubernetes.io/role").is_some_and(|role| role == "master")
 }
 

@@ -64,7 +64,7 @@ pub(super) fn fails<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Fi
     // A container that only refuses connections may still be starting.
     let is_lasting = |one: &Failure<'_>| {
         !one.events.is_empty()
-            && (workload.is_late(one.run.pod) || workload.has_problem() || one.has_lasted(workload))
+            && (workload.keeps_waiting(one.run.pod) || workload.has_problem() || one.has_lasted(workload))
     };
     let failure = failures(workload, scene).into_iter().find(is_lasting)?;
     Some(failure.finding(workload, failure.symptom()).with(workload.last_words(failure.run)))
@@ -109,7 +109,13 @@ fn failures<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Vec<Failure<'a>> 
                     event.last > start
                         && workload.now().duration_since(event.last) < SignedDuration::from_mins(1)
                 });
-                was_killed && (run.is_failing(workload.now()) || fails_again)
+                // It may have been lucky this time.
+                let is_repeated = own().any(|event| {
+                    event.message.starts_with(&kill)
+                        && event.count > 1
+                        && workload.now().duration_since(event.last) < SignedDuration::from_mins(10)
+                });
+                was_killed && (run.is_failing(workload.now()) || fails_again || is_repeated)
             }
         };
         found.extend(is_active.then_some(Failure { run, container, kind, probe, events }));
@@ -212,9 +218,8 @@ impl Failure<'_> {
         let grace = self.run.pod.spec().termination_grace_period_seconds.unwrap_or(30);
         let is_first_chance = self.run.last_duration()?.as_secs()
             <= i64::from(allowed).saturating_add(grace).saturating_add(10);
-        let is_silent = self.probe.exec.is_some()
-            || self.says(&NO_CONNECTION)
-            || allowed < SHORT_START / 3 && self.says(&NO_ANSWER);
+        let is_silent = self.says(&NO_CONNECTION)
+            || allowed < SHORT_START / 3 && (self.probe.exec.is_some() || self.says(&NO_ANSWER));
         (guards_start && is_first_chance && is_silent).then_some(allowed)
     }
 
@@ -229,12 +234,18 @@ impl Failure<'_> {
         }
     }
 
-    /// Returns the ports that the container declares, or else those to which its Services lead.
+    /// Returns the ports that the container declares, or else those of its other probes and its Services.
     fn listens(&self, workload: &Workload<'_>) -> Vec<i32> {
         let mut ports =
             BTreeSet::from_iter(self.container.ports.iter().flatten().map(|port| port.container_port));
-        if ports.is_empty() && workload.spec.containers.len() == 1 {
-            ports.extend(self.service_ports(workload).map(|(number, _)| number));
+        if ports.is_empty() {
+            let others = KINDS
+                .into_iter()
+                .filter(|kind| *kind != self.kind)
+                .filter_map(|kind| port(probe_of(self.container, kind)?));
+            ports.extend(others.filter_map(|port| self.number(&port)));
+            let is_alone = workload.spec.containers.len() == 1;
+            ports.extend(self.service_ports(workload).filter(|_| is_alone).map(|(number, _)| number));
         }
         ports.into_iter().collect()
     }

@@ -2,6 +2,7 @@
 
 use crate::parse::between;
 use crate::scene::{Scene, Workload};
+use crate::snapshot::Event;
 use crate::{AlertSign, Change, ChangeKind, Evidence, Fault, Finding};
 
 pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
@@ -32,14 +33,12 @@ pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Fin
                 && one.began >= change.at
         })
     });
+    let is_sure = workload.is_subject() || complaint.is_some() || is_needed && change.is_some();
     let call =
         caller.map(|caller| Evidence::Calls { caller: caller.id.clone(), callee: workload.id.clone() });
     let finding =
         workload.finding(Fault::ZeroReplicas).since(change.as_ref().map(|change| change.at)).after(change);
-    let finding = finding
-        .unsure_if(!is_needed && !workload.is_subject())
-        .with(call)
-        .with(complaint.map(|one| one.quote()));
+    let finding = finding.unsure_if(!is_sure).with(call).with(complaint.map(|one| one.quote()));
     (is_needed || harm_followed || workload.is_subject()).then_some(finding)
 }
 
@@ -48,16 +47,19 @@ fn scaling(workload: &Workload<'_>, scene: &Scene<'_>) -> Option<Change> {
     let known = workload
         .change_of(&workload.id)
         .filter(|change| matches!(change.kind, ChangeKind::Scale { from: 1.. }));
+    let of_deployment = |event: &Event| {
+        let message = event.message.strip_prefix("Scaled down").filter(|rest| rest.contains(" to 0"))?;
+        Some((between(message, " from ", " ")?.parse().ok()?, event.last))
+    };
+    // A StatefulSet deletes its pods by number, from the highest down.
+    let of_stateful_set = |event: &Event| {
+        let pod = between(&event.message, "elete Pod ", " in StatefulSet")?;
+        Some((pod.rsplit('-').next()?.parse::<u32>().ok()?.checked_add(1)?, event.last))
+    };
+    let events = || scene.events(&workload.id);
     known.or_else(|| {
-        let event = scene
-            .events(&workload.id)
-            .find(|event| event.message.starts_with("Scaled down") && event.message.contains(" to 0"))?;
-        let from = between(&event.message, " from ", " ")?.parse().ok()?;
-        Some(Change {
-            object: workload.id.clone(),
-            at: event.last,
-            by: None,
-            kind: ChangeKind::Scale { from },
-        })
+        let (from, at) =
+            events().find_map(of_deployment).or_else(|| events().filter_map(of_stateful_set).max())?;
+        Some(Change { object: workload.id.clone(), at, by: None, kind: ChangeKind::Scale { from } })
     })
 }

@@ -15,8 +15,6 @@ pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Fin
         Fault::Slow { place: Delay::Outside, .. } => {
             node_network::slow(workload, scene).map_or(finding.clone(), |node| node.with(finding.evidence))
         }
-        Fault::Errors { .. } => super::change::of_callee(workload, scene)
-            .map_or(finding.clone(), |release| release.with(finding.evidence)),
         _ => finding,
     })
 }
@@ -68,7 +66,7 @@ fn slowdown(signals: &Signals) -> Option<f64> {
     let both = signals.latency.levels().map(times).zip(signals.tail_latency.levels().map(times));
     let (normal, recent) = signals.means(Measure::Latency);
     let typical = both.map(|(median, tail)| (median * tail).sqrt()).filter(|times| *times >= 1.5);
-    Some(typical.unwrap_or(recent / normal)).filter(|times| times.is_finite())
+    Some(typical.unwrap_or(recent / normal)).filter(|times| times.is_finite() && *times >= 1.2)
 }
 
 fn place(workload: &Workload<'_>, signals: &Signals, added_seconds: f64) -> Delay {

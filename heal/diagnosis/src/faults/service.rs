@@ -1,10 +1,11 @@
 //! A Service does not lead to the pods that it is meant for.
 
 use super::probe;
-use crate::scene::{self, PodExt, Scene, Workload, pod};
+use crate::scene::{self, PodExt, Scene, Workload, pod, target};
 use crate::{Fault, Finding, ObjectRef};
 use k8s_openapi::api::core::v1::ServicePort;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use std::collections::BTreeSet;
 
 pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
     if workload.ready == 0 {
@@ -36,22 +37,17 @@ fn selector(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef) -> Optio
     let has = Vec::from_iter(unmet.iter().filter_map(|(key, _)| Some((*key, own(key)?))));
     let fault =
         Fault::ServiceSelector { selector: pairs(unmet), labels: (!has.is_empty()).then(|| pairs(has)) };
-    Some(finding(workload, scene, id, fault).after(workload.recent_release()))
+    Some(finding(workload, scene, id, fault).after(workload.release_that_left(selector)))
 }
 
 fn port(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef) -> Option<Finding> {
     let ports = scene::forwarded_ports(&scene.snapshot.objects.services[id])?;
     let specs = || scene.behind(id).flat_map(|one| one.pods.iter().map(|pod| pod.spec()).chain([one.spec]));
     let declared = |port: &ServicePort| {
-        let target = target(port);
-        let is_target = move |one: &&k8s_openapi::api::core::v1::ContainerPort| match &target {
-            IntOrString::Int(number) => one.container_port == *number,
-            IntOrString::String(name) => one.name.as_ref() == Some(name),
-        };
         Vec::from_iter(
             specs()
                 .flat_map(pod::ports)
-                .filter(is_target)
+                .filter(|one| scene::is_target(port, one))
                 .map(|one| one.protocol.as_deref().unwrap_or("TCP")),
         )
     };
@@ -60,9 +56,8 @@ fn port(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef) -> Option<Fi
         addresses.any(|one| one.service == *id && one.port == Some(port.port))
     };
     let has_good_port = ports.iter().any(|port| declared(port).contains(&protocol(port)));
-    let has_harm = scene.complaints_about(id).next().is_some()
-        || workload.change_of(id).is_some()
-        || scene.callers(workload).any(|one| one.is_harmed());
+    let has_failed = scene.complaints_about(id).next().is_some();
+    let is_suspect = workload.change_of(id).is_some() || scene.callers(workload).any(|one| one.is_harmed());
     // A broken port for metrics harms nobody.
     ports.iter().filter(|port| !has_good_port || is_asked(port)).find_map(|port| {
         let protocols = declared(port);
@@ -74,10 +69,10 @@ fn port(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef) -> Option<Fi
                 protocol: protocol(port).into(),
                 listens: listens.to_string(),
             };
-            return is_wrong
-                .then(|| finding(workload, scene, id, fault).unsure_if(!has_harm && !is_asked(port)));
+            return is_wrong.then(|| {
+                finding(workload, scene, id, fault).unsure_if(!has_failed && !is_suspect && !is_asked(port))
+            });
         }
-        let listens = workload.ports();
         // Pods need not declare their ports. A probe or a setting confirms a declared one.
         let is_used = |number: i32| {
             let mut containers = pod::containers(workload.spec);
@@ -85,23 +80,29 @@ fn port(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef) -> Option<Fi
                 pod::mentions_port(one, number) || probe::probed_ports(one).any(|port| port == number)
             }) || workload.logs_listening_on(number)
         };
+        let mut listens = workload.ports();
+        if listens.is_empty() && has_failed {
+            listens = Vec::from_iter(BTreeSet::from_iter(
+                pod::containers(workload.spec).flat_map(probe::probed_ports),
+            ));
+        }
+        let is_confirmed = listens.iter().any(|port| is_used(*port));
         let is_sure = match target(port) {
             IntOrString::String(_) => true,
             IntOrString::Int(number) if is_used(number) => return None,
-            IntOrString::Int(_) if has_harm && (!listens.is_empty() || workload.change_of(id).is_some()) => {
+            IntOrString::Int(_)
+                if has_failed && (!listens.is_empty() || workload.change_of(id).is_some()) =>
+            {
                 true
             }
-            IntOrString::Int(_) if listens.iter().any(|port| is_used(*port)) => false,
+            IntOrString::Int(_) if is_confirmed => is_suspect,
+            IntOrString::Int(_) if is_suspect && !listens.is_empty() => false,
             IntOrString::Int(_) => return None,
         };
         let fault = Fault::ServicePort { port: port.port, target: probe::text(&target(port)), listens };
         let release = workload.release_of(|spec| Vec::from_iter(pod::ports(spec).cloned()));
         Some(finding(workload, scene, id, fault).unsure_if(!is_sure).after(release))
     })
-}
-
-fn target(port: &ServicePort) -> IntOrString {
-    port.target_port.clone().unwrap_or(IntOrString::Int(port.port))
 }
 
 fn protocol(port: &ServicePort) -> &str {

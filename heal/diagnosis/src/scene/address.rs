@@ -63,6 +63,12 @@ pub(super) fn addresses<'a>(
     found
 }
 
+/// A workload does its job without the receivers of its traces and metrics, however much it complains.
+pub(super) fn is_telemetry(name: &str) -> bool {
+    let words = ["otel", "otlp", "opentelemetry", "jaeger", "zipkin", "statsd", "dogstatsd", "tracing"];
+    name.split(['-', '_', '.']).any(|word| words.iter().any(|known| known.eq_ignore_ascii_case(word)))
+}
+
 /// A word is a host only where a host stands. `DB_NAME=ledger` names no Service.
 fn in_line<'a>(key: &str, line: &'a str, namespace: &str) -> Vec<(&'a str, ObjectRef, Option<i32>)> {
     let is_host_key = |key: &str| HOST_KEYS.iter().any(|part| key.to_ascii_lowercase().contains(part));

@@ -7,6 +7,7 @@ use crate::{Change, ChangeKind, Evidence, ObjectRef};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use std::collections::BTreeMap;
 
 /// A change at most this long before an alert can be its cause. The usual alerts wait 15 minutes.
 const SHORTLY_BEFORE: SignedDuration = SignedDuration::from_mins(30);
@@ -48,6 +49,14 @@ impl Workload<'_> {
         let has_caused =
             is_near(self.began()) || self.trouble_since().is_some_and(is_near) || self.fails_alone(&release);
         has_caused.then(|| self.as_change(&release))
+    }
+
+    /// Returns the last release, if the pods before it had these labels.
+    pub fn release_that_left(&self, labels: &BTreeMap<String, String>) -> Option<Change> {
+        let had_them = |release: &Release<'_>| {
+            release.old.template.metadata.iter().any(|old| pod::has_labels(old.labels.as_ref(), labels))
+        };
+        self.release().filter(had_them).map(|release| self.as_change(&release))
     }
 
     /// Returns the last release or change of a ConfigMap shortly before the problem.
@@ -154,7 +163,10 @@ fn is_restart(old: &Controller, new: &Controller) -> bool {
         let marks = metadata.flat_map(|one| one.annotations.iter().chain(&one.labels)).flatten();
         marks.filter(|(key, _)| *key != RESTARTED_AT && !key.ends_with("pod-template-hash"))
     }
-    spec(old) == spec(new) && marks(old).eq(marks(new))
+    fn stamp(revision: &Controller) -> Option<&String> {
+        revision.template.metadata.as_ref()?.annotations.as_ref()?.get(RESTARTED_AT)
+    }
+    stamp(old) != stamp(new) && spec(old) == spec(new) && marks(old).eq(marks(new))
 }
 
 fn last_edit(object: &ObjectRef, metadata: &ObjectMeta) -> Option<Change> {

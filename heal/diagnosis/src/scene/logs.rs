@@ -156,7 +156,17 @@ const PHRASES: [(Sign, &[&str]); 18] = [
             "no instances available for",
         ],
     ),
-    (Sign::Refused, &["connection refused", "econnrefused", "no route to host", "ehostunreach"]),
+    (
+        Sign::Refused,
+        &[
+            "connection refused",
+            "econnrefused",
+            "no route to host",
+            "ehostunreach",
+            "could not connect to server",
+            "couldn't connect to server",
+        ],
+    ),
     (
         Sign::Timeout,
         &[
@@ -176,7 +186,6 @@ const PHRASES: [(Sign, &[&str]); 18] = [
         &[
             "communications link failure",
             "can't connect to mysql server",
-            "could not connect to server",
             "the connection attempt failed",
             "unable to open jdbc connection",
             "unable to acquire jdbc connection",
@@ -387,12 +396,25 @@ fn named_service<'a>(workload: &Workload<'a>, line: &str) -> Option<&'a ObjectRe
             id.namespace == workload.id.namespace && is_distinct
                 || workload.addresses.iter().any(|one| one.service == **id)
         };
-        let is_own = workload.services.contains(id);
-        !is_own && (address.is_some_and(|ip| has_word(line, ip)) || has_word(line, &id.name) && is_likely())
+        let is_other = !workload.services.contains(id) && !super::address::is_telemetry(&id.name);
+        is_other && (address.is_some_and(|ip| has_word(line, ip)) || has_host(line, id) && is_likely())
     };
     let named = workload.snapshot.objects.services.iter().filter(is_named);
     // Errors end with their cause.
     named.max_by_key(|(id, _)| line.rfind(&id.name).unwrap_or(line.len())).map(|(id, _)| id)
+}
+
+/// Paths and packages in stack traces have such names too: `/src/orders/main.go`, `orders.Client`.
+fn has_host(line: &str, service: &ObjectRef) -> bool {
+    line.match_indices(&service.name).any(|(at, name)| {
+        let (before, after) = (&line[..at], &line[at + name.len()..]);
+        let is_in_name = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+        let is_path = before.ends_with('/') && !before.ends_with("//");
+        let is_package = after
+            .strip_prefix('.')
+            .is_some_and(|rest| rest.starts_with(is_in_name) && !rest.starts_with(&service.namespace));
+        !before.ends_with(is_in_name) && !after.starts_with(is_in_name) && !is_path && !is_package
+    })
 }
 
 /// Returns the only server that a client can mean. Its address is often in a Secret, which is not read.

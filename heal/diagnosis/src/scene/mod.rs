@@ -16,7 +16,8 @@ pub(crate) use workload::Workload;
 use crate::snapshot::Event;
 use crate::{LogSource, ObjectRef, Scope, Snapshot};
 use jiff::SignedDuration;
-use k8s_openapi::api::core::v1::{Service, ServicePort};
+use k8s_openapi::api::core::v1::{ContainerPort, Pod, Service, ServicePort};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The API server keeps events this long by default.
@@ -42,7 +43,9 @@ impl<'a> Scene<'a> {
         for at in 0..scene.workloads.len() {
             let Workload { id, spec, .. } = &scene.workloads[at];
             let map = |name: &str| snapshot.objects.config_maps.get(&id.sibling("ConfigMap", name));
-            scene.workloads[at].addresses = address::addresses(spec, &id.namespace, map);
+            let mut addresses = address::addresses(spec, &id.namespace, map);
+            addresses.retain(|one| !address::is_telemetry(one.setting) && !address::is_telemetry(one.host));
+            scene.workloads[at].addresses = addresses;
             scene.workloads[at].complaints = logs::complaints(&scene.workloads[at], &scene);
             scene.workloads[at].callees = scene.find_callees(&scene.workloads[at]);
         }
@@ -55,10 +58,7 @@ impl<'a> Scene<'a> {
     }
 
     /// Newest first. The pods of a StatefulSet have the names of their predecessors.
-    pub fn pod_events(
-        &self,
-        pod: &'a k8s_openapi::api::core::v1::Pod,
-    ) -> impl Iterator<Item = &'a Event> + use<'a, '_> {
+    pub fn pod_events(&self, pod: &'a Pod) -> impl Iterator<Item = &'a Event> + use<'a, '_> {
         self.events(&pod.id())
             .filter(|event| event.uid.as_ref().zip(pod.metadata.uid.as_ref()).is_none_or(|(a, b)| a == b))
     }
@@ -167,30 +167,37 @@ impl<'a> Scene<'a> {
     }
 
     fn assign_services(&mut self) {
+        let mut lost = Vec::new();
         for (id, service) in &self.snapshot.objects.services {
             let Some(selector) = selector(service) else { continue };
-            let mut is_served = false;
-            for workload in self.workloads.iter_mut().filter(|one| one.id.namespace == id.namespace) {
-                if workload.label_sets().any(|labels| pod::has_labels(labels, selector)) {
-                    workload.services.push(id);
-                    is_served = true;
-                }
-            }
-            if is_served || !self.is_empty(id) {
-                continue;
-            }
+            let neighbours = self.workloads.iter_mut().filter(|one| one.id.namespace == id.namespace);
+            let served = Vec::from_iter(
+                neighbours.filter(|one| one.label_sets().any(|labels| pod::has_labels(labels, selector))),
+            );
+            let is_served = !served.is_empty();
+            served.into_iter().for_each(|one| one.services.push(id));
+            lost.extend((!is_served && self.is_empty(id)).then_some((id, service, selector)));
+        }
+        for (id, service, selector) in lost {
+            let likeness = |one: &Workload<'_>| {
+                let labels = || one.label_sets().take(1).flatten().flatten();
+                let shared = labels().filter(|(key, value)| selector.get(*key) == Some(*value)).count();
+                let is_near = |value: &String| {
+                    value.len() > 4
+                        && selector.values().any(|wanted| strsim::osa_distance(wanted, value) <= 2)
+                };
+                let serves = |port: &ServicePort| pod::ports(one.spec).any(|own| is_target(port, own));
+                let has_port = one.services.is_empty() && ports(service).iter().any(serves);
+                (
+                    one.id.name == id.name,
+                    id.name.starts_with(&one.id.name),
+                    shared,
+                    labels().any(|(_, value)| is_near(value)),
+                    has_port,
+                )
+            };
             let neighbours =
                 self.workloads.iter_mut().filter(|one| one.id.namespace == id.namespace && !one.is_batch());
-            let likeness = |one: &Workload<'_>| {
-                let values = || one.label_sets().take(1).flatten().flatten();
-                let shared = values().filter(|(key, value)| selector.get(*key) == Some(*value)).count();
-                let is_near = |(_, value): (_, &String)| {
-                    selector
-                        .values()
-                        .any(|wanted| strsim::osa_distance(wanted, value) <= 2 && value.len() > 4)
-                };
-                (one.id.name == id.name, id.name.starts_with(&one.id.name), shared, values().any(is_near))
-            };
             if let Some(meant) = neighbours.max_by_key(|one| likeness(one))
                 && likeness(meant) != Default::default()
             {
@@ -225,4 +232,15 @@ pub(crate) fn ports(service: &Service) -> &[ServicePort] {
 pub(crate) fn forwarded_ports(service: &Service) -> Option<&[ServicePort]> {
     let spec = service.spec.as_ref()?;
     (spec.cluster_ip.as_deref() != Some("None") && spec.external_name.is_none()).then(|| ports(service))
+}
+
+pub(crate) fn target(port: &ServicePort) -> IntOrString {
+    port.target_port.clone().unwrap_or(IntOrString::Int(port.port))
+}
+
+pub(crate) fn is_target(port: &ServicePort, declared: &ContainerPort) -> bool {
+    match target(port) {
+        IntOrString::Int(number) => declared.container_port == number,
+        IntOrString::String(name) => declared.name == Some(name),
+    }
 }

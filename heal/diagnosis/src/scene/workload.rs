@@ -88,6 +88,13 @@ impl<'a> Workload<'a> {
         !pod.is_ready() && pod.created_at().is_some_and(|at| self.now().duration_since(at) > START_TAKES)
     }
 
+    /// Whether somebody who asks about this workload should hear of a pod that may only be starting.
+    pub fn keeps_waiting(&self, pod: &Pod) -> bool {
+        let has_waited =
+            pod.created_at().is_some_and(|at| self.now().duration_since(at) > SignedDuration::from_mins(1));
+        self.is_late(pod) || self.is_subject() && !pod.is_ready() && has_waited
+    }
+
     pub fn is_stuck(&self) -> bool {
         self.controller.is_some_and(|one| one.condition("Progressing", "False").is_some())
     }

@@ -54,13 +54,12 @@ impl Signals {
 
     /// Returns how many times the usual requests arrive, if that is much more.
     pub fn load(&self) -> Option<f64> {
-        let mean = |values: &[f64]| {
-            let counted = Vec::from_iter(values.iter().filter(|requests| **requests > 0.0));
-            counted.iter().copied().sum::<f64>() / counted.len() as f64
-        };
         let usual = self.usual_requests.unwrap_or_else(|| mean(&self.requests.normal));
-        Some(mean(&self.requests.recent) / usual)
-            .filter(|times| times.is_finite() && *times >= MUCH_MORE_LOAD)
+        Some(self.recent_requests() / usual).filter(|times| times.is_finite() && *times >= MUCH_MORE_LOAD)
+    }
+
+    pub(crate) fn recent_requests(&self) -> f64 {
+        mean(&self.requests.recent)
     }
 
     pub(crate) fn has_risen(&self, measure: Measure) -> bool {
@@ -104,6 +103,12 @@ impl Signals {
         };
         (period(|series| &series.normal), period(|series| &series.recent))
     }
+}
+
+/// Skips steps without requests.
+fn mean(requests: &[f64]) -> f64 {
+    let counted = Vec::from_iter(requests.iter().filter(|requests| **requests > 0.0));
+    counted.iter().copied().sum::<f64>() / counted.len() as f64
 }
 
 /// Returns the sum of the requests, and of their costs.

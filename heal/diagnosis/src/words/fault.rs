@@ -131,6 +131,7 @@ pub(super) fn describe(finding: &Finding) -> Words {
         }
         Fault::TooBig { resource, requested, largest } => {
             let (requested, largest) = (amount(resource, *requested), amount(resource, *largest));
+            let resource = if resource == "cpu" { "CPU" } else { resource };
             say!(
                 "Pod too big for any node",
                 "A pod of {workload} requests {requested} of {resource}, but the largest node has {largest}.",
@@ -388,6 +389,11 @@ pub(super) fn describe(finding: &Finding) -> Words {
             "Route leads nowhere",
             "A route in {object} leads to {backend}, and there is no such Service.",
             "Correct the route, or create the Service."
+        ),
+        Fault::Route { backend, problem: RouteProblem::Bypassed } => say!(
+            "Route leads to another Service",
+            "{object} has a path for Service {backend}, but no route leads there. Its other paths lead to the Services of their names.",
+            "Check the target of that route."
         ),
         Fault::Route { backend, problem: RouteProblem::Port { asks, offers } } => {
             let offers = ports(offers);

@@ -64,15 +64,44 @@ impl Finding {
                 let image = image.as_ref().map_or(String::new(), |image| format!(" (image {image})"));
                 match self.fault {
                     Fault::Image { .. } => format!("Release {revision} brought this image"),
-                    _ if self.fault.is_symptom() => format!("Release {revision}{image} came"),
-                    _ => format!("Release {revision}{image} brought this"),
+                    _ if is_in_template(&self.fault) => format!("Release {revision}{image} brought this"),
+                    _ => format!("Release {revision}{image} came"),
                 }
             }
             ChangeKind::Edit => format!("{object} was changed{by}"),
-            ChangeKind::Scale { from } => format!("{object} was scaled down from {from}{by}"),
+            ChangeKind::Scale { from } => format!("{object} was scaled from {from} to zero{by}"),
             ChangeKind::Deletion => format!("{object} was deleted{by}"),
         }
     }
+}
+
+/// Whether a release is named because it has changed the faulty setting, and not for its time alone.
+fn is_in_template(fault: &Fault) -> bool {
+    use Fault::*;
+    let is_placement = matches!(
+        fault,
+        NodeSelector { .. }
+            | NodeAffinity { .. }
+            | PodAffinity
+            | PodAntiAffinity
+            | TopologySpread
+            | TooBig { .. }
+            | HostPort { .. }
+    );
+    let is_setting = matches!(
+        fault,
+        Probe { .. }
+            | Missing { .. }
+            | MissingKey { .. }
+            | PodSecurity { .. }
+            | ResourceRule { .. }
+            | Command { .. }
+            | RunsAsRoot { .. }
+            | Address { .. }
+            | Dns { .. }
+            | ServiceSelector { .. }
+    );
+    (is_placement || is_setting) && !fault.is_symptom()
 }
 
 fn fix(fix: &Fix) -> String {
