@@ -32,7 +32,6 @@
 //! `docs/capacity/FORECAST.md` describes the methods, their accuracy and their limits.
 
 mod answer;
-pub mod blame;
 pub mod capacity;
 mod clean;
 mod ensemble;

@@ -4,7 +4,7 @@
 //! CC BY 4.0). Each incident is a folder with `target.json` and `metrics.csv`. A folder above it
 //! has `graph.csv` and `noissue/metrics.csv`.
 
-use forecast::blame::{Observation, Service, excess, rank};
+use diagnosis::blame::{Observation, Service, excess, rank};
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
