@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A callee must cause at least this share of a problem.
 const MOST: f64 = 0.5;
+const SOME: f64 = 0.1;
 
 type Found = BTreeMap<usize, Own>;
 
@@ -167,10 +168,17 @@ fn slow_callee<'s, 'a>(workload: &Workload<'a>, scene: &'s Scene<'a>) -> Option<
     let mut measures = [Measure::Errors, Measure::Latency].into_iter().filter(|one| signals.has_risen(*one));
     measures.find_map(|measure| {
         let services = graph(scene, |one| one.signals().map_or(0.0, |signals| signals.excess(measure)));
-        let &(at, share) = rank(&services, workload.position).first()?;
-        let callee = &scene.workloads[at];
-        (share >= MOST && !reaches(&services, at, workload.position) && callee.signals()?.has_risen(measure))
-            .then_some(callee)
+        // Percentiles hide much of the time that many short calls add up to. So a clear delay needs a smaller share.
+        let is_enough = |callee: &Workload<'_>, share: f64| {
+            share >= MOST || measure == Measure::Latency && share >= SOME && faults::is_slow(callee)
+        };
+        let ranked = rank(&services, workload.position)
+            .into_iter()
+            .filter(|(at, _)| !reaches(&services, *at, workload.position));
+        let (callee, _) = ranked
+            .map(|(at, share)| (&scene.workloads[at], share))
+            .find(|(callee, share)| is_enough(callee, *share))?;
+        callee.signals()?.has_risen(measure).then_some(callee)
     })
 }
 

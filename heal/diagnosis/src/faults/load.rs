@@ -18,6 +18,12 @@ pub(super) fn find<'a>(workload: &Workload<'a>, _: &Scene<'a>) -> Option<Finding
         let times = signals
             .load()
             .filter(|_| !super::cpu::costs_more(signals) && workload.recent_change().is_none())?;
+        // Pods that are slow without working more are waiting for something else.
+        if super::is_slow(workload)
+            && signals.cpu.levels().is_some_and(|(normal, recent)| recent <= 1.2 * normal)
+        {
+            return None;
+        }
         let recent = signals.recent_requests();
         let evidence = Evidence::Signal {
             workload: workload.id.clone(),

@@ -32,7 +32,7 @@ mod service;
 mod unreachable;
 
 pub(crate) use node::finding as of_node;
-pub(crate) use requests::serves_badly;
+pub(crate) use requests::{is_slow, serves_badly};
 
 use crate::Finding;
 use crate::scene::{Scene, Workload};

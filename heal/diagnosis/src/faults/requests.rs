@@ -32,7 +32,7 @@ fn fails_often(signals: &Signals) -> bool {
     signals.has_risen(Measure::Errors) && recent - normal > MANY_ERRORS
 }
 
-pub(super) fn is_slow(workload: &Workload<'_>) -> bool {
+pub(crate) fn is_slow(workload: &Workload<'_>) -> bool {
     workload.signals().is_some_and(|signals| {
         let (normal, recent) = signals.means(Measure::Latency);
         signals.has_risen(Measure::Latency)

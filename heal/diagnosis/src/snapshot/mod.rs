@@ -191,6 +191,11 @@ impl Snapshot {
             self.objects.names.iter().filter(|id| id.kind == object.kind && id.namespace == object.namespace);
         let distances = others.map(|id| (strsim::osa_distance(&id.name, &object.name), &id.name));
         let allowed = 1..=(object.name.len() / 4).min(2);
-        distances.filter(|(distance, _)| allowed.contains(distance)).min().map(|(_, name)| name.clone())
+        let has_suffix =
+            |name: &str| object.name.strip_prefix(name).is_some_and(|rest| rest.starts_with('-'));
+        distances
+            .filter(|(distance, name)| allowed.contains(distance) || has_suffix(name))
+            .min()
+            .map(|(_, name)| name.clone())
     }
 }

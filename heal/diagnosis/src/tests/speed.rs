@@ -70,6 +70,8 @@ fn the_last_callee_in_a_chain_of_trouble_is_to_blame() {
     check(&[
         ("Deployment db: Slow network or dependency? … 50 times … Affects api. Affects web.", |s| _ = slow(s, &["web", "api", "db"])),
         ("Deployment api: New code waits? … back to revision 1", |s| _ = slow(released(s), &["web", "api"])),
+        ("Deployment api: Slow network … Affects web.", |s| slow(s, &["web"]).signals("api").latency = steps(0.002, 0.2)),
+        ("Deployment api: Slow network", |s| slow(s, &["api"]).signals("api").requests = steps(100.0, 300.0)),
         ("", |s| s.signals("api").latency = steps(0.002, 0.01)),
         ("Deployment db: Requests fail. 20 %", |s| _ = failing(s, [0.2, 0.2, 0.2])),
         ("Deployment api: Requests fail.", |s| _ = failing(s, [0.2, 0.2, 0.01])),

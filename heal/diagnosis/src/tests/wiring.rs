@@ -82,6 +82,7 @@ fn proxy<'a>(shop: &'a mut Shop, target: &str) -> &'a mut Shop {
 fn an_address_is_wrong_only_if_something_uses_it() {
     check(&[
         ("Deployment api: Unknown host in the configuration. DB_ADDR … back to revision 1", |s| _ = address(s, "store:5432").log("api", 20, "lookup store on 10.0.0.10:53: no such host")),
+        ("Deployment api: Unknown host in the configuration? … db-primary", |s| _ = address(s, "db-primary:5432")),
         ("", |s| _ = address(s, "store:5432")),
         ("", |s| _ = address(s, "otel-collector:4317").log("api", 20, "lookup otel-collector: no such host")),
         ("", |s| _ = address(s, "example.org:443").log("api", 20, "lookup example.org: no such host")),
