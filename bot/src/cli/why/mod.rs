@@ -118,7 +118,7 @@ async fn hint(cluster: &cluster::Cluster, scope: &Scope) -> Option<String> {
             (one.kind.as_str(), Some(one.namespace.as_str()).filter(|name| !name.is_empty()), &one.name)
         }
     };
-    let all = cluster.list_names(cluster::by_word(kind)?.api_version, kind, MAX_NAMES).await.ok()?;
+    let all = cluster.list_names(cluster::by_word(kind)?.api_version(), kind, MAX_NAMES).await.ok()?;
     if let Some(elsewhere) = all.iter().find(|one| one.name == *name) {
         return Some(format!("add -n {}", elsewhere.namespace.as_deref()?));
     }

@@ -36,7 +36,7 @@ pub struct Cause {
 }
 
 /// The kinds whose last change a rule may undo. A quota is somebody's decision, and stays.
-const RESTORED: [&str; 4] = ["Service", "Ingress", "NetworkPolicy", "HorizontalPodAutoscaler"];
+const RESTORED: [&str; 3] = ["Service", "Ingress", "NetworkPolicy"];
 
 impl Cause {
     /// All results of [`Cause::word`], apart from the empty one.
