@@ -64,7 +64,7 @@ async fn plan_same_values(
     layers: &[LayeredObject],
 ) -> Result<Option<Plan>> {
     let is_near = |one: &LayeredObject| one.object.namespace == context.target.namespace;
-    if action.is_runbook() || !context.premises.after.is_empty() || !layers.iter().any(is_near) {
+    if action.runbook().is_some() || !context.premises.after.is_empty() || !layers.iter().any(is_near) {
         return Ok(None);
     }
     let premises = Premises { without: layers, ..context.premises };
