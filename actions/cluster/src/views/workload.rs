@@ -7,7 +7,7 @@ use crate::gitops::Owner;
 use crate::objects::{MAX_PODS, NOT_ENDED, Requirement, Selector};
 use crate::{Cluster, PartialList, Result};
 use jiff::Timestamp;
-use model::{Kind, ObjectRef, api_group};
+use model::{Kind, ObjectRef};
 use serde_json::Value;
 
 /// The field `spec.replicas` of any object. Custom resources have it too.

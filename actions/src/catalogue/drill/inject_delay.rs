@@ -13,7 +13,7 @@ use crate::catalogue::prelude::*;
 use cluster::objects::{Selector, text};
 use cluster::views::{Listing, core::Service};
 use cluster::{ClusterError, SERVICES, VIRTUAL_SERVICES};
-use model::{Kind, WORKLOADS};
+use model::WORKLOADS;
 use std::time::Duration;
 use text::json::items;
 
@@ -53,7 +53,7 @@ const DEFINITION: Definition = Definition {
 };
 
 /// The minimum and maximum duration of a fault.
-pub(in crate::catalogue) const LASTS: Kind =
+pub(in crate::catalogue) const LASTS: ValueKind =
     ValueKind::Duration(Duration::from_secs(5)..=Duration::from_secs(3600));
 
 impl Action for InjectDelay {

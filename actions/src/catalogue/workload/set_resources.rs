@@ -4,7 +4,7 @@ use super::{resized, set_image};
 use crate::catalogue::parameter::check_name;
 use crate::catalogue::prelude::*;
 use cluster::views::{Bound, Workload, core::Container};
-use model::{Kind, Quantity, WORKLOADS};
+use model::{Quantity, WORKLOADS};
 use std::collections::BTreeMap;
 
 const MAX_QUANTITY_BYTES: usize = 40;
@@ -35,7 +35,7 @@ const DEFINITION: Definition = Definition {
         (&[List], &[AUTOSCALERS, cluster::SCALED_OBJECTS, cluster::POD_METRICS]),
     ],
 };
-const AMOUNTS: Kind = ValueKind::KeyValue("resource", "quantity");
+const AMOUNTS: ValueKind = ValueKind::KeyValue("resource", "quantity");
 
 #[derive(Default, Deserialize)]
 #[serde(default)]

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 const MAX_FACTOR: f64 = 100.0;
 const SECONDS_PER_MONTH: f64 = 730.0 * 3600.0;
-const LEAD: Kind = ValueKind::Duration(Duration::from_secs(1)..=Duration::from_secs(6 * 3600));
+const LEAD: ValueKind = ValueKind::Duration(Duration::from_secs(1)..=Duration::from_secs(6 * 3600));
 
 pub struct Prepare;
 
