@@ -108,7 +108,7 @@ async fn rates<const N: usize>(
     let mut rates = [Rate::default(); N];
     for (samples, query, is_good) in [(found.complete()?, good, true), (all.complete()?, total, false)] {
         if samples.len() > N {
-            return Err(MetricError::Several { count: samples.len(), query }.into());
+            return Err(MetricError::Several { count: samples.len(), query });
         }
         for sample in samples {
             let place = sample.labels.get(WINDOW).and_then(|place| place.parse::<usize>().ok());
