@@ -99,7 +99,6 @@ impl Draft {
                 && old.pointer(path) != new.pointer(path)
         };
         let (mut warnings, name) = (Vec::new(), subject.kind_and_name());
-
         if is_mutated("/template") || is_mutated("/template/spec") {
             warnings.push(Danger::WebhookChangesTemplate { workload: name.clone() });
         }

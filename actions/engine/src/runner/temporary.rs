@@ -22,7 +22,6 @@ pub(crate) async fn record(lease: &RunLease, plan: &Plan) -> Result<()> {
     // The time of a drill counts from its fault. That of any other change counts from its check.
     let until = plan.is_drill().then(|| now + plan.verification_timeout());
     lease.write(|| ledger.temporary().open(lease.fence(), until, now)).await?;
-
     Ok(())
 }
 

@@ -63,7 +63,6 @@ pub(crate) enum ReadOutcome<T> {
 
 /// Repeats a read while the cluster does not respond, and shows the reason on the card.
 ///
-
 /// Unlike [`read_object`], this takes a deadline, so that several reads can share one. It
 /// does not retry lasting refusals, because only the undo of a temporary change or a drill
 /// needs that. It also waits if verification has already lost the cluster.

@@ -107,7 +107,6 @@ async fn first_void(
     if approvals.len() < quorum.votes as usize {
         return Ok(Some(Veto::MissingVote));
     }
-
     for Approval { person, actor, groups, at } in approvals {
         let loss = match ownership(lease, policy, person, actor, at).await? {
             Ownership::Lost => Loss::Identity,

@@ -1,5 +1,5 @@
 //! The one check of cancellation, expiry, freezes, the policy and the approvers (G2, G3, G4).
-//! Every function that sends a change takes a [`Permit`], which a run gets only here, anew for each try.
+//! Every function that sends a change takes a [`Permit`], which a run gets only here.
 
 use super::{approvers, overtaken};
 use crate::gate;
