@@ -47,7 +47,7 @@ impl Query for Get {
         match cluster::by_word(word) {
             // The scope of `get namespace` is the named namespace. Without a name, the scope is all
             // namespaces, because the list reveals all their names.
-            Some(kind) if kind == Kind::Namespace => Scope::of(name),
+            Some(Kind::Namespace) => Scope::of(name),
             Some(kind) if !kind.is_namespaced() => Scope::Cluster,
             _ => Scope::of(namespace),
         }

@@ -143,7 +143,7 @@ async fn measure_cluster(
         let mut record = record(docs.remove(&objective.name));
         let measured = match here.prometheus() {
             Ok(prometheus) => measure(objective, prometheus, &mut record, now).await,
-            Err(error) => Err(error.into()),
+            Err(error) => Err(error),
         };
         record.error = measured.err().map(|error| error.to_string());
         let (name, doc) = (objective.name.clone(), json!(record));

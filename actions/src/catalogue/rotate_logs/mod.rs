@@ -297,7 +297,7 @@ fn container(pod: &Pod, wanted: Option<&str>) -> Result<String> {
 fn allowed(folder: &str, context: &PlanContext<'_>) -> Result<()> {
     let (cluster, target) = (context.cluster, context.target);
     let (folders, at, table) = match by_word(&target.kind) {
-        Some(kind) if kind == Kind::Node => {
+        Some(Kind::Node) => {
             (host::log_folders(cluster, &target.name)?, format!("on {}", target.name), "[[cluster.host]]")
         }
         _ => (cluster.log_folders(), format!("in cluster {}", cluster.name()), "[[cluster]]"),

@@ -3,7 +3,7 @@
 use super::Cents;
 use crate::cards::Tone;
 use capacity::load::{SizeFinding, Sizing};
-use model::{Kind, ObjectRef, Prices, Resources, Target};
+use model::{ObjectRef, Prices, Resources, Target};
 
 /// The amounts are averages over time, for all pods together. Money is per month.
 #[derive(Clone, Debug, PartialEq)]
@@ -111,7 +111,7 @@ impl FleetRow {
     #[cfg(test)]
     pub(crate) fn example(name: &str, finding: SizeFinding, cost: f64, then: f64) -> FleetRow {
         FleetRow {
-            target: Target::new("prod-eu", Some("shop"), Kind::Deployment, name),
+            target: Target::new("prod-eu", Some("shop"), model::Kind::Deployment, name),
             pods: 2.0,
             requested: Resources::default(),
             gpus: 0.0,

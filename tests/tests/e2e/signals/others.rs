@@ -1,9 +1,9 @@
 //! Petrel judges the releases that others make, and notices errors without a release.
 
-use super::{BROKEN, monitor};
+use super::{BROKEN, WORKLOADS, monitor};
 use diagnosis::ChangeKind;
 use model::incident::{Cause, End, Handling, Incident};
-use model::{ReleaseHistory, Target, WORKLOADS};
+use model::{ReleaseHistory, Target};
 use serde_json::{Value, json};
 use standins::wait;
 use tests::environment::{Environment, EnvironmentOptions, token};
