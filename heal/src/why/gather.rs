@@ -287,7 +287,7 @@ impl<'a> Gathering<'a> {
             reads.extend(needs_pods.then(|| all("Pod", &namespace)));
         }
         for (id, workload) in relevant.iter().filter_map(|id| Some((id, self.workloads.get(id)?))) {
-            if workload.status.ready < workload.replicas().max(1) {
+            if workload.lacks_ready_pods() || !workload.has_ready_pod() {
                 reads.extend(parts(workload));
                 reads.push(outlines("Event", &id.namespace));
             }
@@ -302,7 +302,7 @@ impl<'a> Gathering<'a> {
 
     /// Whether a Service without endpoints can explain the problem. Most namespaces have a forgotten one.
     fn matters(&self, service: &ObjectRef, workloads: &[ObjectRef]) -> bool {
-        let is_idle = |id: &ObjectRef| self.workloads.get(id).is_none_or(|one| one.status.ready == 0);
+        let is_idle = |id: &ObjectRef| self.workloads.get(id).is_none_or(|one| !one.has_ready_pod());
         let namesake =
             workloads.iter().find(|one| one.namespace == service.namespace && one.name == service.name);
         self.snapshot.changes.iter().any(|change| change.object == *service)

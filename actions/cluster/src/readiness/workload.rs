@@ -20,13 +20,17 @@ impl Workload {
         self.status.updated > 0 && !self.has_old_pods()
     }
 
+    pub fn has_ready_pod(&self) -> bool {
+        self.status.ready > 0
+    }
+
     pub fn lacks_ready_pods(&self) -> bool {
         self.status.ready < self.replicas()
     }
 
     /// Returns true if all pods have the present template, and at least one is ready.
     pub fn serves_its_release(&self) -> bool {
-        !self.has_old_pods() && self.status.ready > 0
+        !self.has_old_pods() && self.has_ready_pod()
     }
 
     /// Returns true if all pods have the present template, and are ready. One in ten may be missing,

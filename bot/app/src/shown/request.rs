@@ -26,6 +26,16 @@ pub fn code(view: &RequestView) -> Option<Code> {
 /// Returns the words about a request's state. They can quote the error of a step,
 /// which a program, a service or a webhook has written.
 pub fn state(view: &RequestView, text: String) -> Shown {
+    match quoted_failure(view) {
+        Some(record) => {
+            Shown::free(text, format!("A step did not succeed: {}.", step(&view.request.plan, record)))
+        }
+        None => Shown::own(text),
+    }
+}
+
+/// Returns the step whose error the words about a request's state quote.
+pub fn quoted_failure(view: &RequestView) -> Option<&StepRecord> {
     let plan = &view.request.plan;
     let has_failed = |record: &&StepRecord| {
         matches!(record.state, StepState::Failed | StepState::Unknown)
@@ -38,10 +48,7 @@ pub fn state(view: &RequestView, text: String) -> Shown {
         Some(asked) => matches!(asked.asks, QuestionKind::Failure { .. }),
         None => !view.request.state.is_carried_out(),
     };
-    match view.steps.iter().rfind(has_failed).filter(|_| is_quoted) {
-        Some(record) => Shown::free(text, format!("A step did not succeed: {}.", step(plan, record))),
-        None => Shown::own(text),
-    }
+    view.steps.iter().rfind(has_failed).filter(|_| is_quoted)
 }
 
 /// Returns the parameters of a plan. Omits the values of `--set` that its diff does not show, because

@@ -2,7 +2,7 @@
 
 use super::{alert_texts, badge, length, state::approved_by, time, title::title, upper};
 use crate::cards::visible::{without_backticks, without_markup};
-use crate::shown::{Shown, request::state_in_room};
+use crate::shown::{Shown, request::quoted_failure};
 use crate::{
     access::guard::{self, Guard},
     cards::{
@@ -77,7 +77,7 @@ pub fn incident(
                 Shown::free(format!("{start}: {error}"), start)
             }
             // The reason can quote the error of the fix.
-            None if request.is_some_and(|view| state_in_room(view).is_withheld()) => {
+            None if request.and_then(quoted_failure).is_some() => {
                 Shown::free(why, "A step of the fix did not succeed")
             }
             None => Shown::own(why),

@@ -100,7 +100,7 @@ async fn table(
     now: Timestamp,
 ) -> Result<Card, Stop> {
     let older = "Older requests are not shown. Use `requests` with `--state`, `--text` or `--limit`.";
-    let text = page.older.map(|_| older.into());
+    let text = page.older.map(|_| Shown::own(older));
     let requests = ListedRequest::read_all(&app.ledger, page.rows, now).await?;
     let mut people = Vec::new();
     for ListedRequest { request, .. } in &requests {
@@ -124,7 +124,7 @@ async fn table(
     Ok(match requests.as_slice() {
         [] => Card { text: Some(Shown::own(none)), ..Card::titled(Tone::Neutral, title) },
         some => Card {
-            text: text.map(Shown::own),
+            text,
             table: Table::new(&header, some.iter().zip(people).map(row), links),
             footer: Some("`request <ID>` shows details.".into()),
             link: Some("/requests".into()),
