@@ -55,7 +55,9 @@ async fn exit_3(cluster: &Cluster, node: &str) -> Result<(i32, String), CallErro
 
 async fn exit_3_as(cluster: &Cluster, node: &str, step: Option<&str>) -> Result<(i32, String), CallError> {
     let command = ["sh", "-c", "echo \"$0\"; exit 3", "$(id) b"].map(String::from);
-    run(cluster, node, &command, BOUNDS, step).await.map(|done| (done.code, done.stdout))
+    run(cluster, cluster::Permit::FOR_TESTS, node, &command, BOUNDS, step)
+        .await
+        .map(|done| (done.code, done.stdout))
 }
 
 async fn has_pod(cluster: &Cluster) -> bool {

@@ -108,7 +108,7 @@ impl Grammar {
             return cached;
         }
         let actions = self.catalogue.actions().into_iter().map(CommandEntry::Action);
-        let queries = capacity::BUILT_IN.queries().map(|query| CommandEntry::Query(query));
+        let queries = capacity::BUILT_IN.queries().map(CommandEntry::Query);
         let entries: Arc<[CommandEntry]> =
             actions.chain(queries).chain(OwnCommand::ALL.iter().copied().map(CommandEntry::Own)).collect();
         let actions = entries.iter().filter(|entry| matches!(entry, CommandEntry::Action(_)));
