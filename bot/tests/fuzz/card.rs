@@ -2,6 +2,7 @@
 
 use crate::mutant::fuzz;
 use app::cards::{Card, draw};
+use app::shown::Shown;
 use web::console::draw::card::{ButtonFields, CardPage, card};
 
 const CARDS: &[&str] = &[

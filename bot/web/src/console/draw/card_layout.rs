@@ -2,6 +2,7 @@
 
 use super::{button::CardPage, parts::local};
 use app::cards::{ButtonAction, Card, CardField, Code, CodeLanguage, FieldRole, quoted};
+use app::shown::Shown;
 
 /// Number of fields that an answer shows above its picture. Further fields are folded.
 const FIELDS_ABOVE_PICTURE: usize = 4;
