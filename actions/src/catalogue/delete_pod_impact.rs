@@ -119,7 +119,8 @@ mod tests {
                 stateful_set(json!({"spec": {"podManagementPolicy": policy}}), &["True", "False", "True"]);
             set.outage_warnings(&set.pods[deleted])
         };
-        assert_eq!(warnings("OrderedReady", 2), ["StatefulSet db replaces no later pod until db-1 is ready"]);
+        let blocked = Danger::BlockedOrdinal { workload: "StatefulSet db".into(), pod: "db-1".into() };
+        assert_eq!(warnings("OrderedReady", 2), [blocked]);
         assert!(warnings("OrderedReady", 0).is_empty() && warnings("OrderedReady", 1).is_empty());
         assert!(warnings("Parallel", 2).is_empty());
     }
@@ -132,7 +133,7 @@ mod tests {
             let set = stateful_set(object, &["True", "True", "False"]);
             set.outage_warnings(&set.pods[deleted])
         };
-        assert!(warnings(0, 0)[0].contains("may return with the new template"));
+        assert!(matches!(warnings(0, 0)[0], Danger::UnreadyTemplate { .. }));
         assert!(warnings(0, 1).is_empty() && warnings(1, 0).is_empty());
     }
 
