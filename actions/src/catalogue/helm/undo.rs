@@ -321,7 +321,12 @@ mod tests {
         assert_eq!(diff(4), diff(5));
         let found = undo_warnings("shop", command, &undo(5));
         let warning = "after a failure: StatefulSet db deletes the volume claims of 3 pods";
-        assert!(found.iter().any(|one| one.text.starts_with(warning)), "{found:?}");
+        assert!(
+            found.iter().any(
+                |one| matches!(one, Warning::Note(text) | Warning::Risky(text) if text.starts_with(warning))
+            ),
+            "{found:?}"
+        );
     }
 
     #[test]
@@ -351,7 +356,7 @@ mod tests {
         let command = UndoneCommand { manifests: &manifests, method, changes: &changes, autoscalers: &NONE };
         for (address, port, warns) in [(None, port, true), (address, None, true), (address, port, false)] {
             let found = undo_warnings("shop", command, &change(Value::Null, service(address, port)));
-            assert_eq!(found.iter().any(|one| one.text.contains("another IP")), warns, "{found:?}");
+            assert_eq!(found.iter().any(|one| matches!(one, Warning::Note(text) | Warning::Risky(text) if text.contains("another IP"))), warns, "{found:?}");
         }
     }
 
