@@ -19,7 +19,7 @@ fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step()
         "The change failed its check and was undone, but a problem remains: check the target now.",
         "Verification failed: 2 pods crash-loop.",
     ];
-    assert_eq!(card.text.unwrap(), lines.join("\n"));
+    assert_eq!(card.text.as_deref(), Some(&*lines.join("\n")));
     assert!(card.fields.contains(&app::cards::CardField::new("Full report", Shown::own(report))), "{card:?}");
 }
 
