@@ -321,12 +321,11 @@ mod tests {
         assert_eq!(diff(4), diff(5));
         let found = undo_warnings("shop", command, &undo(5));
         let warning = "after a failure: StatefulSet db deletes the volume claims of 3 pods";
-        assert!(
-            found.iter().any(
-                |one| matches!(one, Warning::Note(text) | Warning::Risky(text) if text.starts_with(warning))
-            ),
-            "{found:?}"
-        );
+        let mut blast = model::BlastRadius::default();
+        for one in found {
+            one.add_to(&mut blast);
+        }
+        assert!(blast.notes.iter().any(|note| note.starts_with(warning)), "{blast:?}");
     }
 
     #[test]
