@@ -25,7 +25,7 @@ async fn measured(warnings: &'static [&'static str]) -> Cluster {
             return (StatusCode::UNPROCESSABLE_ENTITY, axum::Json(error));
         }
         let value = match asked["query"].as_str() {
-            query if query.contains("kube_pod_") => "NaN",
+            query if query.contains("kube_pod_container") => "NaN",
             query if query.starts_with("count") => "1",
             query if query.contains("cpu_usage") => "0.2",
             _ => "104857600",
