@@ -73,10 +73,16 @@ impl Report {
         }
     }
 
+    /// Whether Petrel has not seen all pods. No finding is then no sign of health.
+    pub fn lacks_pods(&self) -> bool {
+        self.unread.iter().any(|unread| unread.what == "pods")
+    }
+
     /// Returns one line, such as `2 faults in namespace shop`.
     pub fn headline(&self) -> String {
         let subject = self.subject();
         match (self.findings.len(), &self.scope) {
+            (0, _) if self.lacks_pods() => format!("Cannot tell whether {subject} has a fault"),
             (0, _) => format!("No fault found in {subject}"),
             (1, Scope::Namespace(_)) => format!("1 fault in {subject}"),
             (1, Scope::Workload(_)) => format!("1 fault affects {subject}"),
@@ -88,6 +94,9 @@ impl Report {
     /// Says how much an answer without findings has covered.
     pub fn coverage(&self) -> String {
         match (&self.scope, self.workloads.len()) {
+            _ if self.lacks_pods() => {
+                "Most faults show only in the pods, which Petrel could not read.".into()
+            }
             (Scope::Workload(node), _) if node.namespace.is_empty() => {
                 "Petrel checked its conditions.".into()
             }

@@ -272,6 +272,13 @@ mod tests {
     }
 
     #[test]
+    fn a_file_without_pods_does_not_look_healthy() {
+        let file = r#"{"kind": "Deployment", "metadata": {"name": "web", "namespace": "shop"}, "status": {"readyReplicas": 1}}"#;
+        let report = read(file.as_bytes()).unwrap().diagnose(Scope::Namespace("shop".into())).unwrap();
+        assert!(report.headline().starts_with("Cannot tell"), "{}", report.headline());
+    }
+
+    #[test]
     fn a_scope_that_the_input_lacks_is_an_error() {
         let find = |scope| read(PODS.as_bytes()).unwrap().find(scope).map_err(|error| error.to_string());
         assert!(find(Scope::Namespace("shp".into())).unwrap_err().ends_with("only in shop"));

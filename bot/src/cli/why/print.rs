@@ -31,7 +31,7 @@ pub fn text(report: &Report, context: Option<&str>, width: usize) -> String {
         Some(context) => format!("context {context}"),
         None => format!("as of {}", report.now.strftime("%Y-%m-%d %H:%M UTC")),
     };
-    let style = if report.findings.is_empty() { GOOD } else { BOLD };
+    let style = if report.findings.is_empty() && !report.lacks_pods() { GOOD } else { BOLD };
     let (headline, place) = (printable(&report.headline()), printable(&format!("({place}{source})")));
     page.text += &format!("{style}{headline}{style:#} {FAINT}{place}{FAINT:#}\n");
     for finding in &report.findings {
