@@ -83,6 +83,7 @@ impl Report {
         let subject = self.subject();
         match (self.findings.len(), &self.scope) {
             (0, _) if self.lacks_pods() => format!("Cannot tell whether {subject} has a fault"),
+            (0, Scope::Namespace(_)) if self.workloads.is_empty() => format!("No workloads in {subject}"),
             (0, _) => format!("No fault found in {subject}"),
             (1, Scope::Namespace(_)) => format!("1 fault in {subject}"),
             (1, Scope::Workload(_)) => format!("1 fault affects {subject}"),
@@ -100,7 +101,7 @@ impl Report {
             (Scope::Workload(node), _) if node.namespace.is_empty() => {
                 "Petrel checked its conditions.".into()
             }
-            (Scope::Namespace(_), 0) => "Petrel saw no workload in it.".into(),
+            (Scope::Namespace(_), 0) => "Name another namespace, as in ns/shop.".into(),
             (Scope::Namespace(_), 1) => "Petrel checked 1 workload.".into(),
             (Scope::Namespace(_), many) => format!("Petrel checked {many} workloads."),
             (Scope::Workload(_), 0 | 1) => {

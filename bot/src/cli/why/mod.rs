@@ -4,7 +4,7 @@ mod dump;
 mod print;
 
 use super::laptop::LaptopArgs;
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use cluster::is_dns_label;
 use cluster::objects::{KindAndName, parse_target};
 use diagnosis::Scope;
@@ -98,7 +98,8 @@ impl WhyArgs {
                 let hint = hint(cluster, &scope).await.map(|hint| format!("; {hint}")).unwrap_or_default();
                 return Err(anyhow!("{error} in context {}{hint}", cluster.name()));
             }
-            Err(error) => return Err(error.into()),
+            // A laptop has no chat command `clusters`.
+            Err(error) => bail!(error.to_string().replace("; `clusters` shows whether it answers", "")),
         };
         if gathering.needs_signals() {
             let found = tokio::time::timeout(SEARCH_FOR_PROMETHEUS, laptop.with_prometheus()).await;
