@@ -51,7 +51,10 @@ fn files_with(folder: &Path, word: &str) -> Vec<String> {
             found.extend(files_with(&path, word));
         } else if path.extension().is_some_and(|end| end == "rs") {
             let text = fs::read_to_string(&path).expect("a source");
-            let shipped = text.split("#[cfg(test)]").next().unwrap_or_default();
+            // `mod tests;` can stand at the top of a file, so only a block of tests ends the code.
+            let opens_tests = |at: &usize| text[*at..].lines().nth(1).is_some_and(|line| line.ends_with('{'));
+            let end = text.match_indices("#[cfg(test)]").map(|(at, _)| at).find(opens_tests);
+            let shipped = &text[..end.unwrap_or(text.len())];
             let mut code = shipped.lines().filter(|line| !line.trim_start().starts_with("//"));
             if code.any(|line| uses(line, word)) {
                 found.push(path.display().to_string());
