@@ -115,7 +115,7 @@ async fn a_drill_is_reported_and_a_suite_fails_if_healing_gets_worse() {
 }
 
 #[tokio::test]
-async fn a_rule_gets_neither_credit_nor_blame_for_what_a_drill_does() {
+async fn a_rule_can_act_during_a_drill_and_gets_no_credit_for_its_end() {
     let env = environment().await;
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     let mut drills = Vec::new();
@@ -124,18 +124,22 @@ async fn a_rule_gets_neither_credit_nor_blame_for_what_a_drill_does() {
         let line = format!("drill crash-loop deploy/{name} --for 10m -n {} -c test", env.cluster.namespace);
         drills.push(env.api("ann").request_for(&line).await);
     }
-    let has = |rule: &'static str, result: &'static str| {
-        move |doc: &Value| doc["healings"][0]["rule"] == rule && doc["healings"][0]["result"] == result
+    let has_acted = |rule: &'static str| {
+        move |doc: &Value| doc["healings"][0]["rule"] == rule && doc["times"]["acted"].is_string()
     };
-    let refused = wait_for_incident(&env, "a refused temporary change", has("temporary", "not_done")).await;
-    assert_eq!(refused["healings"][0]["has_no_request"], true);
+    wait_for_incident(&env, "the temporary fix", has_acted("temporary")).await;
+    wait::until("three replicas during the drill", || async {
+        (env.cluster.get("apps/v1", "Deployment", "search").await["spec"]["replicas"] == 3).then_some(())
+    })
+    .await;
 
-    let is_fixing =
-        |doc: &Value| doc["healings"][0]["rule"] == "useless" && doc["times"]["acted"].is_string();
-    let fixing = wait_for_incident(&env, "the useless fix", is_fixing).await;
+    let fixing = wait_for_incident(&env, "the useless fix", has_acted("useless")).await;
     env.succeeds(fixing["healings"][0]["request"].as_str().expect("a request")).await;
     env.api("ann").cancel(&drills[0]).await.expect("an answer");
-    wait_for_incident(&env, "the end of the useless fix", has("useless", "ineffective")).await;
+    let is_ineffective = |doc: &Value| {
+        doc["healings"][0]["rule"] == "useless" && doc["healings"][0]["result"] == "ineffective"
+    };
+    wait_for_incident(&env, "the end of the useless fix", is_ineffective).await;
     env.api("ann").cancel(&drills[1]).await.expect("an answer");
 }
 
