@@ -285,8 +285,8 @@ async fn petrel_capacity_shows_sizes_and_plans_with_only_a_kubeconfig() {
         (&row("checkout")["state"], &row("checkout")["saving"]),
         (&json!("Right size"), &row("checkout")["plan_saving"])
     );
-    // The pod requests 880m too much, at 0.03 USD for each of 730 hours.
-    assert_eq!((&row("mailer")["saving"], &row("mailer")["plan_saving"]), (&json!(19.27), &json!(null)));
+    // With its memory, the pod costs 22.27 USD for one core, and 2.99 USD for 120m.
+    assert_eq!((&row("mailer")["saving"], &row("mailer")["plan_saving"]), (&json!(19.28), &json!(null)));
 
     let only = ["-n", cluster.namespace.as_str()];
     let (_, errors, page) = run("shop.html", &only).await;
