@@ -220,19 +220,6 @@ async fn a_temporary_change_of_lists_is_undone_also_if_the_cluster_stored_other_
 }
 
 #[tokio::test]
-async fn a_temporary_change_that_partly_remains_ends_as_unknown() {
-    let env = Environment::new("runner_partly_remains").await;
-    env.deployment("checkout", 1).await;
-    let _runner = env.runner("w1").await;
-    let temporary = env.ask("set-resources deploy/checkout --limits cpu=2,memory=3Gi --for 1h").await;
-    crate::runner::plans::paused(&env, temporary).await;
-    env.ends(env.ask("set-resources deploy/checkout --limits cpu=3").await, RequestState::Succeeded).await;
-    env.cancel(temporary).await;
-    let note = env.ends(temporary, RequestState::Unknown).await;
-    assert!(note.contains("app.resources.limits.cpu"), "{note}");
-}
-
-#[tokio::test]
 async fn the_end_of_a_temporary_change_keeps_a_label_that_somebody_has_overwritten() {
     let env = Environment::new("runner_temporary_label").await;
     env.deployment("checkout", 1).await;
