@@ -3,28 +3,13 @@
 mod cancellation;
 mod cause;
 
-use super::rule::{Rule, apply, document};
+use super::rule::{Rule, apply};
 use crate::Result;
 use model::Keys;
-use serde_json::{Value, json};
 use sqlx::PgConnection;
 
-const RULES: &[&[Rule]] = &[
-    &[("request", "plan_signature", |row, _| Some(json!({"plan": plan(document(row, "plan")?)})))],
-    cancellation::RULES,
-    cause::RULES,
-];
-
-/// The rules for plans. They are apart, because a plan of format 1 needs them before it is masked.
-const PLAN_RULES: &[fn(&mut Value)] = &[];
+const RULES: &[&[Rule]] = &[cancellation::RULES, cause::RULES];
 
 pub(super) async fn rewrite(tx: &mut PgConnection, keys: &Keys, mark: &str) -> Result<()> {
     apply(tx, &RULES.concat(), keys, mark).await
-}
-
-pub(super) fn plan(mut plan: Value) -> Value {
-    for rule in PLAN_RULES {
-        rule(&mut plan);
-    }
-    plan
 }

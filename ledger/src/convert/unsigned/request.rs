@@ -1,7 +1,7 @@
 //! Marks requests, with their votes and runs.
 
 use super::old_log::{OldEntry, OldLog, entries_of, rows_of};
-use crate::convert::{CONVERT, Converter, to_format_3, to_format_4};
+use crate::convert::{CONVERT, Converter, to_format_3};
 use crate::database::record::JsonText;
 use crate::{Result, sql};
 use jiff::Timestamp;
@@ -57,7 +57,7 @@ pub(super) async fn mark_requests(
         let entries = entries_of(tx, id, log.requests).await?;
         let rows = rows_of(tx, "select row_to_json(r)::text from request r where id = $1", id).await?;
         let Some(row) = rows.into_iter().find(|row| agrees(row, &entries) == Some(true)) else { continue };
-        let Ok(plan) = Plan::deserialize(to_format_4::plan(to_format_3::plan(row.plan.clone()))) else {
+        let Ok(plan) = Plan::deserialize(to_format_3::plan(row.plan.clone())) else {
             continue;
         };
         let is_cancellation = |entry: &OldEntry| {
