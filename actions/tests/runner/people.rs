@@ -13,8 +13,8 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// With these rules, no command needs an approval.
-pub const RULES: &str =
-    "[[rule]]\nname = 'at once'\naction = ['set-image', 'break-glass']\ndecide = 'allow'\n";
+pub const RULES: &str = "[[rule]]\nname = 'urgent'\naction = 'break-glass'\ndecide = 'allow'\n\
+    [[rule]]\nname = 'images at once'\naction = ['set-image']\ndecide = 'allow'\n";
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
