@@ -9,7 +9,7 @@ use actions::catalogue::undo_parameters;
 use engine::gate::{Explanation, Rejection, SubmitOutcome};
 use jiff::Timestamp;
 use ledger::RequestOrigin;
-use model::{Ask, Decision, Request, RequestId, RequestState, examples};
+use model::{Ask, Danger, Decision, Request, RequestId, RequestState, examples};
 use serde_json::{Value, json};
 
 async fn done(env: &Environment, line: &str) -> RequestId {
@@ -116,9 +116,18 @@ async fn the_undo_of_a_helm_upgrade_is_a_rollback_that_warns_of_later_revisions(
     let id = done(env, &format!("helm-upgrade web {chart} --set replicas=2")).await;
     undo(env, id).await;
     assert_eq!(env.replicas("web"), 1);
-    // The undo is a later revision too. This policy has nobody who could approve discarding it.
-    let again = ask_to_undo(env, "ann", id).await.expect("a request");
-    assert_eq!((again.state, again.plan.blast.approval_reason.is_some()), (RequestState::Refused, true));
+    assert!(ask_to_undo(env, "ann", id).await.is_err(), "nothing is left to undo");
+
+    let earlier = done(env, &format!("helm-upgrade web {chart} --set replicas=2")).await;
+    done(env, &format!("helm-upgrade web {chart} --set replicas=3")).await;
+    // This policy has nobody who could approve discarding the later revision.
+    let refused = ask_to_undo(env, "ann", earlier).await.expect("a request");
+    let blast = &refused.plan.blast;
+    assert_eq!(
+        (refused.state, &blast.approval_reason),
+        (RequestState::Refused, &Some(Danger::UndoOverwrites))
+    );
+    assert!(blast.serious_warnings.contains(&Danger::UndoDiscardsRevision { revision: 5 }), "{blast:?}");
 }
 
 const ALWAYS: &str = r#"actor.person == "ann""#;
