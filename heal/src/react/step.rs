@@ -49,9 +49,10 @@ pub async fn run(
             let view = if is_new { None } else { healer.ledger.requests().view(request).await? };
             if let Some(view) = view {
                 if is_overtaken && !execution.acted && view.request.state == RequestState::Awaiting {
-                    return withdraw(healer, &view.request, "a worse alert needs another fix", now).await;
+                    return Box::pin(withdraw(healer, &view.request, "a worse alert needs another fix", now))
+                        .await;
                 }
-                return follow(healer, incident, execution, view, now).await;
+                return Box::pin(follow(healer, incident, execution, view, now)).await;
             }
             let is_stopped = !is_new && is_in_maintenance(healer, incident, now).await?;
             match why_not_submit(incident, execution).or_else(|| is_stopped.then(|| IN_MAINTENANCE.into())) {
@@ -117,7 +118,7 @@ async fn submit(
     let Some(ProposedStep::Action { action, target, parameters, note }) = execution.current() else {
         return ended(StepEnd::Failed, "the rule has no such step".into(), None).await;
     };
-    let prepared = prepare(healer, incident, execution, action, target.as_ref(), parameters).await;
+    let prepared = Box::pin(prepare(healer, incident, execution, action, target.as_ref(), parameters)).await;
     let (asked, doubt) = match prepared {
         Ok(prepared) => prepared,
         Err(error) => {
@@ -175,7 +176,7 @@ async fn submit(
                 return Ok(NextMove::Wait);
             }
             match healer.ledger.requests().view(request.id).await? {
-                Some(view) => follow(healer, incident, execution, view, now).await,
+                Some(view) => Box::pin(follow(healer, incident, execution, view, now)).await,
                 None => Ok(NextMove::Wait),
             }
         }
@@ -314,10 +315,11 @@ async fn follow(
             };
         }
         _ if waits_to_start(&view, now) && is_in_maintenance(healer, incident, now).await? => {
-            return withdraw(healer, request, IN_MAINTENANCE, now).await;
+            return Box::pin(withdraw(healer, request, IN_MAINTENANCE, now)).await;
         }
         RequestState::Awaiting if gives_way(healer, incident, execution).await? => {
-            return withdraw(healer, request, "one of your own rules matches a newer alert", now).await;
+            return Box::pin(withdraw(healer, request, "one of your own rules matches a newer alert", now))
+                .await;
         }
         RequestState::Awaiting | RequestState::Approved | RequestState::Running | RequestState::Verifying => {
             let pending = StepEvent::RequestPending(Box::new(view));
