@@ -30,6 +30,7 @@ const LATELY: SignedDuration = SignedDuration::from_mins(30);
 /// The search for callers can read all configurations of a cluster.
 const CALLERS_STAY: SignedDuration = SignedDuration::from_mins(5);
 const MAX_OBJECTS: u32 = 10_000;
+const MAX_VERSIONS: u32 = 10;
 
 /// The namespaces of one cluster in which a Service can have lost or regained its endpoints.
 #[derive(Default)]
@@ -136,7 +137,7 @@ impl Check<'_> {
         }
     }
 
-    /// Returns the workload whose pods the Service has selected last, also with its previous selector.
+    /// Returns the workload whose pods the Service has selected last, also with an earlier selector.
     async fn last_workload(
         &self,
         service: &KnownObject,
@@ -148,10 +149,17 @@ impl Check<'_> {
         }
         let inventory = self.healer.ledger.inventory();
         let target = Target::new(self.cluster, Some(self.namespace), Service::KIND, &service.name);
-        let recent = VersionFilter { since: Some(self.now - LATELY), ..VersionFilter::of(&target, 1) };
-        let Some(last) = inventory.versions(&recent).await?.pop() else { return Ok(None) };
-        let before = inventory.configuration(&target, last.number - 1).await?;
-        Ok(before.and_then(|before| workload_of(&Selector::of_service(&typed(&before))?, pods)))
+        let recent =
+            VersionFilter { since: Some(self.now - LATELY), ..VersionFilter::of(&target, MAX_VERSIONS) };
+        for version in inventory.versions(&recent).await? {
+            let before = inventory.configuration(&target, version.number - 1).await?;
+            let workload =
+                before.and_then(|before| workload_of(&Selector::of_service(&typed(&before))?, pods));
+            if workload.is_some() {
+                return Ok(workload);
+            }
+        }
+        Ok(None)
     }
 
     /// Names something that runs and calls the Service. Returns `None` if the Service may rest.

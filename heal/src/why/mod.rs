@@ -5,9 +5,11 @@
 //! | `gather` | decides what to read, in a few concurrent rounds |
 //! | `source` | reads objects and logs, within a time limit |
 //! | `stored` | answers from the inventory what it can, and knows the recent changes |
+//! | `edits` | tells an edit from a new label or annotation |
 //! | `signals` | reads requests and throttling from Prometheus |
 //! | `report` | the findings, and what Petrel could not read |
 
+pub(crate) mod edits;
 mod gather;
 mod report;
 pub(crate) mod signals;

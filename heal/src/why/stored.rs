@@ -1,5 +1,6 @@
 //! Reads from the inventory, so that an alert storm costs the API server few calls.
 
+use super::edits::is_edit;
 use super::source::{Found, Read};
 use cluster::objects::Selector;
 use cluster::views::{Replicas, typed};
@@ -15,6 +16,8 @@ const LATELY: SignedDuration = SignedDuration::from_hours(1);
 const MAX_OBJECTS: u32 = 10_000;
 const MAX_EVENTS: u32 = 1_000;
 const MAX_VERSIONS: u32 = 500;
+/// The number of edits of one object that a snapshot gets.
+const MAX_EDITS: usize = 5;
 /// The kinds of which a diagnosis needs only the configuration.
 const CONFIGURED: [&str; 4] = ["Service", "Ingress", "NetworkPolicy", "ConfigMap"];
 
@@ -111,10 +114,17 @@ impl Stored<'_> {
             ..VersionFilter::default()
         };
         let mut changes = Vec::new();
+        let mut edits: BTreeMap<(String, String), usize> = BTreeMap::new();
         for version in inventory.versions(&filter).await?.into_iter().filter(|one| !one.changes.is_empty()) {
             let kind = match WORKLOADS.contains(&version.kind) {
                 true => self.reduction(&version).await?,
-                false => Some(ChangeKind::Edit),
+                false => {
+                    // Some controllers write their status into a ConfigMap every few seconds.
+                    let count = edits.entry((version.kind.clone(), version.name.clone())).or_default();
+                    let is_wanted = *count < MAX_EDITS && is_edit(self.ledger, &version).await?;
+                    *count += usize::from(is_wanted);
+                    is_wanted.then_some(ChangeKind::Edit)
+                }
             };
             // A client chooses the name of its field manager freely.
             let by = Some(version.manager).filter(|name| crate::rules::is_word(name));

@@ -116,6 +116,8 @@ async fn ten_faults_are_named_and_those_with_a_safe_fix_are_repaired() {
         cluster.patch_as_someone_else(version, kind, name, json!({"spec": spec})).await.expect("a change");
     };
     change("v1", "Service", "ledger", json!({"selector": {"app": "legder"}})).await;
+    let label = json!({"metadata": {"labels": {"team": "payments"}}});
+    cluster.patch_as_someone_else("v1", "Service", "ledger", label).await.expect("a later, harmless change");
     change("apps/v1", "Deployment", "stock", json!({"replicas": 0})).await;
     for case in possible(&RELEASES) {
         change("apps/v1", "Deployment", case.name, json!({"template": broken(case)["spec"]["template"]}))

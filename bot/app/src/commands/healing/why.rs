@@ -161,8 +161,9 @@ fn card(report: &Report, cluster: &str) -> Card {
 fn button(fix: &Fix, cluster: &str, position: usize) -> Option<Button> {
     let (object, namespace) = Report::typed(fix)?;
     let (label, line) = match fix {
-        Fix::Rollback { workload, revision } => {
-            (format!("Roll back {}", workload.name), format!("rollback {object} --to {revision}"))
+        // The action knows the last healthy release, also from Petrel's verdicts.
+        Fix::Rollback { workload, .. } => {
+            (format!("Roll back {}", workload.name), format!("rollback {object}"))
         }
         Fix::Scale { workload, replicas } => {
             (format!("Scale {} to {replicas}", workload.name), format!("scale {object} {replicas}"))
