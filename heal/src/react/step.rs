@@ -52,7 +52,7 @@ pub async fn run(
                     return Box::pin(withdraw(healer, &view.request, "a worse alert needs another fix", now))
                         .await;
                 }
-                return Box::pin(follow(healer, incident, execution, view, now)).await;
+                return on_heap(|| follow(healer, incident, execution, view, now)).await;
             }
             let is_stopped = !is_new && is_in_maintenance(healer, incident, now).await?;
             match why_not_submit(incident, execution).or_else(|| is_stopped.then(|| IN_MAINTENANCE.into())) {
@@ -60,7 +60,7 @@ pub async fn run(
                     let abandoned = StepEvent::Abandoned { note: Some(why), about: None };
                     record(healer, incident, execution, abandoned, now).await
                 }
-                None => Box::pin(submit(healer, incident, execution, request, is_new, now)).await,
+                None => on_heap(|| submit(healer, incident, execution, request, is_new, now)).await,
             }
         }
         Task::Tell => record(healer, incident, execution, StepEvent::Notify, now).await,
@@ -69,9 +69,14 @@ pub async fn run(
         }
         Task::Wait { .. } => record(healer, incident, execution, done(StepEnd::Done), now).await,
         Task::Verify { .. } | Task::AwaitEnd { .. } => {
-            Box::pin(verify::run(healer, incident, execution, is_overtaken, now)).await
+            on_heap(|| verify::run(healer, incident, execution, is_overtaken, now)).await
         }
     }
+}
+
+/// Boxes a future. With `Box::pin` alone, a debug build keeps a copy in the frame of the caller.
+fn on_heap<F: Future>(start: impl FnOnce() -> F) -> std::pin::Pin<Box<F>> {
+    Box::pin(start())
 }
 
 /// Whether Petrel may have missed the end of the rule's alert in a recent outage. A later report
@@ -118,7 +123,7 @@ async fn submit(
     let Some(ProposedStep::Action { action, target, parameters, note }) = execution.current() else {
         return ended(StepEnd::Failed, "the rule has no such step".into(), None).await;
     };
-    let prepared = Box::pin(prepare(healer, incident, execution, action, target.as_ref(), parameters)).await;
+    let prepared = on_heap(|| prepare(healer, incident, execution, action, target.as_ref(), parameters)).await;
     let (asked, doubt) = match prepared {
         Ok(prepared) => prepared,
         Err(error) => {
@@ -161,7 +166,8 @@ async fn submit(
     };
     let rooms = healer.rooms.of(incident.group.cluster());
     let waiting = WaitingIncident { incident: id, request, rooms, due_at: now + REQUEST_POLL };
-    let outcome = match healer.gate.submit(ask, &RequestOrigin::Rule(waiting), now).await {
+    let origin = RequestOrigin::Rule(waiting);
+    let outcome = match on_heap(|| healer.gate.submit(ask, &origin, now)).await {
         Err(error) if error.is_transient() => {
             SubmitOutcome::Rejected(Rejection::Unavailable(error.to_string()))
         }
@@ -176,7 +182,7 @@ async fn submit(
                 return Ok(NextMove::Wait);
             }
             match healer.ledger.requests().view(request.id).await? {
-                Some(view) => Box::pin(follow(healer, incident, execution, view, now)).await,
+                Some(view) => on_heap(|| follow(healer, incident, execution, view, now)).await,
                 None => Ok(NextMove::Wait),
             }
         }
