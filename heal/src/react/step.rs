@@ -123,7 +123,8 @@ async fn submit(
     let Some(ProposedStep::Action { action, target, parameters, note }) = execution.current() else {
         return ended(StepEnd::Failed, "the rule has no such step".into(), None).await;
     };
-    let prepared = on_heap(|| prepare(healer, incident, execution, action, target.as_ref(), parameters)).await;
+    let prepared =
+        on_heap(|| prepare(healer, incident, execution, action, target.as_ref(), parameters)).await;
     let (asked, doubt) = match prepared {
         Ok(prepared) => prepared,
         Err(error) => {
