@@ -99,7 +99,9 @@ async fn check_exclusive(context: &PlanContext<'_>, plan: &Plan) -> Result<()> {
 /// Fails if another request has changed the size of one of these objects temporarily, so that its
 /// present values are not the usual ones.
 pub async fn check_usual_values(context: &PlanContext<'_>, objects: &[ObjectRef]) -> Result<()> {
-    let (Some(ledger), layers) = (context.ledger, origin::layers(*context).await?) else { return Ok(()) };
+    let Some(ledger) = context.ledger else { return Ok(()) };
+    // A change that ends before the planned start counts too, because the caller reads the live objects.
+    let layers = ledger.layers().of(&context.target.cluster, None).await?;
     for layered in objects.iter().filter_map(|object| LayeredObject::find(&layers, object)) {
         let sizes = relation::REPLICAS.iter().filter_map(|name| layered.at(&format!("/spec/{name}")));
         let layer = sizes.flat_map(|layers| layers.temporary()).find(|layer| layer.kind != LayerKind::Cap);
