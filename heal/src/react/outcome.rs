@@ -129,15 +129,17 @@ pub async fn pause(
     now: Timestamp,
 ) -> Result<NextMove> {
     let none = history_window(&healer.rules.current(), Vec::new(), now);
-    healer
-        .ledger
-        .incidents()
-        .change_incident(id, &none, now, |HealingState { incident, handling, .. }| {
+    Box::pin(healer.ledger.incidents().change_incident(
+        id,
+        &none,
+        now,
+        |HealingState { incident, handling, .. }| {
             let is_current = handling.execution.as_ref() == Some(execution);
             let handling = Handling { execution: Some(next), ..handling };
             (is_current.then(|| HealingChange::new(incident, handling, until)), ())
-        })
-        .await?;
+        },
+    ))
+    .await?;
     Ok(NextMove::Wait)
 }
 
@@ -160,21 +162,18 @@ pub async fn record(
         false => None,
     };
     let none = history_window(&healer.rules.current(), Vec::new(), now);
-    let progress = healer
-        .ledger
-        .incidents()
-        .change_incident(incident.id, &none, now, |state| {
-            if state.handling.execution.as_ref() != Some(execution) || state.incident.end.is_some() {
-                return (None, NextMove::Wait);
-            }
-            let mut change = follow_up(&healer.rooms, state, execution, event, by_drill, now);
-            if let Some(notice) = proven.map(|notice| json!(notice)) {
-                let message = |room| (format!("proven:{}:{room}", execution.id), room, notice.clone());
-                change.messages.extend(healer.rooms.of(incident.group.cluster()).into_iter().map(message));
-            }
-            (Some(change), NextMove::Continue)
-        })
-        .await?;
+    let progress = Box::pin(healer.ledger.incidents().change_incident(incident.id, &none, now, |state| {
+        if state.handling.execution.as_ref() != Some(execution) || state.incident.end.is_some() {
+            return (None, NextMove::Wait);
+        }
+        let mut change = follow_up(&healer.rooms, state, execution, event, by_drill, now);
+        if let Some(notice) = proven.map(|notice| json!(notice)) {
+            let message = |room| (format!("proven:{}:{room}", execution.id), room, notice.clone());
+            change.messages.extend(healer.rooms.of(incident.group.cluster()).into_iter().map(message));
+        }
+        (Some(change), NextMove::Continue)
+    }))
+    .await?;
     Ok(progress.unwrap_or(NextMove::Wait))
 }
 
