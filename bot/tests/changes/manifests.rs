@@ -175,8 +175,9 @@ async fn a_request_does_not_approve_an_earlier_change_by_hand() {
     let checkout = || env.object("apps/v1", "Deployment", "checkout")["spec"].clone();
     let container = || checkout()["template"]["spec"]["containers"][0].clone();
     let newest = VersionFilter::of(&Target { uid: None, ..examples::target("checkout") }, 1);
-    let run = async |line: &str| {
-        let card = env.ask(line).await;
+    let run = async |line: &str, title: &str| {
+        assert_eq!(env.post("ann", line).await, None);
+        let card = env.titled("ops", "ann", title).await;
         assert_eq!(env.click("bob", "approve", &card).await, None);
         testing::eventually("the version of the request", async || {
             let versions = env.app.ledger.inventory().versions(&newest).await.unwrap();
@@ -185,16 +186,13 @@ async fn a_request_does_not_approve_an_earlier_change_by_hand() {
         })
         .await;
     };
-    run(&format!(
-        "set-image deploy/checkout {}=shop/checkout:approved",
-        container()["name"].as_str().unwrap()
-    ))
-    .await;
+    let name = container()["name"].as_str().unwrap().to_string();
+    run(&format!("set-image deploy/checkout {name}=shop/checkout:approved"), "Update checkout").await;
     change_by_hand(&env, "shop/checkout:by-hand").await;
-    run("scale deploy/checkout 5").await;
+    run("scale deploy/checkout 5", "to 5 replicas").await;
     env.answer("ann", "inspect --only drift", &["1 finding", "approved → by-hand"]).await;
 
-    run("restore deploy/checkout").await;
+    run("restore deploy/checkout", "by-hand → approved").await;
     assert_eq!(
         (&container()["image"], &checkout()["replicas"]),
         (&"shop/checkout:approved".into(), &5.into())
