@@ -25,7 +25,14 @@ pub(super) fn find<'a>(workload: &Workload<'a>, _: &Scene<'a>) -> Option<Finding
         }
         exit_code => Fault::Crash { container, exit_code },
     };
-    Some(workload.finding(fault).with(workload.last_words(run)).with(run.restarts()))
+    // An init container that still runs may just have much to do.
+    Some(
+        workload
+            .finding(fault)
+            .unsure_if(crashed.is_none())
+            .with(workload.last_words(run))
+            .with(run.restarts()),
+    )
 }
 
 pub(super) fn unready<'a>(workload: &Workload<'a>, _: &Scene<'a>) -> Option<Finding> {

@@ -27,7 +27,12 @@ pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Fin
             (DatabaseProblem::TooManyConnections | DatabaseProblem::ReadOnly, None) => {
                 workload.finding(fault)
             }
-            _ => workload.finding(fault).after(workload.recent_change()),
+            // Programs also log the failed logins of their own users.
+            _ if !complaint.is_fatal && complaint.database.is_none() && !workload.is_harmed() => return None,
+            _ => workload
+                .finding(fault)
+                .unsure_if(!complaint.is_fatal && complaint.database.is_none())
+                .after(workload.recent_change()),
         };
         Some(finding.with([complaint.quote()]))
     })

@@ -62,8 +62,9 @@ const OF_PODS: [Find; 18] = [
 ];
 
 /// Why requests do not arrive. These can come on top of a fault of the pods.
-const OF_WIRING: [Find; 7] = [
+const OF_WIRING: [Find; 8] = [
     service::find,
+    service::abandoned,
     address::find,
     route::find,
     route::mixed_up,
@@ -107,9 +108,12 @@ pub(crate) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Own {
     let (doubtful, wiring): (Vec<_>, Vec<_>) = wiring.partition(|one| one.unsure && one.evidence.is_empty());
     let evident = Vec::from_iter(first(&OF_PODS).map(state).into_iter().chain(wiring));
     let likely = evident.is_empty().then(|| first(&LIKELY)).flatten();
-    // Only the time speaks for this change, so the workload must show harm.
-    let likely =
-        likely.map(|one| state(one.after(workload.recent_change().filter(|_| workload.is_harmed()))));
+    // Only the time speaks for this change, so the workload must show harm. A failing probe is an early sign of it.
+    let likely = likely.map(|one| {
+        let is_early = !workload.is_harmed() && matches!(one.fault, crate::Fault::Probe { .. });
+        let change = workload.recent_change().filter(|_| workload.is_harmed() || is_early);
+        state(one.after(change).unsure_if(is_early))
+    });
     Own { evident, likely: likely.or(doubtful.into_iter().next()) }
 }
 

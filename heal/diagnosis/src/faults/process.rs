@@ -27,7 +27,13 @@ pub(super) fn find<'a>(workload: &Workload<'a>, _: &Scene<'a>) -> Option<Finding
         };
         // No rollback frees a disk.
         let change = workload.recent_change().filter(|_| complaint.sign != Sign::DiskFull);
-        Some(workload.finding(fault).after(change).with([complaint.quote()]).with(complaint.run.restarts()))
+        let is_doubtful = is_fatal && complaint.is_overtaken;
+        let finding = workload.finding(fault).unsure_if(is_doubtful).after(change).with([complaint.quote()]);
+        Some(
+            finding
+                .with(workload.last_words(complaint.run).filter(|_| is_doubtful))
+                .with(complaint.run.restarts()),
+        )
     })
 }
 

@@ -33,7 +33,8 @@ pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Fin
                 && one.began >= change.at
         })
     });
-    let is_sure = workload.is_subject() || complaint.is_some() || is_needed && change.is_some();
+    let is_missed = workload.is_subject() && (is_used || workload.alerts().next().is_some());
+    let is_sure = is_missed || complaint.is_some() || is_needed && change.is_some();
     let call =
         caller.map(|caller| Evidence::Calls { caller: caller.id.clone(), callee: workload.id.clone() });
     let finding =

@@ -15,6 +15,31 @@ pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Fin
     lost.or_else(|| workload.services.iter().find_map(|id| port(workload, scene, id)))
 }
 
+/// A workload calls a Service that no workload is behind.
+pub(super) fn abandoned<'a>(caller: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
+    let failed = caller.complaints.iter().rev().filter_map(|one| Some((one.service?, Some(one))));
+    let named = caller
+        .addresses
+        .iter()
+        .filter(|one| !one.is_in_file && caller.is_harmed())
+        .map(|one| (&one.service, None));
+    failed.chain(named).find_map(|(id, complaint)| {
+        let selector = scene::selector(scene.snapshot.objects.services.get(id)?)?;
+        if scene.behind(id).next().is_some() || !scene.is_empty(id) {
+            return None;
+        }
+        let selector =
+            Vec::from_iter(selector.iter().map(|(key, value)| format!("{key}={value}"))).join(", ");
+        let finding = caller.finding(Fault::ServiceSelector { selector, labels: None }).at(id.clone());
+        Some(
+            finding
+                .unsure_if(complaint.is_none())
+                .after(caller.change_of(id))
+                .with(complaint.map(|one| one.quote())),
+        )
+    })
+}
+
 fn finding(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef, fault: Fault) -> Finding {
     let edit = workload.change_of(id);
     let finding = workload.finding(fault).at(id.clone()).since(edit.as_ref().map(|edit| edit.at)).after(edit);

@@ -8,20 +8,8 @@ use jiff::SignedDuration;
 const SETTLING: SignedDuration = SignedDuration::from_secs(15);
 
 pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
-    if let Some((complaint, callee)) = failures(workload, scene).pop() {
-        return Some(
-            workload.finding(Fault::Unreachable { callee: callee.id.clone() }).with([complaint.quote()]),
-        );
-    }
-    // No workload even resembles this Service.
-    workload.complaints.iter().rev().find_map(|complaint| {
-        let id = complaint.service.filter(|id| scene.behind(id).next().is_none() && scene.is_empty(id))?;
-        let selector = scene::selector(&scene.snapshot.objects.services[id])?
-            .iter()
-            .map(|(key, value)| format!("{key}={value}"));
-        let fault = Fault::ServiceSelector { selector: Vec::from_iter(selector).join(", "), labels: None };
-        Some(workload.finding(fault).at(id.clone()).after(workload.change_of(id)).with([complaint.quote()]))
-    })
+    let (complaint, callee) = failures(workload, scene).pop()?;
+    Some(workload.finding(Fault::Unreachable { callee: callee.id.clone() }).with([complaint.quote()]))
 }
 
 /// Returns the repeated failures to connect to a callee that was ready at the time, and whose Service

@@ -11,6 +11,8 @@ use std::sync::LazyLock;
 const FRESH: SignedDuration = SignedDuration::from_mins(10);
 /// Of each sign, only the last lines of a log are kept.
 const KEPT: usize = 8;
+/// A program says why it ends within this many lines.
+const LAST_WORDS: usize = 10;
 
 /// The first sign of a line in this order counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -233,8 +235,10 @@ pub(crate) struct Complaint<'a> {
     pub at: Option<Timestamp>,
     /// The container fails, or does not get ready.
     pub is_fatal: bool,
-    /// Few lines follow, so it is probably why the container has ended.
+    /// It is no mere warning and few lines follow, so it is probably why the container has ended.
     pub is_last_word: bool,
+    /// Another error follows, which can be its consequence or the true cause.
+    pub is_overtaken: bool,
     /// The Service that a failed connection names.
     pub service: Option<&'a ObjectRef>,
     /// The position of the database server that it is about.
@@ -276,12 +280,7 @@ impl<'a> Workload<'a> {
                 .map(|line| split_time(line).1)
                 .filter(|line| line.starts_with(|c: char| !c.is_whitespace()))
         };
-        let is_error = |line: &&str| {
-            ["error", "exception", "fatal", "panic"]
-                .iter()
-                .any(|word| line.to_ascii_lowercase().contains(word))
-        };
-        let line = lines().take(20).find(is_error).or(lines().next())?;
+        let line = lines().take(20).find(|line| is_error(line)).or(lines().next())?;
         Some(Evidence::quote(Source::Log, run.pod.id(), line))
     }
 
@@ -329,9 +328,13 @@ pub(super) fn complaints<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Vec<
         let mut is_connected = false;
         // Frames of stack traces are indented, and do not count as lines that follow.
         let mut following = 0;
+        let mut later_errors = 0;
         for raw in lines.into_iter().rev() {
             let (at, line) = split_time(raw);
-            following += usize::from(line.starts_with(|c: char| !c.is_whitespace()));
+            let is_own_line = line.starts_with(|c: char| !c.is_whitespace());
+            following += usize::from(is_own_line);
+            let is_overtaken = later_errors > 0;
+            later_errors += usize::from(is_own_line && following <= LAST_WORDS && is_error(line));
             let Some(sign) = SEARCH.0.find_iter(line).map(|hit| SEARCH.1[hit.pattern()]).min() else {
                 continue;
             };
@@ -345,7 +348,7 @@ pub(super) fn complaints<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Vec<
                 && found.iter().filter(|one| one.sign == sign).count() < KEPT
             {
                 let service = sign.is_connection().then(|| named_service(workload, line)).flatten();
-                let is_last_word = following <= 10;
+                let is_last_word = following <= LAST_WORDS && !is_warning(line);
                 found.push(Complaint {
                     sign,
                     run,
@@ -353,6 +356,7 @@ pub(super) fn complaints<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Vec<
                     at,
                     is_fatal,
                     is_last_word,
+                    is_overtaken,
                     service,
                     database: None,
                 });
@@ -369,6 +373,22 @@ pub(super) fn complaints<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Vec<
         all.extend(found.into_iter().rev());
     }
     all
+}
+
+fn is_error(line: &str) -> bool {
+    crate::parse::has_any(&line.to_ascii_lowercase(), &["error", "exception", "fatal", "panic"])
+}
+
+/// Whether the first level that a line names is below that of an error.
+fn is_warning(line: &str) -> bool {
+    let line = line.to_ascii_lowercase();
+    let mut words = line.split([' ', '\t', '[', ']', '"', '=', ':', ',']);
+    let is_mild = words.find_map(|word| match word {
+        "debug" | "info" | "notice" | "warn" | "warning" => Some(true),
+        "error" | "fatal" | "panic" | "critical" | "emerg" => Some(false),
+        _ => None,
+    });
+    is_mild == Some(true)
 }
 
 /// Splits off the timestamp of `kubectl logs --timestamps`.

@@ -39,13 +39,15 @@ impl<'a> Scene<'a> {
         }
         events.values_mut().for_each(|events| events.sort_by_key(|one| std::cmp::Reverse(one.last)));
         let mut scene = Self { snapshot, workloads: ownership::workloads(snapshot), events };
+        for workload in &mut scene.workloads {
+            let id = &workload.id;
+            let map = |name: &str| snapshot.objects.config_maps.get(&id.sibling("ConfigMap", name));
+            let mut addresses = address::addresses(workload.spec, &id.namespace, map);
+            addresses.retain(|one| !address::is_telemetry(one.setting) && !address::is_telemetry(one.host));
+            workload.addresses = addresses;
+        }
         scene.assign_services();
         for at in 0..scene.workloads.len() {
-            let Workload { id, spec, .. } = &scene.workloads[at];
-            let map = |name: &str| snapshot.objects.config_maps.get(&id.sibling("ConfigMap", name));
-            let mut addresses = address::addresses(spec, &id.namespace, map);
-            addresses.retain(|one| !address::is_telemetry(one.setting) && !address::is_telemetry(one.host));
-            scene.workloads[at].addresses = addresses;
             scene.workloads[at].complaints = logs::complaints(&scene.workloads[at], &scene);
             scene.workloads[at].callees = scene.find_callees(&scene.workloads[at]);
         }
@@ -179,28 +181,22 @@ impl<'a> Scene<'a> {
             lost.extend((!is_served && self.is_empty(id)).then_some((id, service, selector)));
         }
         for (id, service, selector) in lost {
+            // The workload behind a Service can be gone. A caller or a worker with a similar name is no substitute.
+            let could_serve = |one: &Workload<'_>| {
+                let calls_it = one.addresses.iter().any(|address| address.service == *id);
+                let has_port =
+                    ports(service).iter().any(|port| pod::ports(one.spec).any(|own| is_target(port, own)));
+                one.id.name == id.name
+                    || !calls_it && (id.name.starts_with(&one.id.name) || has_port && one.services.is_empty())
+            };
             let likeness = |one: &Workload<'_>| {
-                let labels = || one.label_sets().take(1).flatten().flatten();
-                let shared = labels().filter(|(key, value)| selector.get(*key) == Some(*value)).count();
-                let is_near = |value: &String| {
-                    value.len() > 4
-                        && selector.values().any(|wanted| strsim::osa_distance(wanted, value) <= 2)
-                };
-                let serves = |port: &ServicePort| pod::ports(one.spec).any(|own| is_target(port, own));
-                let has_port = one.services.is_empty() && ports(service).iter().any(serves);
-                (
-                    one.id.name == id.name,
-                    id.name.starts_with(&one.id.name),
-                    shared,
-                    labels().any(|(_, value)| is_near(value)),
-                    has_port,
-                )
+                let labels = one.label_sets().take(1).flatten().flatten();
+                let shared = labels.filter(|(key, value)| selector.get(*key) == Some(*value)).count();
+                (one.id.name == id.name, id.name.starts_with(&one.id.name), shared)
             };
             let neighbours =
                 self.workloads.iter_mut().filter(|one| one.id.namespace == id.namespace && !one.is_batch());
-            if let Some(meant) = neighbours.max_by_key(|one| likeness(one))
-                && likeness(meant) != Default::default()
-            {
+            if let Some(meant) = neighbours.filter(|one| could_serve(one)).max_by_key(|one| likeness(one)) {
                 meant.lost_services.push(id);
             }
         }

@@ -37,6 +37,11 @@ fn a_change_is_a_cause_only_shortly_before_harm() {
         ("Deployment api: Trouble after a release? … back to revision 1", |s| _ = released(s, 300).alert("api", AlertSign::Harm)),
         ("ConfigMap settings: Trouble after a configuration change?", |s| _ = edited_map(s, 100).alert("api", AlertSign::Harm)),
         ("", |s| _ = released(edited_map(s, 100), 300).alert("api", AlertSign::Other)),
+        ("Deployment api: Probe fails? … previous version of ConfigMap settings", |s| {
+            let restart = json!({"kubectl.kubernetes.io/restartedAt": "now"});
+            edited_map(s, 100).put("Deployment/api", json!({"spec": {"template": {"metadata": {"annotations": restart}}}}));
+            s.roll_out(90, json!({})).running().pod_event("Unhealthy", "Readiness probe failed: connection refused").about("api");
+        }),
         ("", |s| _ = released(s, 300)),
     ]);
 }

@@ -42,7 +42,10 @@ fn a_service_must_lead_to_its_pods() {
         }),
         ("Service api: Wrong Service protocol.", |s| _ = service(s, json!({"ports": [{"port": 8080, "protocol": "UDP"}]}))),
         ("", |s| _ = service(s, json!({"ports": [{"port": 8080, "protocol": "UDP"}, {"port": 8080}]}))),
-        ("Service api: Missing Service.", |s| _ = s.remove("Service/api")),
+        ("Service api: Service selects no pods. … no pod has app=api. No fix.", |s| {
+            s.remove("Deployment/api").remove("ReplicaSet/api-1").remove("Pod/api-1-a").remove("Service/web").log("web", 20, "api:8080: connection refused");
+        }),
+        ("Service api: Missing Service. Deployment api runs, but its callers", |s| _ = s.remove("Service/api")),
         ("", |s| s.remove("Service/api").unlisted.push("Service")),
         ("ResourceQuota team: Quota used up. … new Service", |s| {
             s.remove("Service/api").put("ResourceQuota/team", json!({"status": {"hard": {"services": "2"}, "used": {"services": "2"}}}));
@@ -131,7 +134,7 @@ fn a_failed_connection_is_traced_to_what_blocks_it() {
         ("Deployment api: Scaled to zero. … back to 3 replicas. Affects web.", |s| _ = zero(s).event("Deployment/api", 60, "ScalingReplicaSet", "Scaled down replica set api-1 from 3 to 0")),
         ("Deployment api: Scaled to zero. … back to 2 replicas.", |s| _ = zero(s).changed("Deployment/api", 60, ChangeKind::Scale { from: 2 }).about("web")),
         ("Deployment api: Scaled to zero. … No fix.", |s| _ = zero(s).log("web", 20, "api:8080: connection refused")),
-        ("StatefulSet cache: Scaled to zero. … back to 2 replicas.", |s| {
+        ("StatefulSet cache: Scaled to zero? … nothing that calls it … back to 2 replicas.", |s| {
             s.put("StatefulSet/cache", json!({"spec": {"replicas": 0}})).rest.scope = Scope::Workload(ObjectRef::new("StatefulSet", "shop", "cache"));
             for pod in ["cache-1", "cache-0"] {
                 s.event("StatefulSet/cache", 60, "SuccessfulDelete", &format!("delete Pod {pod} in StatefulSet cache successful"));

@@ -60,13 +60,18 @@ pub(super) fn describe(finding: &Finding) -> Words {
                 "Correct what its message names."
             )
         }
+        Fault::Missing { object, .. } if object.kind == "Service" => say!(
+            "Missing Service",
+            "{workload} runs, but its callers cannot reach it, because {object} does not exist.",
+            "Create the Service again."
+        ),
         Fault::Missing { object, similar } => {
             let title = match object.kind.as_str() {
                 "Secret" => "Missing Secret",
                 "ConfigMap" => "Missing ConfigMap",
                 "ServiceAccount" => "Missing service account",
                 "PersistentVolumeClaim" => "Missing volume claim",
-                "Service" => "Missing Service",
+
                 _ => "Missing object",
             };
             let hint = did_you_mean(similar);
@@ -285,6 +290,11 @@ pub(super) fn describe(finding: &Finding) -> Words {
             "Pods of {workload} are evicted, because they write more local files than their limit allows.",
             "Raise the limit of ephemeral-storage or of the emptyDir, or write less."
         ),
+        Fault::ZeroReplicas if finding.unsure && finding.evidence.is_empty() => say!(
+            "Scaled to zero",
+            "{workload} has 0 replicas. Petrel has seen nothing that calls it.",
+            "If that is not on purpose, scale it up again."
+        ),
         Fault::ZeroReplicas => {
             say!(
                 "Scaled to zero",
@@ -332,16 +342,16 @@ pub(super) fn describe(finding: &Finding) -> Words {
             )
         }
 
-        Fault::ServiceSelector { selector, labels } => {
-            let pods = labels
-                .as_ref()
-                .map_or(String::new(), |labels| format!(" The pods of {workload} have {labels}."));
-            say!(
-                "Service selects no pods",
-                "{object} has no endpoints, because no pod has {selector}.{pods}",
-                "Make the selector and the labels of the pods agree."
-            )
-        }
+        Fault::ServiceSelector { selector, labels: Some(labels) } => say!(
+            "Service selects no pods",
+            "{object} has no endpoints, because no pod has {selector}. The pods of {workload} have {labels}.",
+            "Make the selector and the labels of the pods agree."
+        ),
+        Fault::ServiceSelector { selector, labels: None } => say!(
+            "Service selects no pods",
+            "{object} has no endpoints, because no pod has {selector}.",
+            "Correct the selector. If the workload behind the Service was deleted, deploy it again."
+        ),
         Fault::ServicePort { port, target, listens } => {
             let listens = if listens.is_empty() {
                 "have no such port".into()
