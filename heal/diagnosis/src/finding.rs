@@ -38,7 +38,7 @@ pub struct Change {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeKind {
-    /// A new pod template. `previous` is the revision before it, and `image` the first new image.
+    /// A new pod template. `previous` is the last revision that worked, and `image` the first new image.
     Release {
         revision: u64,
         previous: u64,

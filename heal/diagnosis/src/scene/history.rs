@@ -115,8 +115,12 @@ impl Workload<'_> {
         let (old, since) = (self.revisions[at].1, &self.revisions[at + 1..]);
         let new = since[0].1;
         // A revision that is older than its predecessor is a rollback, which is a fix.
-        let at = new.created_at().filter(|at| Some(*at) >= old.created_at())?;
-        Some(Release { at, new, old, since })
+        let released_at = new.created_at().filter(|at| Some(*at) >= old.created_at())?;
+        // After two bad releases, the one before them still has the ready pods.
+        let works = |id: &ObjectRef| self.pods.iter().any(|pod| pod.is_ready() && is_of(pod, id));
+        let old =
+            self.revisions[..=at].iter().rfind(|(id, _)| works(id)).map_or(old, |(_, working)| *working);
+        Some(Release { at: released_at, new, old, since })
     }
 
     /// Charts restart their pods after a change of a ConfigMap, with its checksum in an annotation.
@@ -147,10 +151,14 @@ impl Workload<'_> {
 
 impl Release<'_> {
     fn has(&self, pod: &Pod) -> bool {
-        let keys = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];
-        let hash = keys.iter().find_map(|key| pod.metadata.labels.as_ref()?.get(*key));
-        hash.is_some_and(|hash| self.since.iter().any(|(id, _)| id.name.ends_with(hash)))
+        self.since.iter().any(|(id, _)| is_of(pod, id))
     }
+}
+
+fn is_of(pod: &Pod, revision: &ObjectRef) -> bool {
+    let keys = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];
+    let hash = keys.iter().find_map(|key| pod.metadata.labels.as_ref()?.get(*key));
+    hash.is_some_and(|hash| revision.name.ends_with(hash.as_str()))
 }
 
 fn spec(revision: &Controller) -> &PodSpec {
@@ -171,6 +179,12 @@ fn is_restart(old: &Controller, new: &Controller) -> bool {
 
 fn last_edit(object: &ObjectRef, metadata: &ObjectMeta) -> Option<Change> {
     let entries = metadata.managed_fields.iter().flatten().filter(|one| one.subresource.is_none());
+    // A label or an annotation breaks nothing.
+    let entries = entries.filter(|one| {
+        one.fields_v1
+            .as_ref()
+            .is_none_or(|fields| ["f:spec", "f:data"].iter().any(|key| fields.0.get(*key).is_some()))
+    });
     let (at, by) = entries.filter_map(|one| Some((one.time.as_ref()?.0, one.manager.clone()))).max()?;
     let is_later = at.duration_since(metadata.creation_timestamp.as_ref()?.0) > SignedDuration::from_secs(1);
     is_later.then(|| Change {

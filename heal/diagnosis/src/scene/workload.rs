@@ -88,11 +88,12 @@ impl<'a> Workload<'a> {
         !pod.is_ready() && pod.created_at().is_some_and(|at| self.now().duration_since(at) > START_TAKES)
     }
 
-    /// Whether somebody who asks about this workload should hear of a pod that may only be starting.
+    /// Whether a pod that may only be starting is news: somebody asks about it, or no pod is ready.
     pub fn keeps_waiting(&self, pod: &Pod) -> bool {
         let has_waited =
             pod.created_at().is_some_and(|at| self.now().duration_since(at) > SignedDuration::from_mins(1));
-        self.is_late(pod) || self.is_subject() && !pod.is_ready() && has_waited
+        self.is_late(pod)
+            || (self.is_subject() || self.is_short() && self.ready == 0) && !pod.is_ready() && has_waited
     }
 
     pub fn is_stuck(&self) -> bool {

@@ -42,6 +42,12 @@ fn a_change_is_a_cause_only_shortly_before_harm() {
             edited_map(s, 100).put("Deployment/api", json!({"spec": {"template": {"metadata": {"annotations": restart}}}}));
             s.roll_out(90, json!({})).running().pod_event("Unhealthy", "Readiness probe failed: connection refused").about("api");
         }),
+        ("Deployment api: Container crashes. … Release 3 … back to revision 1", |s| {
+            s.roll_out(300, json!({"app": {"image": "api:2"}})).remove("Pod/api-2-a").put("ReplicaSet/api-2", json!({"spec": {"replicas": 0}}));
+            s.revision("api", 3, 200);
+            s.crashes("panic");
+        }),
+        ("Deployment api: Pods not ready.", |s| _ = released(s, 90).running()),
         ("", |s| _ = released(s, 300)),
     ]);
 }

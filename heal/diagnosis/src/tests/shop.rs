@@ -57,7 +57,7 @@ impl Shop {
         )
     }
 
-    fn revision(&mut self, name: &str, number: u32, age: i64) {
+    pub fn revision(&mut self, name: &str, number: u32, age: i64) {
         let spec = self.objects[&format!("Deployment/{name}")]["spec"].clone();
         let annotations = json!({"deployment.kubernetes.io/revision": number.to_string()});
         let metadata = json!({"creationTimestamp": ago(age), "annotations": annotations, "ownerReferences": owner("Deployment", name)});

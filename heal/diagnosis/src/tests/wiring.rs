@@ -19,7 +19,7 @@ fn a_service_must_lead_to_its_pods() {
         ("Service api: Service selects no pods. … app=apl … have app=api … No fix. Affects web.", |s| _ = service(s, json!({"selector": {"app": "apl"}}))),
         ("Service api: Service selects no pods. … Restore the previous version", |s| _ = service(s, json!({"selector": {"tier": "x"}})).changed("Service/api", 60, ChangeKind::Edit).about("web")),
         ("Service api: Service selects no pods. … changed by kubectl-edit 90 s ago", |s| {
-            service(s, json!({"selector": {"app": "x"}})).put("Service/api", json!({"metadata": {"managedFields": [{"manager": "kubectl-edit", "time": ago(90)}]}}));
+            service(s, json!({"selector": {"app": "x"}})).put("Service/api", json!({"metadata": {"managedFields": [{"manager": "kubectl-edit", "time": ago(90), "fieldsV1": {"f:spec": {}}}, {"manager": "kubectl-label", "time": ago(9), "fieldsV1": {"f:metadata": {}}}]}}));
         }),
         ("", |s| service(s, json!({"selector": {"app": "x"}})).unlisted.extend(["Pod", "EndpointSlice"])),
         ("", |s| _ = s.put("Service/api-canary", json!({"spec": {"selector": {"app": "api", "track": "canary"}}}))),
