@@ -180,7 +180,7 @@ async fn every_stored_request_and_incident_opens_and_passes_verification() {
             assert!(ledger.incidents().alert(fingerprint.try_into().unwrap()).await.unwrap().is_some());
         }
         let without_attributes = "select id from room_message
-            where json_array_length(card -> 'fields')
+            where coalesce(json_array_length(card -> 'fields'), 0)
                 is distinct from coalesce(json_array_length(card -> 'field_attributes'), 0)";
         assert_eq!(stored.texts(without_attributes).await, [""; 0], "{commit}");
         let found = verify(&ledger).await;
