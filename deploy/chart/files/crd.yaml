@@ -828,6 +828,9 @@ spec:
                   restore:
                     description: Go back to an earlier version of an object's configuration
                     properties:
+                      only:
+                        description: Undo only the change that followed this version, and keep later ones
+                        type: boolean
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string

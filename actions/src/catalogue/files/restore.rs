@@ -32,12 +32,19 @@ const DEFINITION: Definition = Definition {
         refusal: "has no versions",
         many: false,
     },
-    parameters: &[Parameter::after_target(
-        "version",
-        ValueKind::Count(1..=999_999),
-        "The version, as `versions` lists it; by default the last approved one",
-    )
-    .optional()],
+    parameters: &[
+        Parameter::after_target(
+            "version",
+            ValueKind::Count(1..=999_999),
+            "The version, as `versions` lists it; by default the last approved one",
+        )
+        .optional(),
+        Parameter::option(
+            "only",
+            ValueKind::Switch,
+            "Undo only the change that followed this version, and keep later ones",
+        ),
+    ],
     example: "restore deploy/checkout 14 -n shop -c prod-eu --why \"worked yesterday\"",
     risk: Risk::High,
     rights: &[
@@ -66,6 +73,8 @@ const DEFINITION: Definition = Definition {
 #[derive(Deserialize)]
 struct Parameters {
     version: Option<u32>,
+    #[serde(default)]
+    only: bool,
 }
 
 impl Action for Restore {
@@ -83,9 +92,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let ledger = context.ledger.ok_or_else(|| {
         PlanError::Invalid("earlier versions are only available with Petrel's database".into())
     })?;
-    let Parameters { version } = read_parameters(context.parameters)?;
-    let (name, wanted) = match version {
+    let Parameters { version, only } = read_parameters(context.parameters)?;
+    let (name, mut wanted) = match version {
         Some(number) => (format!("version {number}"), signed_version(ledger, &subject, number).await?),
+        None if only => return Err(PlanError::Invalid("--only needs a version".into())),
         None => ("the approved configuration".into(), approved(ledger, &subject).await?),
     };
     let now =
@@ -93,6 +103,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if [&now, &wanted].iter().any(|version| version.get(watcher::TOO_LARGE_FIELD).is_some()) {
         let why = format!("{name} or the present object is too large to compare; use apply");
         return Err(PlanError::Invalid(why));
+    }
+    if let Some(number) = version.filter(|_| only) {
+        wanted = without_change(&wanted, &signed_version(ledger, &subject, number + 1).await?, &now);
     }
     let mut kept = Vec::new();
     let mut new = restored(&subject.object, &now, &wanted, "", &mut kept).map_err(|field| {
@@ -118,6 +131,25 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let summary = format!("restore {name} of {}", subject.kind_and_name());
     Draft { summary, about_replicas: true, blast, risk: Some(risk), conditions, within_s, ..draft }
         .plan(context, &subject)
+}
+
+/// Returns `now` with the values from `before` in the fields that differ in `after`. A list is one field.
+fn without_change(before: &Value, after: &Value, now: &Value) -> Value {
+    if before == after {
+        return now.clone();
+    }
+    let (Some(old), Some(new), Some(present)) = (before.as_object(), after.as_object(), now.as_object())
+    else {
+        return before.clone();
+    };
+    let mut fields = present.clone();
+    for name in old.keys().chain(new.keys()) {
+        match without_change(&before[name], &after[name], &now[name]) {
+            Value::Null => fields.remove(name),
+            value => fields.insert(name.clone(), value),
+        };
+    }
+    Value::Object(fields)
 }
 
 /// Returns a stored version. Fails if it does not exist or has no valid signature.
@@ -244,6 +276,16 @@ fn restored_text(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_undo_of_one_change_keeps_later_ones() {
+        let before = json!({"spec": {"selector": {"app": "web"}, "port": 80}});
+        let after = json!({"spec": {"selector": {"app": "wbe", "tier": "a"}, "port": 80}});
+        let now =
+            json!({"labels": {"team": "pay"}, "spec": {"selector": {"app": "wbe", "tier": "a"}, "port": 81}});
+        let expected = json!({"labels": {"team": "pay"}, "spec": {"selector": {"app": "web"}, "port": 81}});
+        assert_eq!(without_change(&before, &after, &now), expected);
+    }
 
     fn deployment(image: &str, level: &str, token: &str) -> Value {
         let env = json!([{"name": "LEVEL", "value": level}, {"name": "TOKEN", "value": token}]);

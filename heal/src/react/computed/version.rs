@@ -23,5 +23,5 @@ pub(super) async fn restore(healer: &Healer, at: &StepTarget) -> Result<Computed
         return Err(PlanError::Invalid(format!("Petrel has seen no earlier version of {kind} {name}")));
     };
     let basis = format!("the version before the change at {}", model::format_time(last.at));
-    Ok(ComputedStep::new("restore", &at.target, json!({ "version": previous.number }), basis))
+    Ok(ComputedStep::new("restore", &at.target, json!({ "version": previous.number, "only": true }), basis))
 }

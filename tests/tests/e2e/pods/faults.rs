@@ -145,6 +145,7 @@ async fn ten_faults_are_named_and_those_with_a_safe_fix_are_repaired() {
         assert_eq!(fix["state"], "succeeded", "{fix:#}");
     }
     assert_eq!(cluster.get("v1", "Service", "ledger").await["spec"]["selector"], json!({"app": "ledger"}));
+    assert_eq!(cluster.get("v1", "Service", "ledger").await["metadata"]["labels"]["team"], "payments");
     assert_eq!(cluster.get("apps/v1", "Deployment", "stock").await["spec"]["replicas"], 1);
     for case in possible(&RELEASES) {
         let (now, mut before) = (shop.container(case.name).await, service(case.name, &[]));
