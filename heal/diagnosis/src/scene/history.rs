@@ -65,7 +65,11 @@ impl Workload<'_> {
             .release()
             .filter(|release| self.fails_alone(release))
             .map(|release| self.as_change(&release));
-        let edits = self.map_edits().filter(|edit| self.is_shortly_before(edit.at));
+        // An alert comes late. An edit after the first crash is no cause of the crashes.
+        let first_crash = self.runs().filter_map(|run| run.has_crashed_by()).min();
+        let edits = self.map_edits().filter(|edit| {
+            self.is_shortly_before(edit.at) && first_crash.is_none_or(|crash| edit.at <= crash)
+        });
         stuck.or_else(|| edits.chain(self.recent_release()).max_by_key(|change| change.at))
     }
 

@@ -142,6 +142,20 @@ impl<'a> Run<'a> {
         Some(self.ended_at()?.duration_since(self.end()?.started_at.as_ref()?.0))
     }
 
+    /// Returns a time by which it had first crashed, if runs like the last one and the kubelet's pauses
+    /// between them fill the whole life of the pod.
+    pub fn has_crashed_by(self) -> Option<Timestamp> {
+        const START: f64 = 30.0;
+        let (created, run) = (self.pod.created_at()?, self.last_duration()?.as_secs_f64());
+        let ends = self.status.restart_count.min(10_000) + i32::from(self.running_since().is_none());
+        // The first restart comes at once. Then the pause doubles from 10 s to 5 minutes.
+        let pauses: f64 = (0..ends - 2).map(|restart| (10.0 * 2_f64.powi(restart)).min(300.0)).sum();
+        let expected = f64::from(ends) * run + pauses;
+        let life = self.ended_at()?.duration_since(created).as_secs_f64();
+        let first = created.checked_add(SignedDuration::try_from_secs_f64(run + START).ok()?).ok()?;
+        (ends >= 2 && (0.5 * expected..=1.25 * expected + START).contains(&life)).then_some(first)
+    }
+
     pub fn has_run(self) -> bool {
         self.end().is_some() || self.waiting().is_none()
     }

@@ -48,6 +48,11 @@ fn a_change_is_a_cause_only_shortly_before_harm() {
             s.crashes("panic");
         }),
         ("Deployment api: Pods not ready.", |s| _ = released(s, 90).running()),
+        // Three runs of 20 s fill the life of this pod, so it crashed before the edit.
+        ("Deployment api: Container crashes. … No fix", |s| {
+            edited_map(s, 62).crashes("panic").put("Pod/api-1-a", json!({"metadata": {"creationTimestamp": ago(120)}})).alert("api", AlertSign::Harm);
+        }),
+        ("Deployment api: Container crashes. … previous version of ConfigMap settings", |s| _ = edited_map(s, 62).crashes("panic").alert("api", AlertSign::Harm)),
         ("", |s| _ = released(s, 300)),
     ]);
 }
