@@ -186,8 +186,10 @@ impl<'a> Scene<'a> {
                 let calls_it = one.addresses.iter().any(|address| address.service == *id);
                 let has_port =
                     ports(service).iter().any(|port| pod::ports(one.spec).any(|own| is_target(port, own)));
+                let has_service = !one.services.is_empty()
+                    || one.snapshot.contains(&one.id.sibling("Service", &one.id.name));
                 one.id.name == id.name
-                    || !calls_it && (id.name.starts_with(&one.id.name) || has_port && one.services.is_empty())
+                    || !calls_it && (id.name.starts_with(&one.id.name) || has_port && !has_service)
             };
             let likeness = |one: &Workload<'_>| {
                 let labels = one.label_sets().take(1).flatten().flatten();

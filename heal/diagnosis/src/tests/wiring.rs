@@ -27,6 +27,10 @@ fn a_service_must_lead_to_its_pods() {
             s.remove("Service/web").put("Service/shop", json!({"spec": {"selector": {"app": "x"}, "ports": [{"port": 80}]}}));
             ingress(s, "shop", 80);
         }),
+        ("Service api: Service selects no pods.", |s| {
+            let spec = json!({"selector": {"app": "accounts"}, "ports": [{"port": 8080}]});
+            service(s, json!({"selector": {"app": "apl"}})).put("Service/accounts", json!({"spec": spec})).changed("Service/accounts", 60, ChangeKind::Edit);
+        }),
         ("", |s| _ = s.put("Service/leftover", json!({"spec": {"selector": {"app": "leftover"}}}))),
         ("Service api: Wrong target port. … port 9090, but the pods listen on 8080", |s| _ = service(s, json!({"ports": [{"port": 8080, "targetPort": 9090}]})).log("web", 20, "api:8080: connection refused")),
         ("Service api: Wrong target port?", |s| _ = service(s, json!({"ports": [{"port": 8080, "targetPort": 9090}]}))),
