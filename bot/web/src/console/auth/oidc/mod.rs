@@ -4,6 +4,7 @@
 //! Each attempt stores its data in a cookie of the browser that started it. So nobody can make
 //! another browser finish the attempt, and any replica can handle each step.
 
+mod backend;
 mod provider;
 mod token;
 
@@ -196,7 +197,7 @@ pub(crate) async fn handle_callback(
             let redirect_uri = app.config.address(REDIRECT);
             let exchange =
                 Exchange { code: &code, verifier: &verifier, nonce: &nonce, redirect_uri: &redirect_uri };
-            provider.claims(&oidc, &exchange, now).await
+            provider.claims(&oidc, &exchange).await
         }
         (Ok(_), None, None) => Err("the provider sent no authorization code".into()),
     };

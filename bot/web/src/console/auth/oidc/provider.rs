@@ -1,10 +1,10 @@
 //! Calls the identity provider for its description, its tokens and its claims about a person.
 
-use super::token::{KeySet, RequiredClaims, verify};
+use super::token::{RequiredClaims, verify};
 use app::settings::Oidc;
 use connect::endpoint::{Login, ServiceRoute};
 use connect::webhook::send;
-use jiff::Timestamp;
+use jsonwebtoken::jwk::JwkSet;
 use reqwest::{Client, RequestBuilder};
 use secrecy::ExposeSecret;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -60,12 +60,7 @@ impl Provider {
     }
 
     /// Returns the provider's claims about the person who has signed in.
-    pub async fn claims(
-        &self,
-        oidc: &Oidc,
-        exchange: &Exchange<'_>,
-        now: Timestamp,
-    ) -> Result<Map<String, Value>, String> {
+    pub async fn claims(&self, oidc: &Oidc, exchange: &Exchange<'_>) -> Result<Map<String, Value>, String> {
         let http = client(oidc).await?;
         let mut form = vec![
             ("grant_type", "authorization_code"),
@@ -91,10 +86,10 @@ impl Provider {
         }
         let tokens: TokenResponse = read(request.form(&form)).await?;
         // Do not cache the keys, because providers replace them.
-        let keys: KeySet = read(http.get(&self.jwks_uri)).await?;
+        let keys: JwkSet = read(http.get(&self.jwks_uri)).await?;
         let expected =
             RequiredClaims { issuer: &self.issuer, client_id: &oidc.client_id, nonce: exchange.nonce };
-        let claims = verify(&tokens.id_token, &keys, &expected, now);
+        let claims = verify(&tokens.id_token, &keys, &expected);
         let mut claims = claims.map_err(|why| format!("invalid ID token: {why}"))?;
         claims.retain(|_, value| !value.is_null());
         let is_complete =
