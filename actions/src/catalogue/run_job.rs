@@ -76,8 +76,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let jobs =
         subject.cluster.list("batch/v1", "Job", object.namespace.as_deref(), None, None, MAX_JOBS + 1).await;
     // All Jobs of a CronJob are runs of the same work.
-    let (kind, work) =
-        cron_job.as_ref().map_or((subject.reference.kind.as_str(), source), |owner| ("CronJob", owner));
+    let (kind, work) = cron_job
+        .as_ref()
+        .map_or((subject.reference.kind.as_str(), source), |owner| (Kind::CronJob.name(), owner));
     let owner =
         cron_job.as_ref().map_or_else(|| original.clone(), |owner| Workload::of(Kind::CronJob, owner));
     let is_cut = jobs.as_ref().is_ok_and(|jobs| jobs.len() > MAX_JOBS as usize);
@@ -202,7 +203,7 @@ fn set_owner(job: &mut Value, cron_job: &Value) {
     let limits = ["successfulJobsHistoryLimit", "failedJobsHistoryLimit"];
     let is_kept = limits.iter().all(|limit| cron_job["spec"][*limit] != 0);
     // Leave out `blockOwnerDeletion`, which needs a permission for `cronjobs/finalizers`.
-    let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": cron_job["metadata"]["name"], "uid": cron_job["metadata"]["uid"], "controller": is_kept});
+    let owner = json!({"apiVersion": "batch/v1", "kind": Kind::CronJob.name(), "name": cron_job["metadata"]["name"], "uid": cron_job["metadata"]["uid"], "controller": is_kept});
     job["metadata"]["ownerReferences"] = json!([owner]);
     if !is_kept && job["spec"]["ttlSecondsAfterFinished"].is_null() {
         job["spec"]["ttlSecondsAfterFinished"] = SEEN_S.into();

@@ -20,25 +20,29 @@ use text::json::retain_fields;
 
 /// Kind, API version and resource name of the objects that checks read.
 pub(super) const KINDS: [(&str, &str, &str); 18] = [
-    ("Node", "v1", "nodes"),
-    ("Namespace", "v1", "namespaces"),
-    ("Pod", "v1", "pods"),
-    ("Service", "v1", "services"),
-    ("ResourceQuota", "v1", "resourcequotas"),
-    ("LimitRange", "v1", "limitranges"),
-    ("Secret", "v1", "secrets"),
-    ("Deployment", "apps/v1", "deployments"),
-    ("StatefulSet", "apps/v1", "statefulsets"),
-    ("DaemonSet", "apps/v1", "daemonsets"),
-    ("Rollout", "argoproj.io/v1alpha1", "rollouts"),
-    ("CronJob", "batch/v1", "cronjobs"),
-    ("PodDisruptionBudget", "policy/v1", "poddisruptionbudgets"),
-    ("HorizontalPodAutoscaler", "autoscaling/v2", "horizontalpodautoscalers"),
+    known(Kind::Node),
+    known(Kind::Namespace),
+    known(Kind::Pod),
+    known(Kind::Service),
+    known(Kind::ResourceQuota),
+    known(Kind::LimitRange),
+    known(Kind::Secret),
+    known(Kind::Deployment),
+    known(Kind::StatefulSet),
+    known(Kind::DaemonSet),
+    known(Kind::Rollout),
+    known(Kind::CronJob),
+    known(Kind::PodDisruptionBudget),
+    known(Kind::HorizontalPodAutoscaler),
     ("ClusterRole", "rbac.authorization.k8s.io/v1", "clusterroles"),
     ("ClusterRoleBinding", "rbac.authorization.k8s.io/v1", "clusterrolebindings"),
     ("ServiceCIDR", "networking.k8s.io/v1", "servicecidrs"),
     ("Certificate", "cert-manager.io/v1", "certificates"),
 ];
+
+const fn known(kind: Kind) -> (&'static str, &'static str, &'static str) {
+    (kind.name(), kind.api_version(), kind.plural())
+}
 
 /// Facts that do not come from listed objects, such as metrics and unreachable HTTP services.
 pub(super) const API_SERVER: &str = "API server";

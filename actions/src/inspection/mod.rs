@@ -26,7 +26,7 @@ use facts::{API_SERVER, ClusterFacts, DRIFT, ENDPOINTS, ETCD_SPACE, OLD_APIS, re
 use futures::future::join_all;
 use jiff::Timestamp;
 use ledger::Ledger;
-use model::Kind;
+use model::{Kind, kinds};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use text::secret::hide;
@@ -56,7 +56,7 @@ impl Check {
 #[rustfmt::skip]
 pub static CHECKS: &[Check] = &[
     Check { name: "nodes", about: "nodes that are not ready, or that report a problem", needs: &["Node"], find: node::nodes },
-    Check { name: "etcd", about: "an etcd that is down, nearly full, or has no recent backup", needs: &["Pod", "CronJob", ETCD_SPACE], find: control_plane::etcd },
+    Check { name: "etcd", about: "an etcd that is down, nearly full, or has no recent backup", needs: &[Kind::Pod.name(), Kind::CronJob.name(), ETCD_SPACE], find: control_plane::etcd },
     Check { name: "certificates", about: "certificates that expire soon", needs: &["Certificate", "Secret", API_SERVER], find: certificate::certificates },
     Check { name: "endpoints", about: "services in petrel.toml that do not answer", needs: &[ENDPOINTS], find: control_plane::endpoints },
     Check { name: "quotas", about: "quotas that are nearly used up", needs: &["ResourceQuota"], find: capacity::quotas },
@@ -66,9 +66,9 @@ pub static CHECKS: &[Check] = &[
     Check { name: "images", about: "images that cannot be pulled, or have no fixed version", needs: &["Pod", WORKLOADS], find: workload::images },
     Check { name: "services", about: "services without a ready pod", needs: &["Service", "Pod", WORKLOADS], find: service::services },
     Check { name: "autoscalers", about: "autoscalers that do not work", needs: &["HorizontalPodAutoscaler"], find: workload::autoscalers },
-    Check { name: "replicas", about: "services with a single pod, and missing or wrong disruption budgets", needs: &["Service", "PodDisruptionBudget", "Deployment", "Rollout", "StatefulSet"], find: workload::replicas },
+    Check { name: "replicas", about: "services with a single pod, and missing or wrong disruption budgets", needs: kinds![Service, PodDisruptionBudget, Deployment, Rollout, StatefulSet].names, find: workload::replicas },
     Check { name: "limits", about: "containers without requests, or without a memory limit", needs: &["LimitRange", "Pod", WORKLOADS], find: limits::limits },
-    Check { name: "probes", about: "containers behind a service without a readiness probe", needs: &["Service", "Deployment", "Rollout", "StatefulSet", "DaemonSet"], find: workload::probes },
+    Check { name: "probes", about: "containers behind a service without a readiness probe", needs: kinds![Service, Deployment, Rollout, StatefulSet, DaemonSet].names, find: workload::probes },
     Check { name: "access", about: "accounts that may do everything", needs: &["ClusterRole", "ClusterRoleBinding"], find: access::access },
     Check { name: "privileges", about: "pods with access to their node", needs: &["Namespace", WORKLOADS], find: access::privileges },
 ];

@@ -461,7 +461,7 @@ fn parts(workload: &Workload) -> Vec<Read> {
     let kinds: &[&'static str] = match workload.kind {
         Kind::CronJob => return vec![all("Job", &namespace), all("Pod", &namespace)],
         Kind::Job => &["Pod"],
-        kind if kind.has_replica_sets() => &["Pod", "ReplicaSet"],
+        kind if kind.has_replica_sets() => kinds![Pod, ReplicaSet].names,
         _ => &["Pod", "ControllerRevision"],
     };
     let Some(labels) = workload.selector.as_ref().map(ToString::to_string) else { return Vec::new() };

@@ -8,7 +8,7 @@ use super::error::Result;
 use super::range::Range;
 use super::template::{MAX_POD_PREFIX, MetricScope, RANDOM};
 use jiff::Timestamp;
-use model::{LoadDay, LoadMeasure, ObjectRef};
+use model::{Kind, LoadDay, LoadMeasure, ObjectRef};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ const THROTTLED: f64 = 0.25;
 /// `shop/Deployment/checkout`. A Rollout has the key of the Deployment that it has replaced.
 pub fn pod_group(workload: &ObjectRef) -> String {
     let (namespace, name) = (workload.namespace.as_deref().unwrap_or_default(), &workload.name);
-    let group = match workload.kind.as_str() {
-        "StatefulSet" => format!("StatefulSet/{name}"),
+    let group = match Kind::named(&workload.kind) {
+        Some(Kind::StatefulSet) => format!("StatefulSet/{name}"),
         _ if name.len() >= MAX_POD_PREFIX => format!("Shortened/{name:.MAX_POD_PREFIX$}"),
         // No character of the revision's hash fits into the names of these pods.
         _ if name.len() == MAX_POD_PREFIX - 1 => format!("DaemonSet/{name}"),
-        "Deployment" | "Rollout" => format!("Deployment/{name}"),
-        kind => format!("{kind}/{name}"),
+        Some(Kind::Deployment | Kind::Rollout) => format!("Deployment/{name}"),
+        _ => format!("{}/{name}", workload.kind),
     };
     format!("{namespace}/{group}")
 }
@@ -56,12 +56,12 @@ pub(super) fn present_memory(pods: &str) -> String {
 fn pod_patterns() -> [(&'static str, String); 6] {
     [
         ("Shortened", format!("(.{{{MAX_POD_PREFIX}}}){RANDOM}{{5}}")),
-        ("DaemonSet", format!("(.+)-{RANDOM}{{5}}")),
+        (Kind::DaemonSet.name(), format!("(.+)-{RANDOM}{{5}}")),
         // Kubernetes cuts off the end of the hash, with the dash after it.
-        ("Deployment", format!("(.{{47,56}})-{RANDOM}{{6,15}}")),
-        ("StatefulSet", "(.+)-[0-9]{1,4}".into()),
-        ("Deployment", format!("(.+)-{RANDOM}{{6,10}}-{RANDOM}{{5}}")),
-        ("CronJob", format!("(.+)-[23][0-9]{{7}}-{RANDOM}{{5}}")),
+        (Kind::Deployment.name(), format!("(.{{47,56}})-{RANDOM}{{6,15}}")),
+        (Kind::StatefulSet.name(), "(.+)-[0-9]{1,4}".into()),
+        (Kind::Deployment.name(), format!("(.+)-{RANDOM}{{6,10}}-{RANDOM}{{5}}")),
+        (Kind::CronJob.name(), format!("(.+)-[23][0-9]{{7}}-{RANDOM}{{5}}")),
     ]
 }
 
@@ -127,8 +127,8 @@ fn template(measure: LoadMeasure, is_for_one: bool) -> String {
         return format!("{aggregate} by (namespace, workload, container) ({each})");
     }
     // A workload that is scaled to zero has no samples, but its load is known.
-    let stopped = |kind: &str, metric: &str| {
-        let name = kind.to_lowercase();
+    let stopped = |kind: Kind, metric: &str| {
+        let name = kind.name().to_lowercase();
         let zero = format!("{metric}{{$labels {}}} == 0", only(&format!(r#"{name}="$name""#)));
         format!(
             r#"max by (namespace, workload) (label_replace({zero}, "workload", "{kind}/$1", "{name}", "(.+)"))"#
@@ -136,8 +136,8 @@ fn template(measure: LoadMeasure, is_for_one: bool) -> String {
     };
     format!(
         "{aggregate} by (namespace, workload) ({each}) or {} or {}",
-        stopped("Deployment", "kube_deployment_spec_replicas"),
-        stopped("StatefulSet", "kube_statefulset_replicas")
+        stopped(Kind::Deployment, "kube_deployment_spec_replicas"),
+        stopped(Kind::StatefulSet, "kube_statefulset_replicas")
     )
 }
 

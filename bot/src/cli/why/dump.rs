@@ -20,13 +20,7 @@ const LOG_LINES: usize = 200;
 /// The folder of a dump has a folder for each namespace, and that has one for each pod.
 const DEPTH: usize = 3;
 /// Without these kinds, a file hides many faults.
-const NEEDED: [(&str, &str); 5] = [
-    ("Pod", "pods"),
-    ("Event", "events"),
-    ("Service", "services"),
-    ("ReplicaSet", "replicasets"),
-    ("Node", "nodes"),
-];
+const NEEDED: [Kind; 5] = [Kind::Pod, Kind::Event, Kind::Service, Kind::ReplicaSet, Kind::Node];
 /// The fields that say when something has happened. Others, such as an expiry, are in the future.
 const TIMES: [&str; 9] = [
     "creationTimestamp",
@@ -160,8 +154,7 @@ impl Dump {
             snapshot.add_as(&id.kind, object);
         }
         snapshot.mark_present_kinds_listed();
-        let missing =
-            NEEDED.iter().filter(|(kind, _)| !self.kinds.contains(*kind)).map(|(_, plural)| *plural);
+        let missing = NEEDED.into_iter().filter(|kind| !self.kinds.contains(kind.name())).map(Kind::plural);
         let missing = missing.chain(self.logs.is_empty().then_some("logs")).chain(["metrics"]);
         let unread = missing.map(|what| Unread::new(what, Obstacle::NotInFile)).collect();
         snapshot.logs = self.logs;

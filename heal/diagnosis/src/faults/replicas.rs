@@ -4,6 +4,7 @@ use crate::parse::between;
 use crate::scene::{Scene, Workload};
 use crate::snapshot::Event;
 use crate::{AlertSign, Change, ChangeKind, Evidence, Fault, Finding};
+use kind::Kind;
 
 pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
     let snapshot = scene.snapshot;
@@ -14,7 +15,10 @@ pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Fin
         .any(|(id, one)| one.target == workload.id && id.name.starts_with("keda-hpa-"))
         || workload.labels.is_some_and(|labels| labels.contains_key("serving.knative.dev/revision"));
     let has_twin = workload.services.iter().any(|service| scene.behind(service).any(|one| one.wanted > 0));
-    if workload.controller?.replicas != Some(0) || workload.id.kind == "DaemonSet" || is_on_demand || has_twin
+    if workload.controller?.replicas != Some(0)
+        || workload.id.kind == Kind::DaemonSet
+        || is_on_demand
+        || has_twin
     {
         return None;
     }

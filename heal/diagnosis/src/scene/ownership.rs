@@ -5,6 +5,7 @@ use crate::snapshot::Controller;
 use crate::{ObjectRef, Scope, Snapshot};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kind::Kind;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -18,7 +19,7 @@ pub(super) fn workloads(snapshot: &Snapshot) -> Vec<Workload<'_>> {
     for (id, controller) in &snapshot.objects.controllers {
         match parent(id, &controller.metadata) {
             Some(parent) => families.entry(parent).or_default().children.push((id, controller)),
-            None if id.kind == "ControllerRevision" => {}
+            None if id.kind == Kind::ControllerRevision => {}
             None => _ = families.entry(id.clone()).or_default(),
         }
     }
@@ -28,7 +29,7 @@ pub(super) fn workloads(snapshot: &Snapshot) -> Vec<Workload<'_>> {
     // A question can be about one Job of a CronJob, or one pod of a workload.
     if let Scope::Workload(id) = &snapshot.scope
         && !families.contains_key(id)
-        && id.kind != "Node"
+        && id.kind != Kind::Node
         && snapshot.contains(id)
     {
         let own =
@@ -44,15 +45,15 @@ pub(super) fn workloads(snapshot: &Snapshot) -> Vec<Workload<'_>> {
 }
 
 fn owner(id: &ObjectRef, metadata: &ObjectMeta) -> Option<ObjectRef> {
-    let owners = metadata.owner_references.iter().flatten().filter(|one| one.kind != "Node");
+    let owners = metadata.owner_references.iter().flatten().filter(|one| one.kind != Kind::Node);
     owners.min_by_key(|one| one.controller != Some(true)).map(|one| id.sibling(&one.kind, &one.name))
 }
 
 /// A Deployment that an operator owns is a workload of its own.
 fn parent(id: &ObjectRef, metadata: &ObjectMeta) -> Option<ObjectRef> {
-    owner(id, metadata).filter(|owner| match id.kind.as_str() {
-        "ReplicaSet" | "ControllerRevision" => true,
-        "Job" => owner.kind == "CronJob",
+    owner(id, metadata).filter(|owner| match Kind::named(&id.kind) {
+        Some(Kind::ReplicaSet | Kind::ControllerRevision) => true,
+        Some(Kind::Job) => owner.kind == Kind::CronJob,
         _ => false,
     })
 }
@@ -68,7 +69,7 @@ fn workload_of(snapshot: &Snapshot, id: &ObjectRef, pod: &Pod) -> ObjectRef {
     };
     let direct = owner(id, &pod.metadata);
     let known = match &direct {
-        Some(owner) if owner.kind != "ReplicaSet" || controllers.contains_key(owner) => {
+        Some(owner) if owner.kind != Kind::ReplicaSet || controllers.contains_key(owner) => {
             controllers.get_key_value(owner)
         }
         // The ReplicaSet was not read, or the pod has lost its owner.
@@ -93,13 +94,13 @@ fn assemble<'a>(
     };
     family.children.sort_by_key(|(_, one)| (one.revision, one.created_at()));
     let mut job = None;
-    if matches!(id.kind.as_str(), "Job" | "CronJob") {
+    if matches!(Kind::named(&id.kind), Some(Kind::Job | Kind::CronJob)) {
         // Only the newest Job counts, and only while it runs or has just failed.
         let newest = family.children.pop().or(snapshot
             .objects
             .controllers
             .get_key_value(&id)
-            .filter(|_| id.kind == "Job"));
+            .filter(|_| id.kind == Kind::Job));
         job = newest.filter(|(_, job)| {
             let is_over = job.condition("Complete", "True").is_some() || job.is_suspended;
             !is_over && job.condition("Failed", "True").is_none_or(|end| is_news(end.last_transition_time))
@@ -125,11 +126,11 @@ fn assemble<'a>(
         .map(|one| &one.template)
         .find(|one| one.spec.as_ref().is_some_and(|spec| !spec.containers.is_empty()));
     let spec = template.and_then(|one| one.spec.as_ref()).or(pods.first().map(|pod| pod.spec()));
-    let wanted = match (id.kind.as_str(), controller) {
-        ("Job" | "CronJob", _) => {
+    let wanted = match (Kind::named(&id.kind), controller) {
+        (Some(Kind::Job | Kind::CronJob), _) => {
             job.is_some_and(|(_, job)| job.condition("Failed", "True").is_none()).into()
         }
-        ("DaemonSet", Some(controller)) => controller.replicas.unwrap_or(0),
+        (Some(Kind::DaemonSet), Some(controller)) => controller.replicas.unwrap_or(0),
         (_, Some(controller)) => controller.replicas.unwrap_or(1),
         (_, None) => pods.len() as u32,
     };

@@ -6,6 +6,7 @@ use crate::snapshot::Controller;
 use crate::{Alert, AlertSign, Evidence, Fault, Finding, ObjectRef, Scope, Signals, Snapshot};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use kind::Kind;
 use std::collections::BTreeSet;
 
 /// A pod that is still not ready after this time has a problem.
@@ -61,7 +62,7 @@ impl<'a> Workload<'a> {
     }
 
     pub fn is_batch(&self) -> bool {
-        matches!(self.id.kind.as_str(), "Job" | "CronJob")
+        matches!(Kind::named(&self.id.kind), Some(Kind::Job | Kind::CronJob))
     }
 
     pub fn has_pods(&self) -> bool {

@@ -10,35 +10,40 @@ pub use signals::{Series, Signals};
 use crate::scene::Scene;
 use crate::{Change, ObjectRef};
 use jiff::Timestamp;
+use kind::Kind;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The `apiVersion` and `kind` of all objects that a diagnosis uses. It works with any part of them.
 pub const KINDS: [(&str, &str); 23] = [
-    ("v1", "Pod"),
-    ("v1", "Event"),
-    ("apps/v1", "Deployment"),
-    ("apps/v1", "ReplicaSet"),
-    ("apps/v1", "StatefulSet"),
-    ("apps/v1", "DaemonSet"),
-    ("apps/v1", "ControllerRevision"),
-    ("batch/v1", "Job"),
-    ("batch/v1", "CronJob"),
-    ("argoproj.io/v1alpha1", "Rollout"),
-    ("autoscaling/v2", "HorizontalPodAutoscaler"),
-    ("v1", "Service"),
-    ("discovery.k8s.io/v1", "EndpointSlice"),
-    ("networking.k8s.io/v1", "Ingress"),
+    typed(Kind::Pod),
+    typed(Kind::Event),
+    typed(Kind::Deployment),
+    typed(Kind::ReplicaSet),
+    typed(Kind::StatefulSet),
+    typed(Kind::DaemonSet),
+    typed(Kind::ControllerRevision),
+    typed(Kind::Job),
+    typed(Kind::CronJob),
+    typed(Kind::Rollout),
+    typed(Kind::HorizontalPodAutoscaler),
+    typed(Kind::Service),
+    typed(Kind::EndpointSlice),
+    typed(Kind::Ingress),
     ("gateway.networking.k8s.io/v1", "HTTPRoute"),
-    ("networking.k8s.io/v1", "NetworkPolicy"),
-    ("v1", "ConfigMap"),
-    ("v1", "ServiceAccount"),
-    ("v1", "ResourceQuota"),
-    ("v1", "PersistentVolumeClaim"),
-    ("v1", "PersistentVolume"),
-    ("storage.k8s.io/v1", "StorageClass"),
-    ("v1", "Node"),
+    typed(Kind::NetworkPolicy),
+    typed(Kind::ConfigMap),
+    typed(Kind::ServiceAccount),
+    typed(Kind::ResourceQuota),
+    typed(Kind::PersistentVolumeClaim),
+    typed(Kind::PersistentVolume),
+    typed(Kind::StorageClass),
+    typed(Kind::Node),
 ];
+
+const fn typed(kind: Kind) -> (&'static str, &'static str) {
+    (kind.api_version(), kind.name())
+}
 
 /// What the question is about. A snapshot can hold more, such as callees in other namespaces.
 #[derive(Clone, Debug, PartialEq, Eq)]

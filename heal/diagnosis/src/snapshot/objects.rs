@@ -9,10 +9,14 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::storage::v1::StorageClass;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use kind::{Kind, Kinds, kinds};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+
+const CONTROLLERS: Kinds =
+    kinds![Deployment, StatefulSet, DaemonSet, Job, CronJob, Rollout, ReplicaSet, ControllerRevision];
 
 type ByName<T> = BTreeMap<ObjectRef, T>;
 
@@ -87,22 +91,27 @@ impl Objects {
         fn put<T>(map: &mut ByName<T>, id: &ObjectRef, object: Option<T>) {
             map.extend(object.map(|object| (id.clone(), object)));
         }
-        match kind {
-            "Deployment" | "StatefulSet" | "DaemonSet" | "Job" | "CronJob" | "Rollout" | "ReplicaSet"
-            | "ControllerRevision" => put(&mut self.controllers, &id, Controller::read(kind, object)),
-            "Pod" => put(&mut self.pods, &id, read(object)),
-            "Event" => put(&mut self.events, &id, Event::read(object)),
-            "HorizontalPodAutoscaler" => put(&mut self.autoscalers, &id, Autoscaler::read(&id, object)),
-            "Service" => put(&mut self.services, &id, read(object)),
-            "EndpointSlice" => put(&mut self.slices, &id, read(object)),
-            "Ingress" | "HTTPRoute" => put(&mut self.routes, &id, Some(backends(&id, &object["spec"]))),
-            "NetworkPolicy" => put(&mut self.policies, &id, read(object)),
-            "ConfigMap" => put(&mut self.config_maps, &id, read(object)),
-            "ResourceQuota" => put(&mut self.quotas, &id, read(object)),
-            "PersistentVolumeClaim" => put(&mut self.claims, &id, read(object)),
-            "PersistentVolume" => put(&mut self.volumes, &id, read(object)),
-            "StorageClass" => put(&mut self.classes, &id, read(object)),
-            "Node" => put(&mut self.nodes, &id, read(object)),
+        match Kind::named(kind) {
+            Some(kind) if CONTROLLERS.contains(kind) => {
+                put(&mut self.controllers, &id, Controller::read(kind, object))
+            }
+            Some(Kind::Pod) => put(&mut self.pods, &id, read(object)),
+            Some(Kind::Event) => put(&mut self.events, &id, Event::read(object)),
+            Some(Kind::HorizontalPodAutoscaler) => {
+                put(&mut self.autoscalers, &id, Autoscaler::read(&id, object))
+            }
+            Some(Kind::Service) => put(&mut self.services, &id, read(object)),
+            Some(Kind::EndpointSlice) => put(&mut self.slices, &id, read(object)),
+            _ if kind == Kind::Ingress || kind == "HTTPRoute" => {
+                put(&mut self.routes, &id, Some(backends(&id, &object["spec"])))
+            }
+            Some(Kind::NetworkPolicy) => put(&mut self.policies, &id, read(object)),
+            Some(Kind::ConfigMap) => put(&mut self.config_maps, &id, read(object)),
+            Some(Kind::ResourceQuota) => put(&mut self.quotas, &id, read(object)),
+            Some(Kind::PersistentVolumeClaim) => put(&mut self.claims, &id, read(object)),
+            Some(Kind::PersistentVolume) => put(&mut self.volumes, &id, read(object)),
+            Some(Kind::StorageClass) => put(&mut self.classes, &id, read(object)),
+            Some(Kind::Node) => put(&mut self.nodes, &id, read(object)),
             _ => {}
         }
         self.names.insert(id);
@@ -110,12 +119,12 @@ impl Objects {
 }
 
 impl Controller {
-    fn read(kind: &str, object: &Value) -> Option<Self> {
+    fn read(kind: Kind, object: &Value) -> Option<Self> {
         let (spec, status) = (&object["spec"], &object["status"]);
         let (template, replicas, ready) = match kind {
-            "CronJob" => (&spec["jobTemplate"]["spec"]["template"], &Value::Null, &Value::Null),
-            "ControllerRevision" => (&object["data"]["spec"]["template"], &Value::Null, &Value::Null),
-            "DaemonSet" => (&spec["template"], &status["desiredNumberScheduled"], &status["numberReady"]),
+            Kind::CronJob => (&spec["jobTemplate"]["spec"]["template"], &Value::Null, &Value::Null),
+            Kind::ControllerRevision => (&object["data"]["spec"]["template"], &Value::Null, &Value::Null),
+            Kind::DaemonSet => (&spec["template"], &status["desiredNumberScheduled"], &status["numberReady"]),
             _ => (&spec["template"], &spec["replicas"], &status["readyReplicas"]),
         };
         let annotations = &object["metadata"]["annotations"];
