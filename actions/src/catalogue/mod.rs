@@ -66,6 +66,7 @@ pub(crate) use undo::open_undo_steps;
 pub use undo::{NoUndo, steps_to_undo, undo_parameters, undone_request};
 pub(crate) use workload::LiveTarget;
 pub use workload::bounds::moves_bounds;
+pub use workload::rollback::rollback_revision;
 
 /// Returns true if an action's planning errors can name objects outside its target's namespace.
 /// That holds for runbooks, `drain`, `apply`, `prepare`, `resize` and Helm. A name with `_` is the

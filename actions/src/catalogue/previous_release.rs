@@ -60,15 +60,15 @@ fn numbers_revisions(workload: &Value) -> bool {
 
 /// Reads Petrel's changes of a workload.
 pub(super) async fn own_changes(
-    context: PlanContext<'_>,
+    ledger: Option<&Ledger>,
     subject: &LiveTarget,
 ) -> Result<OwnChanges, LedgerError> {
-    let Some(ledger) = context.ledger else { return Ok(OwnChanges::default()) };
+    let Some(ledger) = ledger else { return Ok(OwnChanges::default()) };
     let uid = &Value::from(subject.workload.uid());
     if subject.workload.kind.has_replica_sets() {
-        return deployment_changes(ledger, context.target, uid).await;
+        return deployment_changes(ledger, &subject.target, uid).await;
     }
-    let last_short_lived_end = last_short_lived_end(ledger, context.target, uid).await?;
+    let last_short_lived_end = last_short_lived_end(ledger, &subject.target, uid).await?;
     Ok(OwnChanges { last_short_lived_end, ..OwnChanges::default() })
 }
 

@@ -38,10 +38,9 @@ pub struct Change {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeKind {
-    /// A new pod template. `previous` is the last revision that worked, and `image` the first new image.
+    /// A new pod template. `image` is its first new image.
     Release {
         revision: u64,
-        previous: u64,
         image: Option<String>,
     },
     Edit,
@@ -56,7 +55,8 @@ pub enum ChangeKind {
 pub enum Fix {
     Rollback {
         workload: ObjectRef,
-        revision: u64,
+        /// A diagnosis leaves this empty, because only the action `rollback` chooses the revision.
+        revision: Option<u64>,
     },
     /// Restores the version of the object from before [`Finding::change`].
     Revert {
@@ -189,9 +189,7 @@ impl Finding {
         let Some(change) = change.filter(|_| self.change.is_none()) else { return self };
         let object = change.object.clone();
         let fix = match change.kind {
-            ChangeKind::Release { previous, .. } => {
-                Some(Fix::Rollback { workload: object, revision: previous })
-            }
+            ChangeKind::Release { .. } => Some(Fix::Rollback { workload: object, revision: None }),
             ChangeKind::Scale { from } => Some(Fix::Scale { workload: object, replicas: from }),
             ChangeKind::Edit => Some(Fix::Revert { object }),
             ChangeKind::Deletion => None,

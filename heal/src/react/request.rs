@@ -3,7 +3,7 @@
 use super::audit::matched_name;
 use crate::healer::Healer;
 use crate::rules::ANY;
-use actions::catalogue::{Catalogue, CurrentRelease, PlanError, current_release};
+use actions::catalogue::{Catalogue, CurrentRelease, PlanError, current_release, rollback_revision};
 use actions::watcher::ProblemKind;
 use cluster::{Clusters, by_word, owner};
 use jiff::{SignedDuration, Timestamp};
@@ -72,6 +72,7 @@ pub async fn build_step_request(
 
 /// Returns why a person must approve the step, if it rolls back a release that may not be the cause
 /// of the problem. A newer release may be the fix. A much older one may suffer from another outage.
+/// Fails if the rollback would lead to a revision that was bad.
 pub async fn rollback_approval_reason(
     healer: &Healer,
     incident: &Incident,
@@ -82,6 +83,7 @@ pub async fn rollback_approval_reason(
         return Ok(None);
     }
     let cluster = healer.clusters.get(&asked.target.cluster)?;
+    Box::pin(rollback_revision(&cluster, Some(&healer.ledger), &asked.target)).await?;
     let alerts = alerts_or_fallback(healer.ledger.incidents().alerts(incident.id).await)?;
     let name = matched_name(incident, execution);
     let first = alerts.iter().filter(|(alert, _)| alert.name == name).map(|(alert, _)| alert.since).min();

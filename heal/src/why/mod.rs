@@ -8,16 +8,19 @@
 //! | `edits` | tells an edit from a new label or annotation |
 //! | `signals` | reads requests and throttling from Prometheus |
 //! | `report` | the findings, and what Petrel could not read |
+//! | `rollback` | asks the action `rollback` where it would go |
 
 pub(crate) mod edits;
 mod gather;
 mod report;
+mod rollback;
 pub(crate) mod signals;
 mod source;
 mod stored;
 
 pub use gather::Gathering;
 pub use report::{Obstacle, Report, Unread};
+pub use rollback::choose_rollbacks;
 pub use source::hide_secrets;
 
 use cluster::views::{Pod, View};

@@ -41,7 +41,7 @@ fn each_standard_problem_gets_its_rule_and_others_get_none() {
     let object = |kind, name| ObjectRef::new(kind, "shop", name);
     let own = |fault| cause(object("Deployment", "web"), fault, None);
     let crash = || Fault::Crash { container: "app".into(), exit_code: Some(1) };
-    let new = ChangeKind::Release { revision: 2, previous: 1, image: None };
+    let new = ChangeKind::Release { revision: 2, image: None };
     let release = cause(object("Deployment", "web"), crash(), Some(new));
     let changed = cause(object("ConfigMap", "settings"), crash(), Some(ChangeKind::Edit));
     let selector = Fault::ServiceSelector { selector: "app=wbe".into(), labels: None };

@@ -173,9 +173,7 @@ pub mod ended {
 pub fn cause(object: diagnosis::ObjectRef, fault: diagnosis::Fault, change: Option<ChangeKind>) -> Cause {
     let subject = diagnosis::ObjectRef::new("Deployment", "shop", "web");
     let fix = change.as_ref().map(|kind| match *kind {
-        ChangeKind::Release { previous, .. } => {
-            Fix::Rollback { workload: object.clone(), revision: previous }
-        }
+        ChangeKind::Release { .. } => Fix::Rollback { workload: object.clone(), revision: None },
         ChangeKind::Scale { from } => Fix::Scale { workload: object.clone(), replicas: from },
         _ => Fix::Revert { object: object.clone() },
     });

@@ -12,10 +12,11 @@ use crate::policy::Access;
 use crate::watcher::release_digest;
 use cluster::objects::{PodRevision, canonical, without_restart};
 use cluster::views::{Workload, core::PodTemplateSpec, typed};
+use cluster::{Cluster, owner};
 use jiff::Timestamp;
-use ledger::IncidentFilter;
+use ledger::{IncidentFilter, Ledger};
 use model::incident::Group;
-use model::{Danger, ImageRef, Keys, Kind, ReleaseHistory, Request, UndoWhen, WORKLOADS};
+use model::{Danger, ImageRef, Keys, Kind, ReleaseHistory, Request, Target, UndoWhen, WORKLOADS};
 use text::mask::is_image;
 
 /// How many of a workload's newest incidents Petrel compares with its revisions.
@@ -67,20 +68,17 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let RollbackParameters { to } = read_parameters(context.parameters)?;
     let subject = LiveTarget::read(&context).await?;
     subject.ensure_not_paused("roll back")?;
-    let history = WorkloadHistory::read(context, &subject).await?;
+    let history = WorkloadHistory::read(context.ledger, &subject).await?;
     let WorkloadHistory { revisions, own_changes, .. } = &history;
     let previous = previous_release(&subject.object, revisions, &own_changes.short_lived);
-    let unhealthy =
-        previous.as_ref().filter(|one| to.is_none() && history.was_unhealthy(one)).map(|one| one.revision);
-    let chosen = match to {
-        Some(to) => find_revision(revisions, to).map(RollbackTarget::of),
-        None => previous_release_where(&subject.object, revisions, &own_changes.short_lived, |one| {
-            !history.was_unhealthy(one)
-        })
-        .or(previous)
-        .ok_or_else(|| no_release_text(&subject.workload, revisions)),
+    let unhealthy = previous
+        .as_ref()
+        .filter(|one| to.is_none() && history.was_unhealthy(&subject, one))
+        .map(|one| one.revision);
+    let release = match to {
+        Some(to) => RollbackTarget::of(find_revision(revisions, to).map_err(|why| refusal(&subject, &why))?),
+        None => history.last_healthy(&subject)?,
     };
-    let release = chosen.map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.kind_and_name())))?;
     let wanted = release.revision;
     let mut draft = draft_rollback(&subject, &release).await?;
     let is_in_doubt =
@@ -101,6 +99,26 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     apply_time_limit(context, draft.plan(context, &subject)?).await
 }
 
+/// Returns the revision to which `rollback` without `--to` goes, for rules and advice. Fails also if
+/// that revision was itself rolled back, because only a person may bring it back.
+pub async fn rollback_revision(cluster: &Cluster, ledger: Option<&Ledger>, target: &Target) -> Result<u64> {
+    let reference = owner::object(target.namespace.as_deref(), &target.kind, &target.name)
+        .ok_or_else(|| PlanError::Invalid(format!("a {} has no revisions to go back to", target.kind)))?;
+    let object = cluster.get_with_template(&reference).await?;
+    let subject = LiveTarget::new(cluster, reference, object, target.clone());
+    let history = WorkloadHistory::read(ledger, &subject).await?;
+    let release = history.last_healthy(&subject)?;
+    let revision = release.revision.number;
+    if history.was_rolled_back(&subject, &release) {
+        return Err(refusal(&subject, &Danger::RevisionWasRolledBack { revision }.to_string()));
+    }
+    Ok(revision)
+}
+
+fn refusal(subject: &LiveTarget, why: &str) -> PlanError {
+    PlanError::Invalid(format!("{}: {why}", subject.kind_and_name()))
+}
+
 fn changes_pods_temporarily(Request { plan, .. }: &Request) -> bool {
     (plan.flow.undo == UndoWhen::Always || plan.is_drill()) && plan.steps.iter().any(patches_template)
 }
@@ -111,35 +129,54 @@ struct WorkloadHistory<'a> {
     own_changes: OwnChanges,
     /// What the watcher has seen, and the keys of its digests. `None` without a database.
     seen: Option<(ReleaseHistory, &'a Keys)>,
-    uid: String,
 }
 
 impl<'a> WorkloadHistory<'a> {
-    async fn read(context: PlanContext<'a>, subject: &LiveTarget) -> Result<WorkloadHistory<'a>> {
+    async fn read(ledger: Option<&'a Ledger>, subject: &LiveTarget) -> Result<WorkloadHistory<'a>> {
         let revisions = subject.workload.revisions(&subject.cluster).await?;
-        let own_changes = own_changes(context, subject).await?;
-        let seen = match context.ledger {
-            Some(ledger) => Some((ledger.inventory().release_history(context.target).await?, ledger.keys())),
+        let own_changes = own_changes(ledger, subject).await?;
+        let seen = match ledger {
+            Some(ledger) => Some((ledger.inventory().release_history(&subject.target).await?, ledger.keys())),
             None => None,
         };
-        Ok(WorkloadHistory {
-            revisions,
-            own_changes,
-            seen,
-            uid: subject.workload.uid().unwrap_or_default().into(),
-        })
+        Ok(WorkloadHistory { revisions, own_changes, seen })
     }
 
-    /// Returns false also if Petrel has not seen the release.
-    fn was_unhealthy(&self, release: &RollbackTarget<'_>) -> bool {
-        self.seen.as_ref().is_some_and(|(seen, keys)| {
-            let numbers = Vec::from_iter(release.revision.numbers());
-            seen.was_healthy(&release_digest(keys, &self.uid, &release.template), &numbers) == Some(false)
-        })
+    /// Chooses the target of a rollback without `--to`.
+    fn last_healthy(&self, subject: &LiveTarget) -> Result<RollbackTarget<'_>> {
+        let (object, revisions, short_lived) =
+            (&subject.object, &self.revisions, &self.own_changes.short_lived);
+        let why_not = || match previous_release(object, revisions, short_lived) {
+            Some(previous) => format!(
+                "no earlier release was healthy; to go back anyway, add --to {}",
+                previous.revision.number
+            ),
+            None => no_release_text(&subject.workload, revisions),
+        };
+        previous_release_where(object, revisions, short_lived, |one| !self.was_unhealthy(subject, one))
+            .ok_or_else(|| refusal(subject, &why_not()))
+    }
+
+    /// If Petrel has not seen the release, it counts as unhealthy if its rollout never completed.
+    fn was_unhealthy(&self, subject: &LiveTarget, release: &RollbackTarget<'_>) -> bool {
+        let was_healthy = self.seen.as_ref().and_then(|(seen, keys)| {
+            let digest = release_digest(keys, subject.workload.uid().unwrap_or_default(), &release.template);
+            seen.was_healthy(&digest, &Vec::from_iter(release.revision.numbers()))
+        });
+        // A Rollout keeps old pods on purpose.
+        let has_older_pods = subject.workload.kind == Kind::Deployment
+            && self.revisions.iter().any(|one| one.number < release.revision.number && one.pods > 0);
+        !was_healthy.unwrap_or(!has_older_pods)
+    }
+
+    fn was_rolled_back(&self, subject: &LiveTarget, release: &RollbackTarget<'_>) -> bool {
+        let RollbackTarget { revision, template } = release;
+        self.own_changes.rolled_back.iter().any(|earlier| earlier.number == revision.number)
+            || was_rolled_back(&self.revisions, revision, template, &canonical(subject.template()))
     }
 }
 
-/// Says that the previous release was `unhealthy`, and whether the rollback skips it.
+/// Says that the rollback skips the previous release, which was `unhealthy`.
 fn warn_of_unhealthy(
     subject: &LiveTarget,
     revisions: &[PodRevision],
@@ -148,9 +185,6 @@ fn warn_of_unhealthy(
     blast: &mut BlastRadius,
 ) {
     let (skipped, number) = (unhealthy.number, wanted.number);
-    if skipped == number {
-        return blast.notes.push(format!("revision {number} was not healthy, and no earlier release was"));
-    }
     blast
         .notes
         .push(format!("this skips revision {skipped}, which was not healthy; --to {skipped} chooses it"));
@@ -220,7 +254,7 @@ async fn warn_of_faults(
     let number = wanted.number;
     let tag = restored_tag(&wanted.template, &current).map(|tag| format!(" ({tag})")).unwrap_or_default();
     let earlier = own_changes.rolled_back.iter().find(|earlier| earlier.number == number);
-    if earlier.is_some() || was_rolled_back(revisions, wanted, &release.template, &current) {
+    if history.was_rolled_back(subject, release) {
         let by = earlier.map(|earlier| {
             format!(" by request {} at {}", earlier.by.short(), model::format_time(earlier.at))
         });

@@ -163,15 +163,18 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
     buttons
 }
 
-/// Adds to the button "Roll back" the release to which it returns.
-async fn name_rollback(app: &App, incident: &Incident, buttons: &mut [Button]) -> Result<(), LedgerError> {
-    if let Some(button) = buttons.iter_mut().find(|button| button.id == action_name::ROLLBACK)
+/// Adds to the button "Roll back" the release to which it returns. Removes it if no good one is left.
+async fn name_rollback(app: &App, incident: &Incident, buttons: &mut Vec<Button>) -> Result<(), LedgerError> {
+    if let Some(at) = buttons.iter().position(|button| button.id == action_name::ROLLBACK)
         && let Some(subject) = TimelineSubject::of_incident(&incident.group)
         && let Some(TimelineObject { kind, name }) = &subject.object
-        && let Some(release) =
-            app.ledger.inventory().release_history(&subject.target(kind, name)).await?.rollback_name()
     {
-        button.label = format!("Roll back to {}", text::shorten::truncate_chars(&release, 30));
+        let history = app.ledger.inventory().release_history(&subject.target(kind, name)).await?;
+        if let Some(release) = history.rollback_name() {
+            buttons[at].label = format!("Roll back to {}", text::shorten::truncate_chars(&release, 30));
+        } else if !history.can_go_back() {
+            buttons.remove(at);
+        }
     }
     Ok(())
 }

@@ -107,7 +107,9 @@ impl WhyArgs {
             Box::pin(gathering.measure(measured.as_ref().and_then(|cluster| cluster.prometheus().ok())))
                 .await;
         }
-        Ok((gathering.conclude(), cluster.name().into()))
+        let mut report = gathering.conclude();
+        Box::pin(heal::why::choose_rollbacks(cluster, None, &mut report)).await;
+        Ok((report, cluster.name().into()))
     }
 }
 

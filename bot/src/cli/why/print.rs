@@ -106,9 +106,9 @@ fn kubectl(fix: &Fix, context: Option<&str>) -> Option<String> {
     let (object, namespace) = Report::typed(fix)?;
     let command = match fix {
         Fix::Rollback { workload, revision } if workload.kind == Kind::Rollout => {
-            format!("argo rollouts undo {} --to-revision={revision}", workload.name)
+            format!("argo rollouts undo {} --to-revision={}", workload.name, (*revision)?)
         }
-        Fix::Rollback { revision, .. } => format!("rollout undo {object} --to-revision={revision}"),
+        Fix::Rollback { revision, .. } => format!("rollout undo {object} --to-revision={}", (*revision)?),
         Fix::Scale { replicas, .. } => format!("scale {object} --replicas={replicas}"),
         Fix::Revert { .. } => return None,
     };

@@ -1,7 +1,7 @@
 //! Finds the change that brought a fault.
 
 use super::{LATELY, PodExt, Workload, pod};
-use crate::parse::{image_name, is_name};
+use crate::parse::{image_name, is_name, quantity};
 use crate::snapshot::Controller;
 use crate::{Change, ChangeKind, Evidence, ObjectRef};
 use jiff::{SignedDuration, Timestamp};
@@ -38,7 +38,7 @@ impl Workload<'_> {
 
     /// Returns the last release if it came shortly before the problem, or if only its pods fail.
     pub fn recent_release(&self) -> Option<Change> {
-        let release = self.release().filter(|one| self.is_shortly_before(one.at) || self.fails_alone(one))?;
+        let release = self.suspect().filter(|one| self.is_shortly_before(one.at) || self.fails_alone(one))?;
         Some(self.as_change(&release))
     }
 
@@ -62,7 +62,7 @@ impl Workload<'_> {
     /// Returns the last release or change of a ConfigMap shortly before the problem.
     pub fn recent_change(&self) -> Option<Change> {
         let stuck = self
-            .release()
+            .suspect()
             .filter(|release| self.fails_alone(release))
             .map(|release| self.as_change(&release));
         // An alert comes late. An edit after the first crash is no cause of the crashes.
@@ -114,6 +114,12 @@ impl Workload<'_> {
             .filter(|one| one.kind == ChangeKind::Edit)
     }
 
+    /// Returns the last release, unless it has only raised limits. That is a fix, and the trouble
+    /// after it is the old one.
+    fn suspect(&self) -> Option<Release<'_>> {
+        self.release().filter(|one| !only_raises_limits(spec(one.old), spec(one.new)))
+    }
+
     fn release(&self) -> Option<Release<'_>> {
         let at = self.revisions.windows(2).rposition(|pair| !is_restart(pair[0].1, pair[1].1))?;
         let (old, since) = (self.revisions[at].1, &self.revisions[at + 1..]);
@@ -137,9 +143,8 @@ impl Workload<'_> {
         beside.max_by_key(|edit| edit.at).unwrap_or_else(|| {
             let is_new = |image: &&String| pod::containers(old).all(|one| one.image.as_ref() != Some(*image));
             let image = pod::containers(new).filter_map(|one| one.image.as_ref()).find(is_new);
-            let (revision, previous) = (release.new.revision.unwrap_or(0), release.old.revision.unwrap_or(0));
-            let kind =
-                ChangeKind::Release { revision, previous, image: image.map(|image| image_name(image)) };
+            let revision = release.new.revision.unwrap_or(0);
+            let kind = ChangeKind::Release { revision, image: image.map(|image| image_name(image)) };
             Change { object: self.id.clone(), at: release.at, by: None, kind }
         })
     }
@@ -167,6 +172,26 @@ fn is_of(pod: &Pod, revision: &ObjectRef) -> bool {
 
 fn spec(revision: &Controller) -> &PodSpec {
     revision.template.spec.as_ref().unwrap_or(&pod::NO_SPEC)
+}
+
+fn only_raises_limits(old: &PodSpec, new: &PodSpec) -> bool {
+    let without_resources = |spec: &PodSpec| {
+        let mut spec = spec.clone();
+        for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
+            container.resources = None;
+        }
+        spec
+    };
+    let limits = |spec: &PodSpec| {
+        Vec::from_iter(pod::containers(spec).flat_map(|container| {
+            let limit = |name: &str| quantity(&container.resources.as_ref()?.limits.as_ref()?.get(name)?.0);
+            ["cpu", "memory", "ephemeral-storage"].map(|name| limit(name).unwrap_or(f64::INFINITY))
+        }))
+    };
+    let (before, after) = (limits(old), limits(new));
+    before != after
+        && before.iter().zip(&after).all(|(before, after)| before <= after)
+        && without_resources(old) == without_resources(new)
 }
 
 fn is_restart(old: &Controller, new: &Controller) -> bool {

@@ -9,6 +9,11 @@ fn released(shop: &mut Shop, age: i64) -> &mut Shop {
     shop.release(age, json!({"app": {"image": "api:2"}}))
 }
 
+fn resized<'a>(shop: &'a mut Shop, limit: &str) -> &'a mut Shop {
+    let memory = |limit: &str| json!({"app": {"resources": {"limits": {"memory": limit}}}});
+    shop.always(memory("32Mi")).release(300, memory(limit))
+}
+
 fn annotated<'a>(shop: &'a mut Shop, key: &str) -> &'a mut Shop {
     shop.put("Deployment/api", json!({"spec": {"template": {"metadata": {"annotations": {key: "new"}}}}}))
         .release(300, json!({}))
@@ -26,15 +31,15 @@ fn a_change_is_a_cause_only_shortly_before_harm() {
         ("Deployment api: Container crashes. … Release 2 (image api:2) came 5 min ago. Roll", |s| _ = released(s, 300).crashes("panic")),
         ("Deployment api: Container crashes. … No fix", |s| _ = released(s, 18_000).crashes("panic")),
         ("Deployment api: Container crashes. … No fix", |s| _ = released(s, 10).crashes("panic").alert("api", AlertSign::Harm)),
-        ("Deployment api: Container crashes. … back to revision 1", |s| _ = s.roll_out(18_000, json!({"app": {"image": "api:2"}})).crashes("panic")),
+        ("Deployment api: Container crashes. … back to its last healthy", |s| _ = s.roll_out(18_000, json!({"app": {"image": "api:2"}})).crashes("panic")),
         ("Deployment api: Container crashes. … No fix", |s| _ = annotated(s, "kubectl.kubernetes.io/restartedAt").crashes("panic")),
         // A rollback: the newest revision is the older ReplicaSet.
         ("Deployment api: Container crashes. … No fix", |s| _ = released(s, 300).put("ReplicaSet/api-1", json!({"metadata": {"creationTimestamp": ago(200)}})).crashes("panic")),
-        ("Deployment api: Out of memory. … back to revision 1", |s| _ = released(s, 300).ended("api", "OOMKilled", 137, "")),
+        ("Deployment api: Out of memory. … back to its last healthy", |s| _ = released(s, 300).ended("api", "OOMKilled", 137, "")),
         ("Deployment api: Container crashes. … previous version of ConfigMap settings", |s| _ = released(edited_map(s, 100), 300).crashes("panic").alert("api", AlertSign::Harm)),
         ("Deployment api: Container crashes. … previous version of ConfigMap settings", |s| _ = annotated(edited_map(s, 301), "checksum/config").crashes("panic")),
-        ("Deployment api: Container crashes. … back to revision 1", |s| _ = annotated(edited_map(s, 900), "checksum/config").crashes("panic")),
-        ("Deployment api: Trouble after a release? … back to revision 1", |s| _ = released(s, 300).alert("api", AlertSign::Harm)),
+        ("Deployment api: Container crashes. … back to its last healthy", |s| _ = annotated(edited_map(s, 900), "checksum/config").crashes("panic")),
+        ("Deployment api: Trouble after a release? … back to its last healthy", |s| _ = released(s, 300).alert("api", AlertSign::Harm)),
         ("ConfigMap settings: Trouble after a configuration change?", |s| _ = edited_map(s, 100).alert("api", AlertSign::Harm)),
         ("", |s| _ = released(edited_map(s, 100), 300).alert("api", AlertSign::Other)),
         ("Deployment api: Probe fails? … previous version of ConfigMap settings", |s| {
@@ -42,11 +47,13 @@ fn a_change_is_a_cause_only_shortly_before_harm() {
             edited_map(s, 100).put("Deployment/api", json!({"spec": {"template": {"metadata": {"annotations": restart}}}}));
             s.roll_out(90, json!({})).running().pod_event("Unhealthy", "Readiness probe failed: connection refused").about("api");
         }),
-        ("Deployment api: Container crashes. … Release 3 … back to revision 1", |s| {
+        ("Deployment api: Container crashes. … Release 3 … back to its last healthy", |s| {
             s.roll_out(300, json!({"app": {"image": "api:2"}})).remove("Pod/api-2-a").put("ReplicaSet/api-2", json!({"spec": {"replicas": 0}}));
             s.revision("api", 3, 200);
             s.crashes("panic");
         }),
+        ("Deployment api: Out of memory. … No fix", |s| _ = resized(s, "48Mi").ended("api", "OOMKilled", 137, "")),
+        ("Deployment api: Out of memory. … back to its last healthy", |s| _ = resized(s, "16Mi").ended("api", "OOMKilled", 137, "")),
         ("Deployment api: Pods not ready.", |s| _ = released(s, 90).running()),
         // Three runs of 20 s fill the life of this pod, so it crashed before the edit.
         ("Deployment api: Container crashes. … No fix", |s| {

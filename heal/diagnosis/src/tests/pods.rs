@@ -64,7 +64,7 @@ fn affinity(operator: &str, value: &str) -> Value {
 #[rustfmt::skip]
 fn the_obstacle_is_that_of_the_nodes_for_which_a_pod_was_meant() {
     check(&[
-        ("Deployment api: No node matches the selector. … disk=ssd … back to revision 1", |s| _ = s.release(90, json!({"nodeSelector": {"disk": "ssd"}})).pending(MISMATCH)),
+        ("Deployment api: No node matches the selector. … disk=ssd … back to its last healthy", |s| _ = s.release(90, json!({"nodeSelector": {"disk": "ssd"}})).pending(MISMATCH)),
         ("Deployment api: No node matches the selector. … disk=ssd … No fix", |s| s.always(json!({"nodeSelector": {"disk": "ssd"}})).pending(MISMATCH).unlisted.push("Node")),
         ("Deployment api: No node matches the affinity. … label disk", |s| _ = s.always(affinity("In", "ssd")).pending(MISMATCH)),
         ("Deployment api: No node matches the affinity.", |s| {
@@ -78,7 +78,7 @@ fn the_obstacle_is_that_of_the_nodes_for_which_a_pod_was_meant() {
             s.pending(Some("1 node(s) had untolerated taint {gpu: }, 1 node(s) were unschedulable"));
         }),
         ("", |s| _ = nodes(s, json!({"unschedulable": true}))),
-        ("Deployment api: Pod too big for any node. … 64 GiB of memory … has 8 GiB … back to revision 1", |s| {
+        ("Deployment api: Pod too big for any node. … 64 GiB of memory … has 8 GiB … back to its last healthy", |s| {
             s.release(90, json!({"app": {"resources": {"requests": {"memory": "64Gi"}}}})).pending(Some("2 Insufficient memory"));
         }),
         ("Deployment api: No room on the nodes. … free cpu … No fix", |s| _ = s.release(90, json!({"app": {"image": "api:2"}})).pending(Some("2 Insufficient cpu"))),
@@ -148,7 +148,7 @@ fn settings() -> Value {
 fn a_container_that_cannot_start_has_its_reason_named() {
     check(&[
         ("Deployment api: Image not found. … No fix", |s| pull(s, "api:1: not found")),
-        ("Deployment api: Image not found. … Release 2 brought this image … back to revision 1", |s| _ = s.roll_out(60, json!({"app": {"image": "api:2"}})).waiting("ErrImagePull", "manifest unknown")),
+        ("Deployment api: Image not found. … Release 2 brought this image … back to its last healthy", |s| _ = s.roll_out(60, json!({"app": {"image": "api:2"}})).waiting("ErrImagePull", "manifest unknown")),
         ("Deployment api: Unknown registry.", |s| pull(s, "dial tcp: lookup reg.example on 10.0.0.2:53: no such host")),
         ("Deployment api: Registry unreachable.", |s| pull(s, "dial tcp 10.0.0.9:443: connect: connection refused")),
         ("Deployment api: Registry denies access.", |s| pull(s, "pull access denied, repository does not exist or may require authorization")),
@@ -157,7 +157,7 @@ fn a_container_that_cannot_start_has_its_reason_named() {
         ("Deployment api: Wrong architecture.", |s| pull(s, "no match for platform in manifest: not found")),
         ("", |s| _ = s.pod_event("Failed", r#"Failed to pull image "api:1": not found"#)),
         ("Secret login: Missing Secret. … No fix", |s| _ = s.always(secret()).release(60, json!({"app": {"image": "api:2"}})).waiting("CreateContainerConfigError", r#"secret "login" not found"#)),
-        ("Secret login: Missing Secret. … back to revision 1", |s| _ = s.release(60, secret()).waiting("CreateContainerConfigError", r#"secret "login" not found"#)),
+        ("Secret login: Missing Secret. … back to its last healthy", |s| _ = s.release(60, secret()).waiting("CreateContainerConfigError", r#"secret "login" not found"#)),
         ("Secret login: Missing key. … key password", |s| _ = s.always(secret()).waiting("CreateContainerConfigError", "couldn't find key password in Secret shop/login")),
         // Secrets are not read.
         ("", |s| _ = s.release(60, secret()).waiting("ContainerCreating", "")),
@@ -243,7 +243,7 @@ fn a_wrong_probe_is_told_from_a_sick_container() {
     }
     check(&[
         (
-            "Deployment api: Wrong probe port. The liveness probe asks port 8081, but container app listens on 8080. It began 60 s ago. Release 2 brought this 61 s before. Roll Deployment api back to revision 1.",
+            "Deployment api: Wrong probe port. The liveness probe asks port 8081, but container app listens on 8080. It began 60 s ago. Release 2 brought this 61 s before. Roll Deployment api back to its last healthy.",
             |s| killed(s.release(121, json!({"app": {"livenessProbe": http(8081)}})), REFUSED),
         ),
         ("Deployment api: Wrong probe port. … listens on 8080", |s| {

@@ -28,7 +28,7 @@ fn a_limit_is_a_cause_only_beside_a_problem() {
         ("Deployment api: At the CPU limit. … 500m", |s| _ = throttled(s, 0.5).alert("api", AlertSign::Harm)),
         ("", |s| _ = throttled(s, 0.5)),
         ("Deployment api: CPU overloaded.", |s| _ = throttled(s, 0.1).alert("api", AlertSign::Harm)),
-        ("Deployment api: Requests burn CPU. … back to revision 1", |s| _ = throttled(released(s), 0.1).alert("api", AlertSign::Harm)),
+        ("Deployment api: Requests burn CPU. … back to its last healthy", |s| _ = throttled(released(s), 0.1).alert("api", AlertSign::Harm)),
         ("Deployment api: At the CPU limit. … No fix", |s| _ = throttled(released(s), 0.5).alert("api", AlertSign::CpuThrottled)),
         ("HorizontalPodAutoscaler api: Autoscaler at its maximum. … of 4", |s| _ = full_autoscaler(s).alert("api", AlertSign::Harm)),
         ("", |s| _ = full_autoscaler(s)),
@@ -69,7 +69,7 @@ fn slow_node(shop: &mut Shop) -> &mut Shop {
 fn the_last_callee_in_a_chain_of_trouble_is_to_blame() {
     check(&[
         ("Deployment db: Slow network or dependency? … 50 times … Affects api. Affects web.", |s| _ = slow(s, &["web", "api", "db"])),
-        ("Deployment api: New code waits? … back to revision 1", |s| _ = slow(released(s), &["web", "api"])),
+        ("Deployment api: New code waits? … back to its last healthy", |s| _ = slow(released(s), &["web", "api"])),
         ("Deployment api: Slow network … Affects web.", |s| slow(s, &["web"]).signals("api").latency = steps(0.002, 0.2)),
         ("Deployment api: Slow network", |s| slow(s, &["api"]).signals("api").requests = steps(100.0, 300.0)),
         ("", |s| s.signals("api").latency = steps(0.002, 0.01)),

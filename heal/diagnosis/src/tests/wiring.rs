@@ -41,7 +41,7 @@ fn a_service_must_lead_to_its_pods() {
         ("", |s| _ = s.always(json!({"app": {"ports": null, "readinessProbe": null}})).changed("Service/api", 60, ChangeKind::Edit)),
         ("Service api: Wrong target port?", |s| _ = service(s, json!({"ports": [{"port": 8080, "targetPort": 9090}]})).about("web")),
         ("Service api: Service selects no pods. … No fix", |s| _ = service(s, json!({"selector": {"app": "apl"}})).release(60, json!({"app": {"image": "api:2"}}))),
-        ("Service api: Service selects no pods. … back to revision 1", |s| {
+        ("Service api: Service selects no pods. … back to its last healthy", |s| {
             s.put("Deployment/api", json!({"spec": {"template": {"metadata": {"labels": {"app": "api2"}}}}})).release(60, json!({}));
         }),
         ("Service api: Wrong Service protocol.", |s| _ = service(s, json!({"ports": [{"port": 8080, "protocol": "UDP"}]}))),
@@ -88,7 +88,7 @@ fn proxy<'a>(shop: &'a mut Shop, target: &str) -> &'a mut Shop {
 #[rustfmt::skip]
 fn an_address_is_wrong_only_if_something_uses_it() {
     check(&[
-        ("Deployment api: Unknown host in the configuration. DB_ADDR … back to revision 1", |s| _ = address(s, "store:5432").log("api", 20, "lookup store on 10.0.0.10:53: no such host")),
+        ("Deployment api: Unknown host in the configuration. DB_ADDR … back to its last healthy", |s| _ = address(s, "store:5432").log("api", 20, "lookup store on 10.0.0.10:53: no such host")),
         ("Deployment api: Unknown host in the configuration? … db-primary", |s| _ = address(s, "db-primary:5432")),
         ("", |s| _ = address(s, "store:5432")),
         ("", |s| _ = address(s, "otel-collector:4317").log("api", 20, "lookup otel-collector: no such host")),

@@ -106,7 +106,10 @@ fn is_in_template(fault: &Fault) -> bool {
 
 fn fix(fix: &Fix) -> String {
     match fix {
-        Fix::Rollback { workload, revision } => format!("Roll {workload} back to revision {revision}."),
+        Fix::Rollback { workload, revision: Some(revision) } => {
+            format!("Roll {workload} back to revision {revision}.")
+        }
+        Fix::Rollback { workload, .. } => format!("Roll {workload} back to its last healthy release."),
         Fix::Revert { object } => format!("Restore the previous version of {object}."),
         Fix::Scale { workload, replicas } => {
             format!("Scale {workload} back to {}.", count(*replicas, "replica"))

@@ -130,14 +130,40 @@ impl ReleaseHistory {
         all().rfind(|one| one.digest == digest).or_else(|| all().rfind(by_number))?.is_healthy()
     }
 
+    /// Whether the current release has this digest, as far as Petrel has seen.
+    pub fn runs(&self, digest: &str) -> bool {
+        self.releases.last().is_some_and(|current| current.digest == digest)
+    }
+
+    /// Whether a card may offer a rollback. Without a watcher, only the action can tell.
+    pub fn can_go_back(&self) -> bool {
+        self.releases.is_empty() || self.last_good().is_some()
+    }
+
+    /// Returns the last healthy release, unless it was rolled back, or the current one is a rollback.
+    fn last_good(&self) -> Option<&KnownRelease> {
+        let (current, earlier) = self.releases.split_last()?;
+        let fits = |one: &KnownRelease| {
+            one.digest != current.digest && self.was_healthy(&one.digest, &[]) != Some(false)
+        };
+        let at = earlier.iter().rposition(fits)?;
+        (!self.was_rolled_back(at) && !self.was_rolled_back(earlier.len() - 1)).then(|| &earlier[at])
+    }
+
+    /// Whether the release after the one `at` this position has an older template, or older images.
+    fn was_rolled_back(&self, at: usize) -> bool {
+        let (left, next) = (&self.releases[at], &self.releases[at + 1]);
+        let is_older_by = |agree: fn(&KnownRelease, &KnownRelease) -> bool| {
+            self.releases.iter().take_while(|old| !agree(old, left)).any(|old| agree(old, next))
+        };
+        is_older_by(|one, other| one.digest == other.digest)
+            || is_older_by(|one, other| one.images == other.images)
+    }
+
     /// Names the release to which a rollback returns: by the tag of its image, such as `1.41`, or
     /// else as `revision 7`.
     pub fn rollback_name(&self) -> Option<String> {
-        let (current, earlier) = self.releases.split_last()?;
-        let fits = |one: &&KnownRelease| {
-            one.digest != current.digest && self.was_healthy(&one.digest, &[]) != Some(false)
-        };
-        let wanted = earlier.iter().rfind(fits)?;
+        let (current, wanted) = (self.releases.last()?, self.last_good()?);
         let other_images =
             Vec::from_iter(wanted.images.iter().filter(|image| !current.images.contains(image)));
         let tag = if let [image] = other_images.as_slice() { ImageRef::parse(image).tag } else { None };
@@ -189,8 +215,15 @@ mod tests {
             ("a+ b+ ! a+ b+ c-", Some("b")),
             ("a- b-", Some("a")),
             ("a+ b- a+", None),
+            ("a+ b+ a+", None),
+            ("z+ a+ b- a+", None),
+            ("a+ b+ a- c-", None),
+            ("a+ b+ a+ c-", Some("a")),
+            ("a+ b+ a+ b-", Some("a")),
+            ("a+ b- <a-", None),
         ] {
             assert_eq!(history(words).rollback_name().as_deref(), expected, "{words}");
+            assert_eq!(history(words).can_go_back(), expected.is_some(), "{words}");
         }
     }
 

@@ -27,10 +27,9 @@ fn cause(old: &Value, group: &Value) -> Value {
     fault["kind"] = kind.replace('_', "-").into();
     match kind {
         "release" => {
-            let previous = old["revision"].as_u64().unwrap_or_default().saturating_sub(1);
-            let release = json!({"revision": old["revision"], "previous": previous, "image": old["image"]});
+            let release = json!({"revision": old["revision"], "image": old["image"]});
             finding["change"] = json!({"object": subject, "at": old["at"], "kind": {"release": release}});
-            finding["fix"] = json!({"kind": "rollback", "workload": subject, "revision": previous});
+            finding["fix"] = json!({"kind": "rollback", "workload": subject});
         }
         "configuration" => {
             let map = beside(&"ConfigMap".into(), &old["config_map"]);

@@ -66,7 +66,7 @@ mod tests {
     fn a_cause_says_what_is_wrong_and_since_when() {
         let problem = ProbeProblem::Port { asks: "8081".into(), listens: vec![8080] };
         let fault = Fault::Probe { container: "app".into(), probe: ProbeKind::Liveness, problem };
-        let release = ChangeKind::Release { revision: 2, previous: 1, image: None };
+        let release = ChangeKind::Release { revision: 2, image: None };
         let found = examples::cause(ObjectRef::new("Deployment", "shop", "web"), fault, Some(release));
         let sentence = |second| cause(&found, at(second));
         assert!(

@@ -106,7 +106,8 @@ async fn diagnose(
     };
     let badge = Some(draw::badge(cluster, client.labels()));
     Ok(match Box::pin(ask(question)).await {
-        Ok(report) => {
+        Ok(mut report) => {
+            Box::pin(heal::why::choose_rollbacks(&client, ledger, &mut report)).await;
             let logs = report.logs_of.iter().map(|namespace| access(permission::LOGS, namespace));
             let needs =
                 report.namespaces.iter().chain([&home]).flat_map(|namespace| to_read(namespace)).chain(logs);
@@ -161,7 +162,6 @@ fn card(report: &Report, cluster: &str) -> Card {
 fn button(fix: &Fix, cluster: &str, position: usize) -> Option<Button> {
     let (object, namespace) = Report::typed(fix)?;
     let (label, line) = match fix {
-        // The action knows the last healthy release, also from Petrel's verdicts.
         Fix::Rollback { workload, .. } => {
             (format!("Roll back {}", workload.name), format!("rollback {object}"))
         }
