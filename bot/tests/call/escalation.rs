@@ -74,7 +74,7 @@ impl Case {
         reconciler::reconcile(&self.app.healer, incident, self.now).await.unwrap();
     }
 
-    /// Reports an alert about the same workload, and returns the incident afterwards.
+    /// Reports an alert about the same workload, and returns the newest incident afterwards.
     async fn report(&mut self, name: &str, severity: &str, status: &str) -> (Incident, Handling) {
         self.now += SignedDuration::from_mins(10);
         let labels = json!({
@@ -84,7 +84,7 @@ impl Case {
         let alert = json!({"status": status, "startsAt": self.now, "endsAt": self.now, "labels": labels});
         environment::report(&self.app, json!([alert]), self.now).await;
         self.reconcile_after(0).await;
-        self.app.ledger.incidents().list(true, 1).await.unwrap().remove(0)
+        self.app.ledger.incidents().list(false, 1).await.unwrap().remove(0)
     }
 
     /// Returns the rooms and contents of the messages that ask people to act.
@@ -169,25 +169,24 @@ async fn an_unknown_result_or_a_failed_undo_escalates_while_the_rule_still_runs(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_standing_alert_does_not_keep_the_severity_and_the_stop_of_an_ended_problem() {
+async fn a_remaining_warning_keeps_neither_the_page_nor_the_stop_of_an_ended_outage() {
     let mut case = Case::new("lead_ended", NEEDS_APPROVAL, "critical").await;
     case.report("Throttled", "info", "firing").await;
     case.reconcile_after(31).await;
-    let (incident, handling) = case.report("Throttled", "info", "firing").await;
-    assert_eq!((incident.severity.number(), handling.stop_reason.is_some()), (5, true));
+    let (first, handling) = case.report("Throttled", "info", "firing").await;
+    assert_eq!((first.severity.number(), handling.stop_reason.is_some()), (5, true));
 
     tokio::spawn(call::work(case.app.clone()));
     let pages = case.pages.clone();
     let has = |event: &str| pages.lock().unwrap().iter().any(|page| page["event"] == event);
     eventually("the page", async || has("page")).await;
 
-    let (incident, handling) = case.report("Sick", "critical", "resolved").await;
-    assert_eq!((incident.severity.number(), handling.stop_reason), (1, None));
+    let (ended, _) = case.report("Sick", "critical", "resolved").await;
+    assert_eq!((ended.severity.number(), ended.end.is_some()), (5, true));
     eventually("the end of the page", async || has("resolve")).await;
 
-    let (incident, _) = case.report("Sick", "critical", "firing").await;
-    assert_eq!((incident.severity.number(), incident.healings.len()), (5, 2));
-    assert_eq!(case.messages_with(Platform::Console, "new_problem").await.len(), 1);
+    let (next, _) = case.report("Sick", "critical", "firing").await;
+    assert_eq!((next.id == first.id, next.healings.len()), (false, 1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -197,9 +196,9 @@ async fn a_takeover_attends_to_milder_alerts_but_not_to_a_more_severe_problem() 
     let bob = "slack:T1:UBOB".parse().unwrap();
     intervene(&case.app, &bob, id, &Intervention::TakeOver, "take", case.now).await.unwrap();
 
-    assert_eq!(case.report("Slow", "info", "firing").await.0.attended_by(), Some("bob"));
+    assert_eq!(case.report("Throttled", "info", "firing").await.0.attended_by(), Some("bob"));
     let (incident, handling) = case.report("Down", "critical", "firing").await;
     assert_eq!((incident.attended_by(), incident.taken.is_some()), (None, true));
     assert_eq!(handling.leading_event().unwrap().name, "Down");
-    assert_eq!(case.messages_with(Platform::Console, "new_problem").await.len(), 1);
+    assert_ne!(incident.id, id, "the outage has its own incident");
 }

@@ -204,7 +204,7 @@ async fn people_are_paged_again_if_a_critical_alert_arrives_after_the_last_page(
         ("web", 60, "Down", 90),
         ("cart", 60, "Sick", 120),
         ("mail", 60, "Slow", 5),
-        ("search", 10, "Down", 5),
+        ("search", 10, "Down", 90),
     ] {
         let report = async |alert: &str, began: Timestamp, received: Timestamp| {
             let severity = if alert == "Slow" { "warning" } else { "critical" };

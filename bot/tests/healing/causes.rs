@@ -86,9 +86,9 @@ async fn report_at(env: &Environment, name: &str, status: &str, began: Timestamp
         .await;
 }
 
-/// Reconciles the only incident. Returns its handling, and the states of all requests.
+/// Reconciles the first incident. Returns its handling, and the states of all requests.
 async fn reconciled(env: &Environment, now: Timestamp) -> (Handling, Vec<RequestState>) {
-    let only = async || env.app.ledger.incidents().list(false, 1).await.unwrap().remove(0);
+    let only = async || env.app.ledger.incidents().list(false, 9).await.unwrap().pop().unwrap();
     reconcile(&env.app.healer, only().await, now).await.unwrap();
     let filter = ledger::RequestFilter { limit: 9, ..Default::default() };
     let requests = env.app.ledger.requests().list(&filter).await.unwrap();

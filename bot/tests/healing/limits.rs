@@ -71,7 +71,7 @@ async fn a_limit_looks_back_a_month() {
 async fn a_rule_that_only_notifies_runs_once_and_does_not_stop_the_rules_of_other_alerts() {
     let rules = format!("on alert \"Slow\" {{ then [ escalate(\"alerts\") ] }}\n{}", super::RESTART_RULE);
     let (mut sim, _shop) = in_shop("healing_after_notice", &rules).await;
-    report_with_labels(&sim, [json!({"alertname": "Slow"})]).await;
+    super::rules::report_beside(&sim, "Slow", "warning").await;
     for _ in 0..2 {
         assert_eq!(sim.reconcile_and_count_healings().await, 0);
         sim.advance_minutes(20);

@@ -116,7 +116,7 @@ async fn a_spent_error_budget_opens_an_incident_and_stops_risky_changes() {
     define(&env, folder.path(), "checkout is well");
     env.answer("ann", "objectives -n shop", &["spent, with 1900 % more failures", "20 times"]).await;
     assert!(restart().await.contains("The error budget is spent."));
-    let card = env.titled("ops", "ann", "ErrorBudgetBurn at shop/Deployment checkout").await;
+    let card = env.titled("ops", "ann", "shop/checkout burns its error budget").await;
     assert!(card.text.unwrap().contains("2 % of the requests failed in the last hour"));
     let budget = card.fields.iter().find(|field| field.label == "Error budget").unwrap();
     assert!(

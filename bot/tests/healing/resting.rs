@@ -20,7 +20,7 @@ async fn look(sim: &Simulation) -> usize {
 }
 
 #[tokio::test]
-async fn an_old_incident_without_a_rule_rests_until_an_alert_or_the_rules_change() {
+async fn an_old_incident_without_a_rule_rests_until_the_rules_change_and_delays_no_later_alert() {
     let mut sim = Simulation::new("resting").await;
     sim.fail_healings().await;
     let fire = async |sim: &Simulation, name: &str| {
@@ -40,7 +40,7 @@ async fn an_old_incident_without_a_rule_rests_until_an_alert_or_the_rules_change
     sim.app.ledger.incidents().wake_resting(sim.now).await.unwrap();
     assert_eq!((look(&sim).await, look(&sim).await), (1, 0));
     fire(&sim, "Sick").await;
-    assert_eq!(sim.reconcile_and_count_healings().await, 1);
+    assert_eq!(sim.reconciled_incident().await.0.healings.len(), 1);
 }
 
 #[tokio::test]

@@ -33,6 +33,16 @@ pub async fn report_in_shop(sim: &Simulation, status: &str) {
     environment::report(&sim.app, json!([alert]), sim.now).await;
 }
 
+/// Reports another alert that has begun together with that of [`report_in_shop`].
+pub async fn report_beside(sim: &Simulation, name: &str, severity: &str) {
+    let mut labels = alert_labels("prod-eu");
+    labels["alertname"] = name.into();
+    labels["severity"] = severity.into();
+    labels["path"] = "/pay".into();
+    let alert = json!({"status": "firing", "startsAt": "2020-01-01T00:00:00Z", "labels": labels});
+    environment::report(&sim.app, json!([alert]), sim.now).await;
+}
+
 /// Returns the number of messages that ask people to act.
 pub async fn escalations(sim: &Simulation) -> usize {
     let room = RoomId("console:alerts".into());
@@ -291,7 +301,7 @@ async fn a_request_is_cancelled_if_its_alert_resolves_unless_one_of_the_same_nam
     ] {
         let mut sim = Simulation::new(&format!("healing_own_{}_{severity}", other.to_lowercase())).await;
         let id = start_restart(&mut sim, &shop).await.id;
-        report_with_labels(&sim, [json!({"alertname": other, "severity": severity, "path": "/pay"})]).await;
+        report_beside(&sim, other, severity).await;
         sim.advance_minutes(1);
         report_in_shop(&sim, "resolved").await;
         assert_eq!(sim.reconciled_incident().await.1.stop_reason, None);
@@ -465,10 +475,7 @@ async fn a_rule_runs_its_else_if_the_runner_cancels_its_request_and_the_alert_st
 async fn healing_goes_on_for_other_alerts_if_another_change_has_resolved_the_alert_of_a_rule() {
     let shop = Shop::start().await;
     let sim = with_overtaken_request("healing_other_alert", &shop).await;
-    let mut labels = alert_labels("prod-eu");
-    labels["alertname"] = json!("Slow");
-    let other = json!({"status": "firing", "startsAt": sim.now, "labels": labels});
-    environment::report(&sim.app, json!([other]), sim.now).await;
+    report_beside(&sim, "Slow", "warning").await;
     report_in_shop(&sim, "resolved").await;
     let (incident, handling) = sim.reconciled_incident().await;
     assert_eq!((incident.active, incident.healings[0].result), (1, Some(HealingResult::NotDone)));

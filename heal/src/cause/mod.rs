@@ -17,7 +17,7 @@ pub use harm::{names_harm, reports_harm, symptom};
 
 use crate::Healer;
 use jiff::{SignedDuration, Timestamp};
-use ledger::Result;
+use ledger::{IncidentFilter, Result};
 use model::incident::{Handling, Incident};
 
 /// Petrel looks at a new problem and at a symptom this often, and at an old problem less often.
@@ -31,7 +31,7 @@ pub async fn diagnose(
     handling: &Handling,
     now: Timestamp,
 ) -> Result<Option<(Incident, Handling)>> {
-    if !is_due(incident, handling, now) {
+    if !is_due(incident, handling, now) || Box::pin(has_later_outage(healer, incident)).await? {
         return Ok(None);
     }
     let event = handling.leading_event();
@@ -52,6 +52,14 @@ pub async fn diagnose(
     healer.ledger.incidents().store_diagnosis(incident.id, source.as_ref(), decide).await
 }
 
+/// Whether a later outage of the same object is open. What Petrel finds then is the cause of that one.
+async fn has_later_outage(healer: &Healer, own: &Incident) -> Result<bool> {
+    let group = Some(own.group.clone());
+    let filter = IncidentFilter { open: true, group, limit: 10, ..IncidentFilter::default() };
+    let open = healer.ledger.incidents().find_incidents(&filter).await?;
+    Ok(open.iter().any(|(other, _)| other.is_outage() && other.times.began > own.times.began))
+}
+
 /// Returns when Petrel last saw the cause of a symptom, if it has not found that cause since.
 pub fn cause_last_seen(handling: &Handling) -> Option<Timestamp> {
     let diagnosis = handling.diagnosis.as_ref().filter(|diagnosis| diagnosis.cause.is_some())?;
@@ -59,6 +67,10 @@ pub fn cause_last_seen(handling: &Handling) -> Option<Timestamp> {
 }
 
 fn is_due(incident: &Incident, handling: &Handling, now: Timestamp) -> bool {
+    // After the harm, a look would find only its repair.
+    if incident.harm_ended.is_some() {
+        return false;
+    }
     let Some(last) = &handling.diagnosis else { return true };
     now >= next_look(incident, handling)
         || last.alert != handling.leading_event().map(|event| event.fingerprint)

@@ -8,6 +8,7 @@ use super::alert_state::Suppression;
 use super::kubernetes::watcher_event;
 use crate::checks::{ENDPOINTS_SOURCE, THROTTLING_SOURCE};
 use crate::healer::Healer;
+use crate::react::recovery::report_outlasting_alerts;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{InventoryFilter, Ledger, NewEvent, Result, Ticker};
 use model::IncidentId;
@@ -41,6 +42,9 @@ pub async fn work(healer: Healer) {
     while ticker.next().await {
         if let Err(error) = end_expired(&healer, healer.now()).await {
             tracing::warn!(%error, "cannot check for expired alerts; trying again");
+        }
+        if let Err(error) = report_outlasting_alerts(&healer, healer.now()).await {
+            tracing::warn!(%error, "cannot check for alerts that outlast their outage; trying again");
         }
     }
 }

@@ -144,13 +144,22 @@ fn decide_changes(
 ) -> BatchChanges {
     let mut draft = BatchDraft::new(state.alerts, state.incidents);
     for event in state.event_ids.iter().filter_map(|id| events.get(id)) {
+        let mut event = event.clone();
+        let outlasts = event.annotations.remove(Alert::OUTLASTS).is_some();
+        if outlasts && !draft.alerts.get(&event.fingerprint).is_some_and(|alert| alert.firing) {
+            continue;
+        }
         let (alert, change) = match draft.alerts.remove(&event.fingerprint) {
-            Some(alert) => alert.apply_event(event, now),
-            None => Alert::first(event, now),
+            Some(alert) => alert.apply_event(&event, now),
+            None => Alert::first(&event, now),
         };
-        let firing =
-            (event.state == EventState::Firing && change != AlertChange::Stale).then(|| event.clone());
-        draft.apply(alert, change, Group::of(event), firing, now);
+        // An alert that its outage has left behind is a new problem if it lasts or grows worse.
+        let is_left = !draft.incident_of(&alert).is_some_and(Incident::holds_alerts);
+        let change =
+            if is_left && (outlasts || change == AlertChange::Worse) { AlertChange::Began } else { change };
+        let group = Group::of(&event);
+        let firing = (event.state == EventState::Firing && change != AlertChange::Stale).then_some(event);
+        draft.apply(alert, change, group, firing, now);
     }
     draft.settle(now);
     let storms = state.storms.into_iter().collect();
@@ -166,8 +175,8 @@ fn decide_changes(
 struct BatchDraft {
     alerts: HashMap<Fingerprint, Alert>,
     incidents: HashMap<IncidentId, Incident>,
-    /// The newest incident of each group. It may have ended.
-    newest_by_group: HashMap<Group, IncidentId>,
+    /// The open and the recently ended incidents of each group.
+    by_group: HashMap<Group, BTreeSet<IncidentId>>,
     changed_alerts: BTreeMap<Fingerprint, ChangedAlert>,
     changed_incidents: BTreeSet<IncidentId>,
     /// New incidents, each with its first event.
@@ -183,12 +192,21 @@ struct ChangedAlert {
 
 impl BatchDraft {
     fn new(alerts: Vec<Alert>, incidents: Vec<Incident>) -> BatchDraft {
-        BatchDraft {
-            newest_by_group: incidents.iter().map(|incident| (incident.group.clone(), incident.id)).collect(),
-            alerts: alerts.into_iter().map(|alert| (alert.fingerprint, alert)).collect(),
-            incidents: incidents.into_iter().map(|incident| (incident.id, incident)).collect(),
-            ..BatchDraft::default()
+        let alerts = alerts.into_iter().map(|alert| (alert.fingerprint, alert)).collect();
+        let mut draft = BatchDraft { alerts, ..BatchDraft::default() };
+        for incident in incidents {
+            draft.insert(incident);
         }
+        draft
+    }
+
+    fn insert(&mut self, incident: Incident) {
+        self.by_group.entry(incident.group.clone()).or_default().insert(incident.id);
+        self.incidents.insert(incident.id, incident);
+    }
+
+    fn incident_of(&self, alert: &Alert) -> Option<&Incident> {
+        self.incidents.get(&alert.incident?)
     }
 
     /// Applies a change of an alert to its incident. Opens an incident if the alert has none.
@@ -200,16 +218,17 @@ impl BatchDraft {
         firing: Option<Event>,
         now: Timestamp,
     ) {
-        let open_incident =
-            alert.incident.and_then(|id| self.incidents.get(&id)).filter(|incident| incident.end.is_none());
-        let candidate =
-            open_incident.or_else(|| self.incidents.get(self.newest_by_group.get(&group)?)).cloned();
+        let own = self.incident_of(&alert);
+        let of_group =
+            self.by_group.get(&group).into_iter().flatten().filter_map(|id| self.incidents.get(id));
+        // Petrel may have found another object for the alert when it last began.
+        let known = Vec::from_iter(of_group.chain(own.filter(|incident| incident.end.is_none())));
+        let candidate = if change == AlertChange::Began { Incident::for_alert(&known, &alert) } else { own };
         let new_id = IncidentId::new();
-        let (alert, incident) = assign_to_incident(alert, change, candidate, group, new_id, now);
-        if incident.as_ref().is_some_and(|incident| incident.id == new_id)
-            && let Some(event) = &firing
-        {
-            self.opened.insert(new_id, event.clone());
+        let (alert, mut incident) = assign_to_incident(alert, change, candidate.cloned(), group, new_id, now);
+        if let Some(new) = incident.take_if(|incident| incident.id == new_id) {
+            incident = Some(new.beside(&known));
+            self.opened.extend(firing.clone().map(|event| (new_id, event)));
         }
         // Rules match the stored event, so a warning must not replace an active critical one.
         let firing = firing.filter(|event| !alert.has_higher_severity_than(event));
@@ -228,9 +247,8 @@ impl BatchDraft {
         firing: Option<Event>,
     ) {
         if let Some(incident) = incident {
-            self.newest_by_group.insert(incident.group.clone(), incident.id);
             self.changed_incidents.insert(incident.id);
-            self.incidents.insert(incident.id, incident);
+            self.insert(incident);
         }
         let changed = self.changed_alerts.entry(alert.fingerprint).or_default();
         changed.event = firing.or(changed.event.take());
@@ -243,7 +261,7 @@ impl BatchDraft {
         let flapping: Vec<Alert> = self.alerts.values().filter(|alert| alert.flapping).cloned().collect();
         for alert in flapping {
             if let (alert, Some(change)) = alert.settle(now) {
-                let current = alert.incident.and_then(|id| self.incidents.get(&id)).cloned();
+                let current = self.incident_of(&alert).cloned();
                 let incident = current.and_then(|incident| incident.apply_change(&alert, change, now));
                 self.record_change(alert, change, incident, None);
             }

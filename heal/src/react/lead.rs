@@ -1,7 +1,5 @@
-//! Lets an incident follow its most severe active alert.
-//!
-//! A standing warning keeps the incident of its object open for days. Later problems of the object
-//! join that incident, and must not be hidden by what happened to earlier ones (G14).
+//! Starts afresh when an alert makes an incident worse, so that nothing that happened to its earlier
+//! alerts hides this one (G14).
 
 use super::notice::HealingNotice;
 use crate::cause::reports_harm;
@@ -9,24 +7,12 @@ use crate::healer::Rooms;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{HealingChange, HealingState};
 use model::event::{Event, Severity};
-use model::incident::{Alert, Handling, Incident, Silence};
+use model::incident::{Alert, Handling, Incident, SAME_EPISODE, Silence};
 use serde_json::json;
 use std::cmp::Reverse;
 
-/// An alert of the same severity that begins this much later is a new problem, not a symptom.
-const UNRELATED_AFTER: SignedDuration = SignedDuration::from_hours(1);
 /// For this long, the card of a new incident is the message about all its alerts.
 const CARD_IS_NEW: SignedDuration = SignedDuration::from_mins(1);
-
-/// Why an alert replaces the leading one.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Succession {
-    NewProblem,
-    /// It is as severe, and only this one reports harm, such as crashes beside a full autoscaler.
-    ShowsHarm,
-    /// It remains after the leading alert has ended.
-    Remains,
-}
 
 /// Returns whether a silence, a takeover and a denial cover an alert. Of equally severe alerts, the
 /// one with the lowest result leads, so that no decision hides an alert that the person did not see.
@@ -38,39 +24,23 @@ fn decisions(incident: &Incident, silences: &[Silence], event: &Event, now: Time
     ]
 }
 
-/// Returns the alert that replaces the leading one.
+/// Returns an alert that is more severe than the leading one, that people have not seen, that
+/// turns a warning into an outage, or that is about a much later run of a CronJob.
 pub(super) fn next<'a>(
     incident: &Incident,
     handling: &Handling,
     alerts: &'a [(Alert, Event)],
     silences: &[Silence],
     now: Timestamp,
-) -> Option<(&'a (Alert, Event), Succession)> {
-    let lead = handling.leading_event()?;
-    let is_running = handling.execution.is_some();
-    if incident.end.is_some() {
-        return None;
-    }
-    let decided = |event: &Event| decisions(incident, silences, event, now);
-    let is_unrelated = |earlier: &Event, later: &Event| {
-        is_other_problem(earlier, later) && later.started.duration_since(earlier.started) > UNRELATED_AFTER
+) -> Option<&'a (Alert, Event)> {
+    let lead = handling.leading_event().filter(|_| incident.holds_alerts())?;
+    let rank = |event: &Event| {
+        (event.severity, Reverse(decisions(incident, silences, event, now)), reports_harm(event))
     };
-    let rank = |event: &Event| (event.severity, Reverse(decided(event)));
     let worst @ (_, event) = alerts.iter().max_by_key(|(_, event)| (rank(event), event.started))?;
-    if rank(event) > rank(lead) || event.severity == lead.severity && is_unrelated(lead, event) {
-        return Some((worst, Succession::NewProblem));
-    }
-    if !is_running && alerts.iter().all(|(alert, _)| alert.name != lead.name) {
-        return Some((worst, Succession::Remains));
-    }
-    let shows_harm = |(_, event): &&(Alert, Event)| {
-        rank(event) == rank(lead) && reports_harm(event) && !is_unrelated(event, lead)
-    };
-    Some((alerts.iter().find(shows_harm).filter(|_| !reports_harm(lead))?, Succession::ShowsHarm))
-}
-
-fn is_other_problem(one: &Event, other: &Event) -> bool {
-    one.name != other.name || one.is_of_other_run_than(other)
+    let is_later_run =
+        event.is_of_other_run_than(lead) && event.started.duration_since(lead.started) > SAME_EPISODE;
+    (rank(event) > rank(lead) || event.severity == lead.severity && is_later_run).then_some(worst)
 }
 
 /// Whether the leading alert has arrived after the start of the running fix.
@@ -82,32 +52,25 @@ pub(super) fn is_newer_than_fix(incident: &Incident, handling: &Handling, alerts
         && alerts.iter().any(|(alert, _)| alert.fingerprint == lead.fingerprint && is_newer(alert))
 }
 
-/// Changes the leading alert. Rules then start afresh, and an escalation ends with its alert. A new
-/// problem gets new evidence and a new message, and an earlier takeover does not attend to it.
+/// Changes the leading alert. Rules then start afresh. Another alert gets new evidence and a new
+/// message, and an earlier takeover does not attend to it.
 pub(super) fn follow(state: &HealingState, rooms: &Rooms, now: Timestamp) -> Option<HealingChange> {
     let (mut incident, mut handling) = (state.incident.clone(), state.handling.clone());
-    let ((alert, event), why) = next(&incident, &handling, &state.alerts, &state.silences, now)?;
-    let is_new_problem = why == Succession::NewProblem;
+    let (alert, event) = next(&incident, &handling, &state.alerts, &state.silences, now)?;
     let lead = state.handling.leading_event()?;
-    let is_other_alert = is_other_problem(lead, event);
+    let is_other_alert = lead.name != event.name || lead.is_of_other_run_than(event);
     let decided = |event: &Event| decisions(&state.incident, &state.silences, event, now);
     let is_unseen = decided(event) < decided(lead);
-    incident.peak_severity = incident.peak_severity.max(Some(incident.severity));
-    incident.severity = event.severity;
     handling.lead = Some(event.clone());
     if (is_other_alert || is_unseen) && !incident.is_denied_for(event) {
         (handling.stop_reason, handling.unplanned, handling.plan_error) = (None, None, None);
     }
-    if why == Succession::Remains {
-        incident.escalated = None;
-    }
-    if is_new_problem && is_other_alert {
+    if is_other_alert {
         incident.problem_since = alert.turns.last().copied();
         (handling.seen, handling.evidence) = (None, event.evidence.clone());
     }
     let (storm, _) = state.storm.storm.update(state.storm.load, now);
-    let is_announced = is_new_problem
-        && (is_unseen || now.duration_since(incident.times.detected) > CARD_IS_NEW)
+    let is_announced = (is_unseen || now.duration_since(incident.times.detected) > CARD_IS_NEW)
         && (storm.allows_acting_alone() || event.severity == Severity::CRITICAL)
         && Silence::of_alert(&state.silences, &incident.group, event, now).is_none();
     let mut change = HealingChange::new(incident.clone(), handling, now);

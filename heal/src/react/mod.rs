@@ -25,6 +25,7 @@ mod outcome;
 mod owners;
 pub mod people;
 pub mod reconciler;
+pub mod recovery;
 mod request;
 mod since;
 mod step;

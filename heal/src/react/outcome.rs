@@ -398,7 +398,8 @@ fn conclude(
     // If a person has unblocked the rule in the meantime, do not change the circuit breaker.
     let breaker = breaker.ok();
     let blocked = breaker.as_ref().filter(|breaker| breaker.blocked.is_some() && !was_blocked).cloned();
-    let is_active = state.alerts.iter().any(|(alert, _)| alert.fingerprint == execution.fingerprint);
+    let is_active = state.incident.holds_alerts()
+        && state.alerts.iter().any(|(alert, _)| alert.fingerprint == execution.fingerprint);
     let is_unproven = result == HealingResult::Effective && execution.verify.is_none() && is_active;
     let mut incident = state.incident;
     for healing in incident.healings.iter_mut().filter(|healing| healing.request == execution.id) {

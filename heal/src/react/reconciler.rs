@@ -7,7 +7,7 @@ use super::outcome::NextMove;
 use super::since::history_window;
 use super::step::Standing;
 use super::update::LEASE;
-use super::{condition, escalation, evidence, lead, step};
+use super::{condition, escalation, evidence, lead, recovery, step};
 use crate::healer::Healer;
 use crate::rules::{ConditionResult, Truth};
 use cluster::Clusters;
@@ -170,6 +170,9 @@ pub async fn reconcile(
 ) -> Result<()> {
     let mut is_new = false;
     for _ in 0..STEPS {
+        if !is_new && let Some(next) = Box::pin(recovery::notice(healer, &incident, &handling, now)).await? {
+            (incident, handling) = next;
+        }
         if incident.end.is_some() {
             return Ok(());
         }
@@ -227,8 +230,7 @@ async fn follow_lead(
         (change, next)
     };
     let none = HistoryWindow::default();
-    let next = healer.ledger.incidents().change_incident(incident.id, &none, now, follow).await?.flatten();
-    Ok(next.inspect(|(incident, handling)| evidence::collect(healer, incident, handling, now)))
+    Ok(healer.ledger.incidents().change_incident(incident.id, &none, now, follow).await?.flatten())
 }
 
 /// Gives the lead and its own cause to a worse alert that has arrived while a rule runs. Returns

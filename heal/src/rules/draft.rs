@@ -287,7 +287,7 @@ mod tests {
     fn incident() -> Incident {
         let at = Timestamp::UNIX_EPOCH;
         Incident {
-            peak_severity: None,
+            harm_ended: None,
             later_alerts: Vec::new(),
             problem_since: None,
             id: "0190a5a4-0000-7000-8000-00001f3c9a2b".parse().unwrap(),

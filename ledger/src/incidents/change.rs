@@ -177,16 +177,18 @@ impl Incidents<'_> {
         Ok((state, revisions))
     }
 
-    /// Stores the evidence for an open incident, unless the incident already has evidence.
+    /// Stores the evidence for an open incident, unless the incident already has evidence. Of
+    /// newer evidence, it stores only the chart.
     pub async fn store_incident_evidence(self, id: IncidentId, seen: IncidentEvidence) -> Result<()> {
         let db_error = sql("store the evidence of an incident");
         let mut tx = self.begin().await.map_err(db_error)?;
         let Some(incident) = self.lock_incident(&mut tx, id).await? else { return Ok(()) };
         let mut handling: Handling = read(&incident.handling.0)?;
-        if handling.seen.is_some() {
-            return Ok(());
-        }
-        handling.seen = Some(seen);
+        handling.seen = Some(match handling.seen.take() {
+            Some(first) if seen.at <= first.at => return Ok(()),
+            Some(first) => IncidentEvidence { at: seen.at, metric: seen.metric.or(first.metric), ..first },
+            None => seen,
+        });
         self.write_handling(&mut *tx, incident, &handling, true).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Card);

@@ -14,7 +14,7 @@ use model::incident::{Alert, Group, Handling, INHERITANCE_WINDOW, Incident};
 use model::{CardId, Keys, RoomId, to_the_microsecond};
 use serde_json::{Value, json};
 use sqlx::PgExecutor;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use uuid::Uuid;
 
 /// Identifies a batch of events that are applied together, and their alerts and incidents.
@@ -32,8 +32,8 @@ pub struct BatchState {
     pub event_ids: Vec<i64>,
     /// The alerts of these events, and alerts that may have stopped flapping.
     pub alerts: Vec<Alert>,
-    /// Open incidents that the events or alerts may belong to. For a group without an open
-    /// incident, the list contains its recently ended incidents, oldest first.
+    /// Open incidents that the events or alerts may belong to, and the recently ended ones of their
+    /// groups.
     pub incidents: Vec<Incident>,
     /// Clusters with an alert storm.
     pub storms: Vec<String>,
@@ -115,8 +115,7 @@ impl Incidents<'_> {
     }
 
     /// Locks the open incidents of these events in the order of their ids, to avoid deadlocks with
-    /// `change_incident`. Ends forged incidents, because each group can have only one open
-    /// incident.
+    /// `change_incident`. Ends forged incidents.
     async fn lock_incidents(
         self,
         tx: &mut DbConnection,
@@ -126,8 +125,8 @@ impl Incidents<'_> {
         let query = sqlx::query_scalar!(
             r#"select i as "incident!: Signed<IncidentRow>" from incident i
                where num_nulls(ended_at) = 1 and id = any (
-                   array(select (select id from incident where ended_at is null and group_key between key and key
-                                 order by group_key limit 1)
+                   array(select unnest(array(select id from incident where ended_at is null and group_key between key and key
+                                             order by group_key))
                          from unnest($1::text[]) key)
                    || array(select incident from alert where fingerprint = any ($2) or settle_at <= $3))
                order by id for no key update"#,
@@ -164,9 +163,6 @@ impl Incidents<'_> {
         mut incidents: Vec<Incident>,
         now: Timestamp,
     ) -> Result<BatchState> {
-        let open: HashSet<&Group> = incidents.iter().map(|incident| &incident.group).collect();
-        let without_incident: Vec<String> =
-            batch.groups.iter().filter(|group| !open.contains(group)).map(Group::key).collect();
         let query = sqlx::query!(
             r#"select
                 array(select id from event_waiting where id = any ($1) order by id) as "events!",
@@ -176,16 +172,14 @@ impl Incidents<'_> {
             &batch.event_ids,
             &batch.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
             utc(now),
-            &without_incident,
+            &batch.groups.iter().map(Group::key).collect::<Vec<_>>(),
             utc(now - INHERITANCE_WINDOW)
         );
         let row = query.fetch_one(&mut *tx).await.map_err(sql("read alerts"))?;
         // The column `ended_at` is not signed, so check in the signed document whether the incident
         // has ended.
         let ended = self.signed_incidents(row.ended).into_iter().map(|(incident, _)| incident);
-        let mut ended: Vec<Incident> = ended.filter(|incident| incident.end.is_some()).collect();
-        ended.sort_by_key(|incident| (incident.ended_at(), incident.id));
-        incidents.extend(ended);
+        incidents.extend(ended.filter(|incident| incident.end.is_some()));
         let (mut alerts, mut forged) = (Vec::new(), Vec::new());
         for row in row.alerts {
             let fingerprint = row.alert.unverified().fingerprint.clone();

@@ -109,7 +109,7 @@ async fn the_demo_forecasts_and_heals_a_bad_release_after_one_click_and_starts_a
     let id = request["id"].as_str().expect("an id").to_string();
     assert_eq!(request["action"], "rollback", "{request}");
     let incidents = ann.ask_until_accepted("incidents-1", "incidents").await.to_string();
-    assert!(incidents.contains("KubePodCrashLooping"), "{incidents}");
+    assert!(incidents.contains("keeps crashing"), "{incidents}");
     let (_, opened) =
         ann.call(Method::GET, "/entries?kind=incident.opened", None, None).await.expect("entries");
     let in_production = |entry: &&Value| entry["body"]["where"].to_string().contains("prod-eu");

@@ -14,7 +14,9 @@ const MAX_NAMED: usize = 12;
 
 /// Returns the sentence about the cause, and the permissions to read it.
 pub fn sentence(incident: &Incident, handling: &Handling) -> Option<(String, Vec<Access>)> {
-    let cause = if incident.end.is_some() { handling.last_cause() } else { handling.cause() }?;
+    // A repair removes the cause, and the incident keeps it.
+    let is_repaired = !incident.holds_alerts() || incident.times.acted.is_some();
+    let cause = if is_repaired { handling.last_cause() } else { handling.cause() }?;
     let mut needs = vec![Access { query: permission::DESCRIBE.into(), ..guard::incident(&incident.group) }];
     let callee = cause.elsewhere(&incident.group).filter(|_| cause.callee().is_some());
     needs.extend(callee.as_ref().map(guard::incident));
@@ -53,7 +55,7 @@ pub fn readers<'a>(incidents: impl IntoIterator<Item = &'a Incident>) -> Guard {
 
 /// Names the places of some incidents, one on each line.
 pub fn places(incidents: &[Incident]) -> String {
-    let line = |one: &Incident| format!("{}: {}", one.group.place(), one.alert_names());
+    let line = |one: &Incident| format!("{}: {}", one.group.place(), one.problem());
     let lines: BTreeSet<String> = incidents.iter().map(line).collect();
     let more = (lines.len() > MAX_NAMED).then(|| format!("and {} more", lines.len() - MAX_NAMED));
     Vec::from_iter(lines.into_iter().take(MAX_NAMED).chain(more)).join("\n")

@@ -46,8 +46,7 @@ impl Story {
     /// Returns the summary as a start for a postmortem.
     pub fn markdown(&self) -> String {
         let incident = &self.incident;
-        let symptoms =
-            self.symptoms.iter().map(|one| format!("Also {} at {}", one.alert_names(), one.group.place()));
+        let symptoms = self.symptoms.iter().map(|one| format!("Also {}", one.title()));
         let times = self.times().into_iter().map(|(label, value)| format!("{label}: {value}"));
         let end =
             format!("Result: {}", incident.end.as_ref().map_or("still open".into(), draw::incident_end));
@@ -77,7 +76,7 @@ impl Story {
     fn impact(&self) -> String {
         let incident = &self.incident;
         let (alerts, severity) = (draw::count(incident.alerts, "alert"), incident.severity.word());
-        format!("{} at {}: {alerts}, severity {severity}", incident.alert_names(), incident.group.place())
+        format!("{}: {alerts}, severity {severity}", incident.title())
     }
 
     /// Returns the start, and how long after it each milestone was reached.

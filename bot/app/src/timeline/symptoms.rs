@@ -68,7 +68,7 @@ async fn read_new_messages(
 /// Returns the start of an incident, and its end if it has one.
 fn incident_lines(incident: &Incident) -> Vec<TimelineLine> {
     let line = |at, tone, what: &str| {
-        let text = format!("Incident {} at {}: {what}", incident.alert_names(), incident.group.place());
+        let text = format!("Incident {}: {what}", incident.title());
         let link = Some(format!("/incidents/{}", incident.id));
         TimelineLine { tone, link, ..TimelineLine::new(at, text, guard::incident(&incident.group).into()) }
     };

@@ -130,7 +130,7 @@ impl AttentionLink {
         AttentionLink {
             link: format!("/incidents/{}", incident.id),
             verb: verb.into(),
-            what: format!("{subject} ({})", incident.alert_names()),
+            what: format!("{subject} ({})", incident.problem()),
             cluster: incident.group.cluster().unwrap_or_default().to_string(),
             why: None,
             severity: Some(incident.severity),

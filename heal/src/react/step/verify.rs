@@ -40,7 +40,7 @@ pub async fn run(
     now: Timestamp,
 ) -> Result<NextMove> {
     let event = healer.ledger.incidents().alert_event(execution.fingerprint).await?;
-    let failed = evaluate(healer, execution, event.as_ref()).await?;
+    let failed = evaluate(healer, incident, execution, event.as_ref()).await?;
     let mut next = execution.clone().after_outage(healer.ledger.replicas().recovery().await?, now);
     let is_time_up = matches!(next.task, Task::Verify { until } if now >= until);
     let lacks_only_the_end = failed.alert && failed.others.is_empty();
@@ -70,7 +70,12 @@ async fn rollout(healer: &Healer, execution: &RuleExecution, event: &Event) -> C
     condition::rollout(healer, event, execution.id.created_at().unwrap_or_default()).await
 }
 
-async fn evaluate(healer: &Healer, execution: &RuleExecution, event: Option<&Event>) -> Result<FailedChecks> {
+async fn evaluate(
+    healer: &Healer,
+    incident: &Incident,
+    execution: &RuleExecution,
+    event: Option<&Event>,
+) -> Result<FailedChecks> {
     let mut failed = FailedChecks::default();
     let Some(verify) = &execution.verify else { return Ok(failed) };
     let checks: List<VerifyCheck> = serde_json::from_value(verify.checks.clone()).map_err(|error| {
@@ -80,7 +85,7 @@ async fn evaluate(healer: &Healer, execution: &RuleExecution, event: Option<&Eve
         let (what, answer) = match (&check.value, event) {
             (VerifyCheck::AlertResolved(_), _) => {
                 let alert = healer.ledger.incidents().alert(execution.fingerprint).await?;
-                failed.alert = alert.as_ref().is_some_and(Alert::is_active);
+                failed.alert = incident.holds_alerts() && alert.as_ref().is_some_and(Alert::is_active);
                 continue;
             }
             // A step that fails starts `else` before any check.

@@ -79,6 +79,8 @@ pub enum AlertChange {
 impl Alert {
     /// The annotation of the event with which Petrel ends an expired alert.
     pub const EXPIRED: &str = "petrel_expired";
+    /// The annotation of the event with which Petrel gives an alert a new incident after its outage.
+    pub const OUTLASTS: &str = "petrel_outlasts";
 
     /// Creates an alert from its first event. An event that says "resolved" begins no episode.
     pub fn first(event: &Event, now: Timestamp) -> (Alert, AlertChange) {

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::fmt;
 
-/// What an incident is about. All alerts of a group belong to one incident, so that people see one
-/// card, not one for each pod and alert.
+/// What an incident is about. The alerts of a group that begin together share an incident, so that
+/// people see one card, not one for each pod and alert.
 ///
 /// The group is the workload of the event, else its other object, else its node. The runs of a
 /// CronJob share a group. So do events without an object that have the same name and namespace.
@@ -50,7 +50,7 @@ impl Group {
         }
     }
 
-    /// The key in the database. Each group has at most one open incident.
+    /// The key in the database.
     pub fn key(&self) -> String {
         // Converting to a `Value` sorts the fields by name. Stored keys depend on this order.
         json!(self).to_string()

@@ -43,7 +43,7 @@ pub struct Handling {
     pub request: Option<RequestId>,
     /// The event that opened the incident. `petrel heal test` uses it to test changed rules.
     pub event: Option<Event>,
-    /// The alert that has replaced `event` as the most severe one.
+    /// The last alert that has made the incident worse.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lead: Option<Event>,
     /// Evidence from the cluster. `None` if Petrel has not collected it yet.

@@ -16,24 +16,24 @@ const MAX_NAMES: usize = 50;
 /// The time that the fix of a rule without `verify` has to take effect.
 const TIME_TO_TAKE_EFFECT: SignedDuration = SignedDuration::from_mins(5);
 
-/// All alerts of a group, from the first event until all are resolved. An ended incident never
-/// changes.
+/// One episode of a group, from its first alert until its harm or all its alerts have ended. An ended
+/// incident never changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
     pub id: IncidentId,
     pub group: Group,
-    /// The highest severity of its active alerts. After its end, the highest that it has had.
+    /// The highest severity that it has had.
     pub severity: Severity,
-    /// The highest severity before the leading alert last changed.
+    /// When Petrel saw the end of the harm, if alerts still fired then. They no longer count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub peak_severity: Option<Severity>,
-    /// When a new problem last joined the incident.
+    pub harm_ended: Option<Timestamp>,
+    /// When an alert last made the incident worse.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem_since: Option<Timestamp>,
     /// Number of alerts that belong or belonged to the incident. The alerts refer to their
     /// incident, not the other way round, so an incident stays small with any number of alerts.
     pub alerts: u64,
-    /// Number of active alerts.
+    /// Number of active alerts that keep the incident open.
     pub active: u64,
     /// Names of the alerts, at most 50.
     pub names: BTreeSet<String>,
@@ -188,15 +188,14 @@ impl Incident {
         self.taken.iter().chain(inherited).map(|(person, _)| person.clone()).collect()
     }
 
-    /// Returns the names of the alerts for a title, joined by `+`. With commas, the names would
-    /// read as one sentence.
+    /// Returns the names of the alerts, joined by `+`. With commas, they would read as one sentence.
     pub fn alert_names(&self) -> String {
         let names = self.names.iter().map(String::as_str).collect::<Vec<_>>().join(" + ");
         // Replace backticks, because cards would show the text between them as a command.
         names.replace('`', "'")
     }
 
-    /// Opens an incident for an alert whose group has none. `last` is the group's last incident.
+    /// `last` is the ended incident from which the new one inherits.
     fn open(id: IncidentId, group: Group, last: Option<Incident>, began: Timestamp, now: Timestamp) -> Self {
         let inheritance = last.and_then(Incident::bequest).filter(|one| one.is_valid(now));
         let times =
@@ -205,7 +204,7 @@ impl Incident {
             id,
             group,
             severity: Severity::INFORMATION,
-            peak_severity: None,
+            harm_ended: None,
             problem_since: None,
             alerts: 0,
             active: 0,
@@ -235,9 +234,9 @@ impl Incident {
     }
 
     /// Applies a change of an alert that already belongs to this incident. Returns `None` if the
-    /// alert belongs to another incident, or if this incident has ended.
+    /// alert belongs to another incident, or no longer counts.
     pub fn apply_change(self, alert: &Alert, change: AlertChange, now: Timestamp) -> Option<Incident> {
-        let is_own = self.end.is_none() && alert.incident == Some(self.id);
+        let is_own = self.holds_alerts() && alert.incident == Some(self.id);
         is_own.then(|| self.record_change(alert, change, now))
     }
 
@@ -278,6 +277,17 @@ impl Incident {
             }
             AlertChange::Again | AlertChange::Worse | AlertChange::Flaps | AlertChange::Stale => self,
         }
+    }
+
+    /// Lets the remaining alerts go. Only a running healing still keeps the incident open.
+    pub fn record_end_of_harm(mut self, now: Timestamp) -> Incident {
+        (self.harm_ended, self.active) = (Some(now), 0);
+        for healing in &mut self.healings {
+            if let Some(awaited) = healing.awaits {
+                healing.record_end_of(awaited.alert, now);
+            }
+        }
+        self.end_if_resolved(now)
     }
 
     pub fn ended_at(&self) -> Option<Timestamp> {
@@ -348,7 +358,6 @@ impl Incident {
             (_, None, None) => End::Itself,
         });
         self.times.recovered = Some(now);
-        self.severity = self.severity.max(self.peak_severity.unwrap_or(self.severity));
         self
     }
 
@@ -427,8 +436,8 @@ impl Incident {
 /// Applies a change of an alert to its incident. Returns the alert with the id of its incident, and
 /// the incident if it has changed.
 ///
-/// `candidate` is the open incident of the alert, or else the last incident of its group, which may
-/// have ended. A new incident gets the id `new_id`. Store both results in the same transaction,
+/// `candidate` is the incident of the alert, or for one that begins that of [`Incident::for_alert`].
+/// A new incident gets the id `new_id`. Store both results in the same transaction,
 /// otherwise a change could count twice or not at all.
 pub fn assign_to_incident(
     alert: Alert,

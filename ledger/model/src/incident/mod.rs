@@ -3,13 +3,13 @@
 //!
 //! ```text
 //! event -> Alert (all events of one fingerprint)                  alert.rs
-//!       -> Incident (all alerts of one Group)                     group.rs, incident.rs
+//!       -> Incident (one episode of one Group)                    group.rs, episode.rs, incident.rs
 //! ```
 //!
 //! | value | key | kept |
 //! |---|---|---|
 //! | [`Alert`] | fingerprint | until an hour after its end, to recognise late messages |
-//! | [`Incident`] | id; at most one open incident per [`Group`] | for ever |
+//! | [`Incident`] | id | for ever |
 //! | [`Handling`] | incident | for ever |
 //! | [`Silence`] | id | until its end |
 //! | [`Storm`] | cluster | for ever |
@@ -21,9 +21,11 @@
 mod alert;
 mod breaker;
 mod cause;
+mod episode;
 mod execution;
 mod group;
 mod handling;
+mod harm;
 #[expect(clippy::module_inception)]
 mod incident;
 mod inheritance;
@@ -35,9 +37,11 @@ mod storm;
 pub use alert::{ALERT_LAG, Alert, AlertChange};
 pub use breaker::{BreakerRefusal, CircuitBreaker, HealingAttempt};
 pub use cause::{Cause, Diagnosis};
+pub use episode::SAME_EPISODE;
 pub use execution::{Next, ProposedStep, RuleExecution, StepEnd, TO_PEOPLE, Task, VerifyClause};
 pub use group::Group;
 pub use handling::{Handling, IncidentEvidence, MetricEvidence};
+pub use harm::Harm;
 pub use incident::{AwaitedEnd, End, Healing, HealingResult, Incident, Times, assign_to_incident};
 pub use inheritance::{INHERITANCE_WINDOW, Inheritance};
 pub use refusal::IncidentRefusal;

@@ -68,7 +68,7 @@ async fn open_an_incident_through_search(browser: &Browser, env: &Environment) {
     let mut alert = hook::alert(labels, Timestamp::now(), None);
     alert["annotations"]["summary"] = json!("No room for more pods");
     Hook::new(&env.replicas[0].base).tell(&[alert]).await.expect("an alert");
-    browser.open_until(&url(env, "/search?q=room+more+pods"), "KubeHpaMaxedOut").await;
+    browser.open_until(&url(env, "/search?q=room+more+pods"), "runs at its maximum of replicas").await;
     browser.click("main a[href^='/incidents/']").await;
 }
 

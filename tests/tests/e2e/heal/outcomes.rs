@@ -52,7 +52,7 @@ fn assert_asks_for_a_third_replica(request: &Request) {
 }
 
 async fn assert_room_shows_incident_and_request(console: &Console) {
-    let page = wait_for_room_to_show(console, &["KubePodCrashLooping at", "Needs 1 approval"]).await;
+    let page = wait_for_room_to_show(console, &["checkout keeps crashing", "Needs 1 approval"]).await;
     assert!(page.contains("Take over"), "{page}");
     assert!(page.contains("https://runbooks.example/crash-loop"), "{page}");
 }

@@ -31,7 +31,6 @@ pub fn incident(
     labels: &BTreeMap<String, String>,
 ) -> Card {
     let id = incident.id;
-    let place = incident.group.place();
     let fix = request.map(|view| (view.request.id, view.request.state));
     let is_idle = incident.end.is_none() && handling.execution.is_none();
     let reason =
@@ -55,7 +54,7 @@ pub fn incident(
         digest: Some("0".repeat(64)),
         finished: incident.end.is_some(),
         guard: Guard::incident(&incident.group),
-        ..Card::titled(tone(incident, handling, fix), format!("{} at {place}", incident.alert_names()))
+        ..Card::titled(tone(incident, handling, fix), incident.title())
     };
     // The reason why fixes stopped needs the same permission as the fix, because it can name the
     // target of an earlier request.
@@ -215,7 +214,6 @@ pub fn notice(notice: &HealingNotice, labels: impl Fn(&str) -> BTreeMap<String, 
 
 /// The notice that a person must act, because no rule can fix the incident or a rule escalates it.
 fn call(incident: &Incident, why: &str, history: &[String], labels: &BTreeMap<String, String>) -> Card {
-    let place = incident.group.place();
     let attempts = if history.is_empty() { "none".into() } else { history.join("\n") };
     Card {
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
@@ -230,11 +228,11 @@ fn call(incident: &Incident, why: &str, history: &[String], labels: &BTreeMap<St
         )),
         link: Some(format!("/incidents/{}", incident.id)),
         guard: Guard::incident(&incident.group),
-        ..Card::titled(Tone::Urgent, format!("Action needed: {} at {place}", incident.alert_names()))
+        ..Card::titled(Tone::Urgent, format!("Action needed: {}", incident.title()))
     }
 }
 
-/// The notice that an open incident has a new leading alert. Its card may be days old.
+/// The notice that an alert has made an open incident worse.
 fn new_problem(
     incident: &Incident,
     alert: &str,
@@ -259,14 +257,13 @@ fn rule_message(
     words: Option<&str>,
     labels: &BTreeMap<String, String>,
 ) -> Card {
-    let place = incident.group.place();
     Card {
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
         text: words.map(without_backticks).map(Shown::own),
         footer: Some(format!("Rule \"{rule}\" · incident {}", incident.id.short())),
         link: Some(format!("/incidents/{}", incident.id)),
         guard: Guard::incident(&incident.group),
-        ..Card::titled(Tone::Waiting, format!("{} at {place}", incident.alert_names()))
+        ..Card::titled(Tone::Waiting, incident.title())
     }
 }
 
@@ -382,8 +379,10 @@ fn text(
     let inherited =
         incident.taken.as_ref().filter(|_| incident.end.is_none() && incident.attended_by().is_none());
     let inherited = inherited.map(|(by, at)| {
-        let what =
-            if *at >= incident.times.detected { "A new problem began" } else { "The problem returned" };
+        let is_other =
+            incident.taken_for.as_ref().is_some_and(|seen| seen.names.is_disjoint(&incident.names));
+        let is_new = is_other || *at >= incident.times.detected;
+        let what = if is_new { "A new problem began" } else { "The problem returned" };
         format!("{what} after {by} took over. No fix runs by itself until somebody hands the incident back.")
     });
     let is_idle = incident.end.is_none() && handling.execution.is_none();
@@ -391,6 +390,12 @@ fn text(
         true => Shown::free(text, "No automatic fix: a step could not start."),
         false => Shown::own(text),
     });
+    let names = BTreeSet::from_iter(alerts.iter().map(|(alert, _)| without_backticks(&alert.name)));
+    if incident.harm_ended.is_some() && !names.is_empty() {
+        let names = Vec::from_iter(names).join(" + ");
+        let left = Shown::own(format!("The harm has ended. Still firing: {names}."));
+        return Shown::join([left].into_iter().chain(healing), "\n");
+    }
     Shown::join(summary.into_iter().chain(inherited.map(Shown::own)).chain(healing), "\n")
 }
 

@@ -66,8 +66,8 @@ pub async fn suggest_request_ids(
             let free = open.iter().map(|(incident, _)| incident).filter(|one| one.attended_by().is_none());
             let line = |incident: &Incident| {
                 let cluster = incident.group.cluster().map(|name| format!(" on {name}")).unwrap_or_default();
-                let (id, place) = (incident.id.short(), incident.group.place());
-                let what = without_markup(&format!("{} at {place}{cluster}", incident.alert_names()));
+                let id = incident.id.short();
+                let what = without_markup(&format!("{}{cluster}", incident.title()));
                 format!("`take {id}`: {what}")
             };
             free.map(line).collect()
@@ -135,7 +135,7 @@ fn card(needs: &AttentionItems, mine: &[ListedRequest], conflicts: &Conflicts) -
 fn row(incident: &Incident) -> (Vec<String>, String) {
     let cluster = incident.group.cluster().unwrap_or_default();
     let namespace = incident.group.namespace().unwrap_or_default();
-    let what = format!("{} at {}", incident.alert_names(), incident.group.place());
+    let what = incident.title();
     let waits_for = format!("somebody to look ({})", incident.severity.word());
     (
         vec![incident.id.short(), waits_for, cluster.into(), namespace.into(), what],

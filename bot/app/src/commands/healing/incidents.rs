@@ -91,7 +91,7 @@ fn row(
         incident.severity.word().into(),
         incident.group.cluster().unwrap_or("?").to_string(),
         incident.group.place(),
-        incident.alert_names(),
+        incident.problem(),
         state,
     ]
 }

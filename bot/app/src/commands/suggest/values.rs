@@ -77,10 +77,8 @@ async fn ids(
 async fn incidents(app: &App, who: &Principal, now: Timestamp) -> Result<Vec<Completion>, LedgerError> {
     let filter = IncidentFilter { open: true, limit: MAX_IDS, ..IncidentFilter::default() };
     let open = app.worst_incidents_for(who, filter, 1, now).await?.rows.into_iter();
-    let completions = open.map(|(incident, _)| Completion {
-        word: incident.id.short(),
-        help: format!("{} at {}", incident.alert_names(), incident.group.place()),
-    });
+    let completions =
+        open.map(|(incident, _)| Completion { word: incident.id.short(), help: incident.title() });
     Ok(completions.collect())
 }
 

@@ -280,7 +280,7 @@ async fn page(
     }
     let page = PagerMessage {
         key: &key,
-        summary: format!("{} at {}: {why}", incident.alert_names(), incident.group),
+        summary: format!("{} at {}: {why}", incident.problem(), incident.group),
         source: incident.group.to_string(),
         link: app.config.address(&format!("/incidents/{}", due.incident)),
     };
@@ -329,8 +329,9 @@ fn succeeded(app: &App, due: &DueCall, sent: Result<(), String>) -> bool {
 async fn tell_result(app: &App, incident: &Incident) -> Result<(), LedgerError> {
     // Do not report the recovery if a new incident about the same problem is already open.
     let group = Some(incident.group.clone());
-    let filter = IncidentFilter { open: true, group, limit: 1, ..IncidentFilter::default() };
-    if !app.ledger.incidents().find_incidents(&filter).await?.is_empty() {
+    let filter = IncidentFilter { open: true, group, limit: 10, ..IncidentFilter::default() };
+    let open = app.ledger.incidents().find_incidents(&filter).await?;
+    if open.iter().any(|(other, _)| other.id > incident.id && !other.names.is_disjoint(&incident.names)) {
         return Ok(());
     }
     let fix = match &incident.end {

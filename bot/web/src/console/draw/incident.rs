@@ -28,7 +28,7 @@ pub fn row(
     html! {
         li.request data-incident=(id) {
             a.main href={ "/incidents/" (id) } {
-                strong { (visible::line(&incident.alert_names())) }
+                strong { (visible::line(&incident.problem())) }
                 code { (visible::line(&incident.group.to_string())) }
             }
             div.where {

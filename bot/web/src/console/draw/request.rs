@@ -313,7 +313,7 @@ fn outcome(entry: &Entry) -> Option<RequestState> {
 
 fn incident_link(incident: &Incident) -> Html {
     html! {
-        p { a href={ "/incidents/" (incident.id) } { (visible::line(&incident.alert_names())) } }
+        p { a href={ "/incidents/" (incident.id) } { (visible::line(&incident.problem())) } }
         p.small { (visible::line(&incident.group.to_string())) }
     }
 }

@@ -180,7 +180,7 @@ pub(crate) async fn one(
     let since = app.now();
     let shown = read(&app, &viewer, id, since).await?.ok_or(NO_SUCH)?;
     let incident = &shown.story.incident;
-    let subject = format!("{} at {}", incident.alert_names(), incident.group.place());
+    let subject = incident.title();
     let main = html! {
         h1 { "Incident " code { (id.short()) } ": " (visible::line(&subject)) }
         div data-events={ "/events?incident=" (id) } data-since=(since.as_microsecond()) { (live(&app, &viewer, &shown)) }

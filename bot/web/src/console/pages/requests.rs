@@ -360,7 +360,7 @@ pub(crate) async fn readable_card(
     card.code = value_to_approve(view).map(Code::plain).or(card.code);
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
         warn_of_takeover(&mut card, &view.request, &incident);
-        card.fields.insert(0, CardField::new("Open incident", Shown::own(incident.alert_names())));
+        card.fields.insert(0, CardField::new("Open incident", Shown::own(incident.problem())));
         let link = Some(format!("/incidents/{}", incident.id));
         card.buttons.push(Button { link, ..Button::new("open", "Show incident", ButtonStyle::Plain) });
     }

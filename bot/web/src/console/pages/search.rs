@@ -164,8 +164,8 @@ async fn incidents(
     let mut results = Vec::new();
     for (incident, _) in all {
         let state = if incident.end.is_some() { "ended" } else { "open" };
-        let (title, about) = (incident.alert_names(), format!("{}, {state}", incident.group));
-        let mut text = format!("{title} {about}");
+        let (title, about) = (incident.problem(), format!("{}, {state}", incident.group));
+        let mut text = format!("{title} {about} {}", incident.alert_names());
         // Only what the reader sees on the card counts. Otherwise a hit would reveal a hidden text.
         if !words.fit(&text) && candidates.contains(&incident.id) {
             let card = Box::pin(cards::incident::incident(app, incident.id, false, now)).await?;
