@@ -36,7 +36,7 @@ fn plan() -> Plan {
             pods: 3,
             total_pods: 6,
             budgets: vec!["checkout-pdb (1 more)".into()],
-            notes: vec!["an HPA (checkout, 2-10) will overrule this".into()],
+            notes: vec![model::Note::Overruled { owner: "an HPA (checkout, 2-10)".into() }],
             ..BlastRadius::default()
         },
         verify: Verify {

@@ -7,7 +7,7 @@ use super::rule::{Cap, CapLimit, policy_action};
 use super::types::{Facts, Principal, RequestFacts};
 use jiff::Timestamp;
 use ledger::{ConcurrencyLimit, ConcurrencyScope, CountSelection, LimitReached, Start};
-use model::{Ask, Decision, Refusal, approval_ends};
+use model::{Ask, Decision, Note, Refusal, approval_ends};
 
 impl Policy {
     pub(super) fn freeze_in_force(
@@ -96,7 +96,7 @@ impl Policy {
     }
 
     /// Returns a warning if a freeze covers the planned start of a request.
-    pub fn frozen_start(&self, facts: Facts<'_>) -> Option<String> {
+    pub fn frozen_start(&self, facts: Facts<'_>) -> Option<Note> {
         if !facts.asked.is_planned() {
             return None;
         }
@@ -108,10 +108,7 @@ impl Policy {
         })?;
         let (name, end) = (&in_force.freeze.name, in_force.end());
         let ends_in_time = in_force.ends_at().is_some_and(|at| at < approval_ends(facts.asked.starts()));
-        let effect = if ends_in_time { "the change will start late" } else { "nothing will run" };
-        Some(format!(
-            "{effect}, because the freeze \"{name}\" covers the planned start and lasts until {end}"
-        ))
+        Some(Note::FrozenStart { freeze: name.to_string(), end, ends_in_time })
     }
 
     /// Returns true if freezes or concurrency caps can delay approved requests now.

@@ -108,7 +108,7 @@ pub(super) async fn plan(context: PlanContext<'_>, force: bool) -> Result<Plan> 
         plan_for_lost_pod(&name, &mut plan);
     }
     for kind in pod.short_lived_volumes() {
-        plan.blast.notes.push(format!("the data in the pod's {kind} volumes is lost"));
+        plan.blast.notes.push(Note::PodVolumesLost { kind: kind.to_string() });
     }
     Ok(plan)
 }
@@ -119,15 +119,10 @@ fn plan_for_lost_pod(name: &str, plan: &mut Plan) {
     let is_replaced = plan.verify.conditions.iter().any(|condition| {
         matches!(condition, Condition::PodReplaced { object } if !waits_for_deletion(&object.kind))
     });
-    let consequence = if is_replaced {
+    if is_replaced {
         plan.verify.conditions.retain(|condition| !matches!(condition, Condition::Gone { .. }));
-        "Petrel waits only for its replacement"
-    } else {
-        "the request fails unless that node returns or is deleted"
-    };
-    plan.blast
-        .notes
-        .push(format!("the node of {name} seems to be down, so the pod stays terminating; {consequence}"));
+    }
+    plan.blast.notes.push(Note::StaysTerminating { pod: name.into(), is_replaced });
 }
 
 /// Adds the warnings about the pod's replacement to the plan, and the conditions that verify it.
@@ -143,7 +138,7 @@ async fn plan_replacement(
     }
     let Some(owner) = owner.filter(|_| expects_replacement(pod, &workload)) else {
         let ObjectRef { kind, name, .. } = workload;
-        plan.blast.notes.push(format!("Petrel does not check whether {kind} {name} replaces a deleted pod"));
+        plan.blast.notes.push(Note::ReplacementUnchecked { kind: kind.to_string(), name: name.to_string() });
         return Ok(());
     };
     let quota_warnings = quota::replacement_warnings(&subject.cluster, pod.clone(), &mut plan.blast).await;
@@ -226,20 +221,19 @@ async fn warn_about_job(
     owner: &ObjectRef,
     blast: &mut BlastRadius,
 ) -> Result<Risk, ClusterError> {
-    let mut note = format!("deleting Pod {} counts as a failure of Job {}", pod.name(), owner.name);
     let job: Job = if_visible(cluster, owner).await?.unwrap_or_default();
     let will_fail = has_no_retry_left(&job, pod);
-    if will_fail {
-        note.push_str("; the Job has no retry left, so it will fail");
-    }
-    if job.spec.as_ref().is_some_and(|spec| spec.pod_failure_policy.is_some()) {
-        note.push_str("; its podFailurePolicy may handle the failure differently");
-    }
-    blast.notes.push(note);
+    let has_policy = job.spec.as_ref().is_some_and(|spec| spec.pod_failure_policy.is_some());
+    blast.notes.push(Note::JobFailure {
+        pod: pod.name().into(),
+        job: owner.name.clone(),
+        will_fail,
+        has_policy,
+    });
     // A runbook can delete several pods, and their failures add up.
     let active = job.status.as_ref().and_then(|status| status.active).unwrap_or(0);
     if let Some(left) = retries_left(&job).filter(|left| (1..active).contains(left)) {
-        blast.notes.push(format!("Job {} fails if {} or more of its pods are deleted", owner.name, left + 1));
+        blast.notes.push(Note::JobRetries { job: owner.name.to_string(), count: left + 1 });
     }
     Ok(if will_fail { Risk::High } else { Risk::Medium })
 }
@@ -273,11 +267,11 @@ async fn count_pods(
     let owner = match read_owner(cluster, workload).await {
         Ok(owner) => owner,
         Err(ClusterError::NotFound { .. }) => {
-            blast.notes.push(format!("{kind} {name} no longer exists"));
+            blast.notes.push(Note::OwnerGone { kind: kind.to_string(), name: name.to_string() });
             return Ok(None);
         }
         Err(ClusterError::Forbidden { message }) => {
-            blast.notes.push(format!("the number of pods of its workload is unknown: {message}"));
+            blast.notes.push(Note::OwnerUnread { message: message.to_string() });
             return Ok(None);
         }
         Err(error) => return Err(error),

@@ -2,7 +2,7 @@
 
 use cluster::readiness::is_below_partition;
 use cluster::views::{Pod, Strategy, View, Workload};
-use model::{BlastRadius, Danger, ObjectRef};
+use model::{BlastRadius, Danger, Note, ObjectRef};
 use std::collections::BTreeSet;
 use text::mask::is_image;
 
@@ -53,28 +53,31 @@ impl PodOwner {
         let unready: Vec<&Pod> = self.pods.iter().filter(|pod| !pod.is_ready()).collect();
         if unready.iter().any(|one| one.uid() != pod.uid()) {
             let (ready, all) = (self.pods.len() - unready.len(), self.pods.len());
-            blast.notes.push(format!(
-                "{kind} {name} has only {ready} of {all} pods ready; Petrel does not wait for the others"
-            ));
+            blast.notes.push(Note::OthersUnready {
+                kind: kind.to_string(),
+                name: name.to_string(),
+                ready,
+                all,
+            });
             let uids = unready.iter().filter_map(|pod| pod.uid().map(String::from));
             blast.unready_pods = uids.take(MAX_UNREADY_PODS).collect();
         }
         if self.pods.len() < self.replicas() {
-            blast
-                .notes
-                .push(format!("{kind} {name} already lacks pods; the request fails unless they start too"));
+            blast.notes.push(Note::LacksPods { kind: kind.to_string(), name: name.to_string() });
         }
         let Some(workload) = &self.workload else { return };
         if workload.status.misscheduled > 0 {
-            blast.notes.push(format!(
-                "{kind} {name} has pods on nodes that no longer accept them; nothing replaces those pods"
-            ));
+            blast.notes.push(Note::Misscheduled { workload: format!("{kind} {name}") });
         }
         if workload.strategy == Strategy::OnDelete && (workload.status.updated as usize) < self.pods.len() {
             let images =
                 workload.pod_spec.containers.iter().filter_map(|container| container.image.as_deref());
             let images = Vec::from_iter(images.filter(|image| is_image(image))).join(", ");
-            blast.notes.push(format!("new pods of {kind} {name} get its changed template, with {images}"));
+            blast.notes.push(Note::ChangedTemplate {
+                kind: kind.to_string(),
+                name: name.to_string(),
+                images,
+            });
         }
     }
 
@@ -148,7 +151,11 @@ mod tests {
             let owner = stateful_set(object, &["True", "True"]);
             let mut blast = BlastRadius::default();
             owner.add_notes(&owner.pods[0], &mut blast);
-            assert!(matches!(&blast.notes[..], [note] if note.contains(expected)), "{:?}", blast.notes);
+            assert!(
+                matches!(&blast.notes[..], [note] if note.to_string().contains(expected)),
+                "{:?}",
+                blast.notes
+            );
         }
     }
 }

@@ -11,7 +11,7 @@ use cluster::ClusterError;
 use cluster::objects::image_change;
 use cluster::views::Replicas;
 use helm::{ChartSecretReader, ChartSecrets};
-use model::{BlastRadius, Condition, Danger, PatchKind, Plan, Risk, Step, Verify, WORKLOADS};
+use model::{BlastRadius, Condition, Danger, Note, PatchKind, Plan, Risk, Step, Verify, WORKLOADS};
 use serde_json::Value;
 
 /// How often to plan again if the object changes between reading it and the dry run.
@@ -136,8 +136,7 @@ impl Draft {
             && super::temporary::time_limit_s(context.parameters).is_some()
             && self.effect(subject).changes("/spec/template")
         {
-            let note = "a pod that starts meanwhile keeps the change after its end, until the pod is deleted";
-            self.blast.notes.push(note.into());
+            self.blast.notes.push(Note::OutlivesChange);
         }
         let undo = change::way_back(self.kind, &self.after, &subject.object);
         let patch = |body: Value| Step::Patch { object: subject.reference.clone(), kind: self.kind, body };

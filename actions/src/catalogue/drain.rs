@@ -76,7 +76,7 @@ pub async fn plan(context: PlanContext<'_>, even_if_empty: bool) -> Result<Plan>
     match budgets(cluster, None).await {
         // Huge budgets of one namespace must not prevent every drain. Evictions still respect them.
         Err(error @ ClusterError::Other { status: None, .. }) => {
-            blast.notes.push(format!("it is unknown whether a disruption budget blocks evictions: {error}"));
+            blast.notes.push(Note::BudgetsUnread { error: error.to_string() });
         }
         budgets => budgets?.add_eviction_note(&pods, context.may_name_all, &mut blast),
     }
@@ -87,18 +87,19 @@ pub async fn plan(context: PlanContext<'_>, even_if_empty: bool) -> Result<Plan>
     blast.notes.extend(silent(&nodes, &pods));
     let lost = lost_in_drain(&pods);
     if !lost.is_empty() && !force {
-        return Err(PlanError::Invalid(format!("{}. Add --force to move them anyway", lost.join("; "))));
+        return Err(PlanError::Invalid(format!(
+            "{}. Add --force to move them anyway",
+            Note::lines(&lost).join("; ")
+        )));
     }
     blast.notes.extend(lost);
     if force {
-        blast.notes.push(
-            "--force also moves pods that arrive later, even if they lose data or have no controller".into(),
-        );
+        blast.notes.push(Note::ForceMovesLaterPods);
     }
     // Warn about ephemeral volumes, but do not demand `--force` for them. `kubectl drain` does not
     // demand it either.
     if pods.iter().any(|pod| pod.short_lived_volumes().contains(&"ephemeral")) {
-        blast.notes.push("the data in the ephemeral volumes of the pods is lost".into());
+        blast.notes.push(Note::EphemeralVolumesLost);
     }
     let (mut steps, mut undo, mut diff, mut items) = (Vec::new(), Vec::new(), Diff::default(), Vec::new());
     let all: Vec<ObjectRef> = nodes.iter().map(Node::reference).collect();
@@ -142,38 +143,24 @@ pub async fn plan(context: PlanContext<'_>, even_if_empty: bool) -> Result<Plan>
 
 /// Describes which data and pods are lost when a drain moves these pods.
 /// Names no pods, because some readers of the request may not see their namespaces (G13).
-pub fn lost_in_drain(pods: &[Pod]) -> Vec<String> {
+pub fn lost_in_drain(pods: &[Pod]) -> Vec<Note> {
     let alone = pods.iter().filter(|pod| pod.controller().is_none()).count();
     let emptied = pods.iter().filter(|pod| pod.short_lived_volumes().contains(&"emptyDir")).count();
-    let mut lost = Vec::new();
-    match alone {
-        0 => {}
-        1 => lost.push("1 pod has no controller, so nothing creates it again".to_string()),
-        _ => lost.push(format!("{alone} pods have no controller, so nothing creates them again")),
-    }
-    if emptied > 0 {
-        let pods = super::workload::pods(emptied as u32);
-        lost.push(format!("the data in emptyDir volumes of {pods} is lost"));
-    }
     let unchecked = pods.iter().filter(|pod| pod.may_be_shortened).count();
-    if unchecked > 0 {
-        let pods = super::workload::pods(unchecked as u32);
-        lost.push(format!("Petrel cannot check {pods} for emptyDir data, because of the size"));
-    }
-    lost
+    let lost = [
+        (alone > 0).then_some(Note::NoController { count: alone as u32 }),
+        (emptied > 0).then_some(Note::EmptyDirLost { count: emptied as u32 }),
+        (unchecked > 0).then_some(Note::EmptyDirUnchecked { count: unchecked as u32 }),
+    ];
+    lost.into_iter().flatten().collect()
 }
 
 /// Warns about nodes that have pods and do not respond. Kubernetes removes an evicted pod only
 /// after its node confirms that the pod has stopped.
-fn silent(nodes: &[Node], pods: &[Pod]) -> Option<String> {
+fn silent(nodes: &[Node], pods: &[Pod]) -> Option<Note> {
     let is_stuck = |node: &&Node| node.is_silent() && pods.iter().any(|pod| pod.node() == Some(node.name()));
     let names: Vec<String> = nodes.iter().filter(is_stuck).map(|node| node.name().into()).collect();
-    (!names.is_empty()).then(|| {
-        format!(
-            "Kubernetes cannot reach {}: the drain ends only if each node comes back or is deleted",
-            nodes_in_words(&names)
-        )
-    })
+    (!names.is_empty()).then(|| Note::SilentNodes { nodes: nodes_in_words(&names) })
 }
 
 #[cfg(test)]
@@ -195,7 +182,7 @@ mod tests {
         let nodes = [node("up", "True"), node("down", "Unknown"), node("empty", "Unknown")]
             .map(|node| Node::from(&node));
         let pods = ["up", "down"].map(|name| Pod::from(&json!({"spec": {"nodeName": name}})));
-        assert!(silent(&nodes, &pods).unwrap().starts_with("Kubernetes cannot reach down: "));
+        assert!(silent(&nodes, &pods).unwrap().to_string().starts_with("Kubernetes cannot reach down: "));
         assert_eq!(silent(&nodes, &pods[..1]), None);
     }
 
@@ -204,13 +191,16 @@ mod tests {
         let pod = |name: &str| json!({"metadata": {"name": name}, "spec": {"volumes": [{"emptyDir": {}}]}});
         let pods = ["a", "b", "c"].map(|name| Pod::from(&pod(name)));
         assert_eq!(
-            lost_in_drain(&pods[..1]),
+            Note::lines(&lost_in_drain(&pods[..1])),
             [
                 "1 pod has no controller, so nothing creates it again",
                 "the data in emptyDir volumes of 1 pod is lost"
             ]
         );
-        assert_eq!(lost_in_drain(&pods)[0], "3 pods have no controller, so nothing creates them again");
+        assert_eq!(
+            lost_in_drain(&pods)[0].to_string(),
+            "3 pods have no controller, so nothing creates them again"
+        );
         assert!(lost_in_drain(&[]).is_empty());
     }
 }

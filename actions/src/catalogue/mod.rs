@@ -35,7 +35,7 @@ mod temporary;
 mod undo;
 pub mod workload;
 
-use model::{BlastRadius, Keys, MaskedPlanWithDigest, Plan};
+use model::{BlastRadius, Keys, MaskedPlanWithDigest, Note, Plan};
 use serde_json::Value;
 use text::compute::run_cpu_bound;
 use text::mask::mask_in_place;
@@ -110,10 +110,8 @@ pub fn masked_plan(plan: &Plan, keys: &Keys) -> MaskedPlanWithDigest {
     // Hide secrets in notes and facts too, because they can quote text from the cluster, such as
     // the annotation `change-cause`.
     let BlastRadius { notes, facts, quotes, .. } = &mut shown.plan.blast;
-    notes
-        .iter_mut()
-        .chain(facts.iter_mut().chain(quotes).map(|(_, value)| value))
-        .for_each(|text| *text = hide(text));
+    notes.iter_mut().for_each(|note| *note = Note::Worded(hide(&note.to_string())));
+    facts.iter_mut().chain(quotes).for_each(|(_, text)| *text = hide(text));
     // Only the runner needs these names, and readers of a request may lack the right to see nodes.
     shown.plan.blast.unready_nodes.clear();
     // The plan of a runbook never has less than the risk that the runbook declares.

@@ -139,7 +139,7 @@ pub(super) async fn rebase(
             corrected.iter().rfind(|older| origin != uncorrected && footprint(older, object).is_some());
         super::effect::add_missing(
             &mut plan.blast.notes,
-            Vec::from_iter(first.map(|older| note(older.request.id))),
+            Vec::from_iter(first.map(|older| Note::Corrects { request: older.request.id })),
         );
         let subject = LiveTarget {
             assumed,
@@ -189,22 +189,17 @@ async fn layer_notes(
     object: &ObjectRef,
     beneath: &[RequestId],
     corrected: &[RequestId],
-) -> Result<Vec<String>> {
+) -> Result<Vec<Note>> {
     let Some(ledger) = context.ledger else { return Ok(Vec::new()) };
     let others = ledger.requests().views(beneath).await?;
     let note = |RequestView { request, .. }: &RequestView| {
         let (other, _) = describe(request, &object.namespace);
         match plan.is_short_lived() && !corrected.contains(&request.id) {
-            true => format!("this overrides the temporary change of {other} while both last"),
-            false => format!("this replaces the temporary change of {other} in the fields that both write"),
+            true => Note::OverridesLayer { other },
+            false => Note::ReplacesLayer { other },
         }
     };
     Ok(others.iter().filter(|other| other.request.plan.is_temporary()).map(note).collect())
-}
-
-/// Tells approvers how far back the undo goes.
-pub(super) fn note(corrected: RequestId) -> String {
-    format!("this corrects request {}, so an undo restores the state before it", corrected.short())
 }
 
 /// The previous values of a plan are its undo patch, or one such patch for each object.

@@ -7,7 +7,7 @@ use super::temporary::end_cap;
 use crate::relation;
 use cluster::footprint::changed_by;
 use ledger::RequestFilter;
-use model::{LayerKind, LayeredObject, ObjectRef, Plan, Request, RequestState, Step, Target};
+use model::{LayerKind, LayeredObject, Note, ObjectRef, Plan, Request, RequestState, Step, Target};
 
 /// Maximum number of running requests that Petrel compares with a new plan.
 const MAX_RUNNING: u32 = 1_000;
@@ -27,7 +27,7 @@ pub async fn plan_with_warnings(action: &dyn Action, context: PlanContext<'_>) -
             Some(plan) => plan,
             None => {
                 let temporary = warnings(&context, targets().collect()).await?.into_iter().next();
-                let warning = temporary.or(queue_warning(&context).await?);
+                let warning = temporary.map(|note| note.to_string()).or(queue_warning(&context).await?);
                 let why = warning.map_or(why.clone(), |warning| format!("{why}. But {warning}"));
                 return Err(PlanError::Nothing(why));
             }
@@ -127,16 +127,13 @@ pub async fn has_temporary_change(context: &PlanContext<'_>) -> Result<bool> {
 
 /// Returns one warning for each temporary change of these objects. It is for the requests that cannot
 /// take a field from its layers.
-async fn warnings(context: &PlanContext<'_>, objects: Vec<ObjectRef>) -> Result<Vec<String>> {
+async fn warnings(context: &PlanContext<'_>, objects: Vec<ObjectRef>) -> Result<Vec<Note>> {
     let filter = RequestFilter { only_temporary: true, ..RequestFilter::default() };
     let warning = |other: &Request| {
         let ObjectRef { kind, name, namespace, .. } =
             objects.iter().find(|object| restores(other, object))?;
         let (request, end_it) = describe(other, namespace);
-        Some(format!(
-            "{request} has changed {kind} {name} temporarily, and its end restores the old values; to keep \
-             a temporary value, {end_it}, then repeat your command"
-        ))
+        Some(Note::RestoresOldValues { request, kind: kind.to_string(), name: name.to_string(), end_it })
     };
     Ok(running_in_cluster(context, filter).await?.iter().filter_map(warning).collect())
 }

@@ -6,7 +6,7 @@ use cluster::objects::{fits_fewer_nodes, moves_ordinals};
 use cluster::views::{Pod, Replicas, Share, Strategy, View, Workload, short_lived_volumes, with_template_of};
 use cluster::{Cluster, ClusterError};
 use jiff::Timestamp;
-use model::{BlastRadius, Condition, Danger, Kind, ObjectRef};
+use model::{BlastRadius, Condition, Danger, Kind, Note, ObjectRef};
 use serde_json::Value;
 
 /// Returns the effect on the Rollout that takes its template from a changed Deployment. Such a
@@ -44,9 +44,7 @@ pub(crate) fn warn_of_rollout(workload: &Workload, blast: &mut BlastRadius) {
         _ => false,
     };
     if workload.status.misscheduled > 0 {
-        blast.notes.push(format!(
-            "{name} has pods on nodes that no longer accept them; nothing replaces those pods"
-        ));
+        blast.notes.push(Note::Misscheduled { workload: name.to_string() });
     }
     if workload.strategy == Strategy::Recreate {
         blast.add_serious_warning(Danger::Recreate { workload: name.clone() });
@@ -70,7 +68,7 @@ pub(crate) fn warn_of_rollout(workload: &Workload, blast: &mut BlastRadius) {
 pub fn warn_of_lost_pods(workload: &Workload, pods: &[Pod], now: Timestamp, blast: &mut BlastRadius) {
     let Some(lost) = pods.iter().find(|pod| pod.is_lost(now)) else { return };
     let (kind, name) = (workload.kind.name(), workload.name());
-    let cause = format!("the node of pod {} seems to be down", lost.name());
+
     if workload.strategy == Strategy::Recreate {
         let warning = Danger::WaitsForLostPod { workload: format!("{kind} {name}"), pod: lost.name().into() };
         if pods.iter().any(|pod| pod.has_condition("Ready")) {
@@ -78,7 +76,11 @@ pub fn warn_of_lost_pods(workload: &Workload, pods: &[Pod], now: Timestamp, blas
         }
         blast.add_serious_warning(warning);
     } else if workload.kind == Kind::StatefulSet {
-        blast.notes.push(format!("{cause}: the rollout of {kind} {name} may stop at that pod and fail"));
+        blast.notes.push(Note::MayStopAtLostPod {
+            pod: lost.name().to_string(),
+            kind: kind.to_string(),
+            name: name.to_string(),
+        });
     }
 }
 
@@ -137,7 +139,7 @@ mod tests {
         assert_eq!(blast("Deployment", alone(0.into())).serious_warnings.len(), 1);
         assert_eq!(blast("Deployment", alone("25%".into())).serious_warnings.len(), 0);
         let tainted = blast("DaemonSet", json!({"status": {"numberMisscheduled": 1}}));
-        assert!(tainted.notes[0].contains("nothing replaces those pods"));
+        assert!(tainted.notes[0].to_string().contains("nothing replaces those pods"));
     }
 
     #[test]

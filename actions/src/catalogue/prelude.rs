@@ -15,6 +15,6 @@ pub use cluster::{
     REPLICA_SETS, STATEFUL_SETS,
 };
 pub use futures::future::BoxFuture;
-pub use model::{BlastRadius, Condition, ObjectRef, PatchKind, Plan, Risk, Step, Verify, action_name};
+pub use model::{BlastRadius, Condition, Note, ObjectRef, PatchKind, Plan, Risk, Step, Verify, action_name};
 pub use serde::Deserialize;
 pub use serde_json::{Value, json};

@@ -71,7 +71,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let verify = verify_job(&object, &body["spec"]);
     let mut blast = super::effect::scaled(0, pods);
     if original.is_paused {
-        blast.notes.push(format!("{} is suspended; this runs it anyway", subject.kind_and_name()));
+        blast.notes.push(Note::Suspended { job: subject.kind_and_name() });
     }
     let jobs =
         subject.cluster.list("batch/v1", "Job", object.namespace.as_deref(), None, None, MAX_JOBS + 1).await;
@@ -84,9 +84,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let is_cut = jobs.as_ref().is_ok_and(|jobs| jobs.len() > MAX_JOBS as usize);
     match jobs.map(|jobs| running(&owner, original, &jobs)) {
         Ok(running) if running.is_empty() && is_cut => {
-            let why = format!(
-                "the namespace has more than {MAX_JOBS} Jobs, so Petrel cannot tell whether this job is running"
-            );
+            let why = Note::TooManyJobs { most: MAX_JOBS };
             if unless_running {
                 return Err(PlanError::Invalid(format!("{why}; delete finished Jobs")));
             }
@@ -102,14 +100,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         }
         Ok(running) => {
             let policy = text(work, "/spec/concurrencyPolicy");
-            blast.notes.push(format!(
-                "the job is already running ({}); this starts a second run{}",
-                running.join(", "),
-                if policy == "Forbid" { ", although its schedule forbids that" } else { "" }
-            ));
+            blast.notes.push(Note::JobRuns { runs: running.join(", "), is_forbidden: policy == "Forbid" });
         }
         Err(ClusterError::Forbidden { .. }) if !unless_running => {
-            blast.notes.push("Jobs cannot be listed, so this job may already be running".into());
+            blast.notes.push(Note::JobsUnread);
         }
         Err(error) => return Err(error.into()),
     }

@@ -5,7 +5,7 @@ use super::action::{Action, PlanContext, PlanError};
 use super::parameter::{Parameter, ValueKind};
 use cluster::gitops;
 use cluster::gitops::PauseError;
-use model::{Condition, Flow, Plan, Step, UndoWhen, Verify};
+use model::{Condition, Flow, Note, Plan, Step, UndoWhen, Verify};
 use serde::Deserialize;
 use serde_json::Value;
 use std::time::Duration;
@@ -62,10 +62,7 @@ pub(super) fn end_cap(mut plan: Plan) -> Plan {
     if plan.flow.cap.is_none() {
         return plan;
     }
-    plan.blast.notes.insert(
-        0,
-        "the cap on the maximum ends after an hour; for a lasting cap, use `hpa set --max`".into(),
-    );
+    plan.blast.notes.insert(0, Note::CapEnds);
     limited(plan, CAP_LASTS_S, None)
 }
 
@@ -75,8 +72,7 @@ fn limited(plan: Plan, lasts_s: u32, paused: Option<Step>) -> Plan {
     let mut blast = plan.blast;
     if let Some(Step::Suspend { owner, cluster }) = &paused {
         // Do not name the other cluster, which the policy may hide from the reader (G13).
-        let place = if cluster.is_some() { " in another cluster" } else { "" };
-        blast.notes.push(format!("the sync of {} {}{place} is paused meanwhile", owner.kind, owner.name));
+        blast.notes.push(Note::SyncPaused { owner: owner.clone(), is_elsewhere: cluster.is_some() });
         blast.in_manifests = true;
     }
     let Verify { conditions, within_s } = plan.verify;

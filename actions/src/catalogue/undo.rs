@@ -219,7 +219,7 @@ async fn restore_objects(
         let object = ObjectRef { uid: None, ..object.clone() };
         let live = context.cluster.find(&object).await?;
         if live.is_some() && holds_data(&object) && matches!(own.last(), Some(Step::Delete { .. })) {
-            impact.blast.notes.push(format!("{name} stays, because its deletion could lose data"));
+            impact.blast.notes.push(Note::KeepsData { name: name.to_string() });
             continue;
         }
         let comparison =
@@ -315,7 +315,7 @@ pub(super) fn footprint(view: &RequestView, object: &ObjectRef) -> Option<Footpr
 
 /// Names the newest requests that have changed the target since. They may rely on the change, even
 /// if they have written other fields. Leaves out those that concern further objects (G13).
-async fn later_requests(ledger: &Ledger, undone: &Request) -> Result<Vec<String>> {
+async fn later_requests(ledger: &Ledger, undone: &Request) -> Result<Vec<Note>> {
     let filter = RequestFilter {
         states: vec![RequestState::Succeeded, RequestState::Unverified],
         targets: vec![undone.plan.target.key()],
@@ -328,8 +328,10 @@ async fn later_requests(ledger: &Ledger, undone: &Request) -> Result<Vec<String>
     let is_named = |other: &&Request| {
         other.plan.objects().iter().all(|object| objects.iter().any(|own| own.is_same(object)))
     };
-    let note = |other: &Request| {
-        format!("request {} by {} came later: {}", other.id.short(), other.ask.person, other.plan.summary)
+    let note = |other: &Request| Note::LaterRequest {
+        request: other.id.short(),
+        person: other.ask.person.to_string(),
+        summary: other.plan.summary.to_string(),
     };
     Ok(later.iter().filter(is_named).map(note).collect())
 }

@@ -4,7 +4,7 @@ use super::plan::Planner;
 use crate::catalogue::effect::{Effect, Warning, warnings};
 use crate::catalogue::{PlanError, Result, loss};
 use cluster::ClusterError;
-use model::kinds;
+use model::{Note, kinds};
 
 impl Planner<'_> {
     pub async fn add_effect(&mut self, effect: &Effect) -> Result<()> {
@@ -17,12 +17,12 @@ impl Planner<'_> {
         if self.impact.record_new_template(effect)
             && kinds![StatefulSet, DaemonSet].contains(&effect.object.kind)
         {
-            self.impact.warn([Warning::note("an undo deletes the pods that block its rollout")]);
+            self.impact.warn([Warning::Note(Note::UndoDeletesPods)]);
         }
         match self.impact.add_pods(effect).await {
             Err(PlanError::Cluster(ClusterError::Forbidden { message })) => {
-                let note = format!("the pods of {} cannot be counted: {message}", effect.name());
-                self.impact.warn([Warning::note(note)]);
+                let note = Note::PodsUncounted { object: effect.name(), message };
+                self.impact.warn([Warning::Note(note)]);
                 Ok(())
             }
             counted => counted.map(drop),
@@ -34,7 +34,7 @@ impl Planner<'_> {
 /// risk for. `is_undone` is true if Petrel undoes the runbook by itself.
 fn as_declared(warning: Warning, kind: &str, is_undone: bool) -> Option<Warning> {
     match warning {
-        Warning::Risky(text) => Some(Warning::Note(text)),
+        Warning::Risky(note) => Some(Warning::Note(note)),
         Warning::Irreversible(_) if !is_undone => None,
         // A runbook that changes the reclaim policy of a volume intends to delete it.
         Warning::Destroys(_) | Warning::UndoDestroys(_) if kind == "PersistentVolume" => None,
@@ -51,7 +51,7 @@ mod tests {
         let danger = || model::Danger::DeletesData { object: "x".into() };
         let (lasting, destroys) = (|| Warning::Irreversible(danger()), || Warning::Destroys(danger()));
         for (warning, kind, is_undone, expected) in [
-            (Warning::Risky("x".into()), "Job", false, Some(Warning::note("x"))),
+            (Warning::Risky(Note::NoReplica), "Job", false, Some(Warning::Note(Note::NoReplica))),
             (lasting(), "PersistentVolumeClaim", false, None),
             (lasting(), "PersistentVolumeClaim", true, Some(lasting())),
             (destroys(), "PersistentVolume", false, None),

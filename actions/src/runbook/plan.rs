@@ -15,7 +15,7 @@ use cluster::ClusterError;
 use cluster::objects::text;
 use futures::future::BoxFuture;
 use model::{
-    Condition, Danger, Flow, Formula, ObjectRef, Plan, Read, Step, Target, Timing, UndoWhen, Verify,
+    Condition, Danger, Flow, Formula, Note, ObjectRef, Plan, Read, Step, Target, Timing, UndoWhen, Verify,
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,7 +65,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
     // The runbook's own warnings come first, because chats shorten long lists.
     blast.approval_reason = planner.warnings.first().cloned().or(blast.approval_reason.take());
     blast.serious_warnings.extend(planner.warnings.iter().cloned());
-    blast.notes.splice(..0, planner.warnings.iter().map(Danger::to_string));
+    blast.notes.splice(..0, planner.warnings.iter().cloned().map(Note::Danger));
     let (mut blast, risk) = planner.impact.finish();
     if blast.pods == 0 && !runbook.many {
         blast.objects = Some(counted(&target.kind, 1));

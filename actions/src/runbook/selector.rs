@@ -3,7 +3,7 @@
 use super::plan::Planner;
 use crate::catalogue::PlanError;
 use cluster::views::{Listing, Pod, View};
-use model::{Danger, ObjectRef, has_placeholder};
+use model::{Danger, Note, ObjectRef, has_placeholder};
 use serde_json::{Map, Value};
 
 /// Maximum number of pods that Petrel reads in a namespace.
@@ -39,7 +39,7 @@ impl Planner<'_> {
             let warning = Danger::NoPodForSelector { service: name.to_string() };
             self.impact.blast.add_serious_warning(warning);
         }
-        self.impact.blast.notes.extend(pods.unknown);
+        self.impact.blast.notes.extend(pods.unknown.map(Note::Unread));
         Ok(())
     }
 }

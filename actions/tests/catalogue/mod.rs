@@ -18,7 +18,7 @@ pub fn picture(plan: &Plan, replace: &[(&str, &str)]) -> String {
         plan.blast.total_pods,
         plan.blast.percent(),
         plan.blast.budgets,
-        plan.blast.notes,
+        plan.blast.note_lines(),
         plan.diff,
         json(&plan.steps),
         json(&plan.undo),

@@ -42,7 +42,7 @@ async fn scaling_to_zero_warns_that_keda_scales_up_again() {
     let uid = &environment.practice.get(api_version, kind, Some("shop"), "web").unwrap()["metadata"]["uid"];
     let owner = json!({"apiVersion": api_version, "kind": kind, "name": "web", "uid": uid});
     environment.set("HorizontalPodAutoscaler", "web", "/metadata/ownerReferences", json!([owner]));
-    let notes = environment.plan("scale deploy/web 0").await.unwrap().blast.notes.join("; ");
+    let notes = environment.plan("scale deploy/web 0").await.unwrap().blast.note_lines().join("; ");
     assert!(
         notes.contains("KEDA (HPA web) can scale this up again") && !notes.contains("inactive"),
         "{notes}"
@@ -62,7 +62,7 @@ async fn scale_says_how_many_pods_it_adds_and_whether_the_nodes_have_room() {
     let few = environment.plan("scale deploy/web 4").await.unwrap();
     assert_eq!((few.blast.words().as_str(), few.risk), ("adds 2 pods (2 → 4)", Risk::Low));
     assert!(few.blast.facts.contains(&room), "{:?}", few.blast);
-    assert!(!few.blast.notes.concat().contains("room"), "{:?}", few.blast);
+    assert!(!few.blast.note_lines().concat().contains("room"), "{:?}", few.blast);
 
     let fewer = environment.plan("scale deploy/web 1").await.unwrap();
     assert_eq!((fewer.blast.words().as_str(), fewer.risk), ("removes 1 of 2 pods (50 %)", Risk::Medium));
@@ -70,7 +70,7 @@ async fn scale_says_how_many_pods_it_adds_and_whether_the_nodes_have_room() {
     let many = environment.plan("scale deploy/web 500").await.unwrap();
     assert_eq!((many.blast.words().as_str(), many.risk), ("adds 498 pods (2 → 500)", Risk::High));
     assert!(!many.blast.facts.contains(&room), "{:?}", many.blast);
-    assert!(many.blast.notes.concat().contains("will wait for other nodes"), "{:?}", many.blast);
+    assert!(many.blast.note_lines().concat().contains("will wait for other nodes"), "{:?}", many.blast);
 
     let mut spec = environment.object("Deployment", "web")["spec"]["template"]["spec"].clone();
     spec["nodeName"] = json!("node-1");
@@ -78,7 +78,7 @@ async fn scale_says_how_many_pods_it_adds_and_whether_the_nodes_have_room() {
     environment.practice.settled().await;
     let pinned = environment.plan("scale deploy/web 4").await.unwrap();
     assert!(!pinned.blast.facts.contains(&room), "{:?}", pinned.blast);
-    assert!(pinned.blast.notes.concat().contains("must all run on one node"), "{:?}", pinned.blast);
+    assert!(pinned.blast.note_lines().concat().contains("must all run on one node"), "{:?}", pinned.blast);
 }
 
 #[tokio::test]
@@ -114,7 +114,7 @@ async fn config_set_and_resume_warn_of_an_outage() {
     set("/spec/strategy", json!({"type": "Recreate"}));
     set("/spec/template/spec/containers/0/envFrom", json!([{"configMapRef": {"name": "web"}}]));
     environment.practice.settled().await;
-    let notes = async |line: &str| environment.plan(line).await.unwrap().blast.notes.join("; ");
+    let notes = async |line: &str| environment.plan(line).await.unwrap().blast.note_lines().join("; ");
     let found = notes("config-set cm/web A=2").await;
     assert!(found.contains("Recreate"), "{found}");
     set("/spec/paused", json!(true));
@@ -152,7 +152,7 @@ async fn a_rollback_of_a_stuck_rollout_does_not_count_the_pods_that_stay() {
     environment.release("Deployment", "checkout", "registry.example/checkout:nope").await;
     let plan = environment.plan("rollback deploy/checkout").await.unwrap();
     assert_eq!((plan.blast.pods, plan.blast.total_pods, plan.risk), (1, 4, Risk::High));
-    let notes = plan.blast.notes;
+    let notes = plan.blast.note_lines();
     assert!(notes.iter().any(|note| note.contains("has 4 pods instead of 3")), "{notes:?}");
 }
 
@@ -196,7 +196,7 @@ async fn a_quota_with_scopes_counts_only_for_the_pods_in_them() {
             .await
             .unwrap();
     }
-    let mut notes = environment.plan("scale deploy/checkout 4").await.unwrap().blast.notes;
+    let mut notes = environment.plan("scale deploy/checkout 4").await.unwrap().blast.note_lines();
     notes.retain(|note| note.contains("quota"));
     assert_eq!(notes, ["quota notterminating (pods) has room for 0 of 1 additional pod"]);
 }
@@ -208,7 +208,7 @@ async fn a_plan_warns_of_the_ratio_that_a_limit_range_allows() {
         "metadata": {"name": "team", "namespace": "shop"},
         "spec": {"limits": [{"type": "Pod", "maxLimitRequestRatio": {"cpu": "4"}}]}}));
     let line = "set-resources deploy/checkout --container app --requests cpu=100m --limits cpu=1";
-    let notes = environment.plan(line).await.unwrap().blast.notes.join("; ");
+    let notes = environment.plan(line).await.unwrap().blast.note_lines().join("; ");
     let warning = "LimitRange team will refuse the new pods: the cpu limit is more than 4 times the request";
     assert!(notes.contains(warning), "{notes}");
 }
@@ -221,7 +221,7 @@ async fn plans_warn_if_a_quota_demands_a_limit_that_the_pods_lack() {
     let assert_warning = async |is_expected: bool| {
         for line in lines.into_iter().chain(["run-job cj/nightly-report", "scale deploy/checkout 1 --for 1h"])
         {
-            let notes = environment.plan(line).await.unwrap().blast.notes;
+            let notes = environment.plan(line).await.unwrap().blast.note_lines();
             assert_eq!(notes.concat().contains(" demands "), is_expected, "{line}: {notes:?}");
         }
     };
@@ -238,7 +238,7 @@ async fn plans_warn_if_a_quota_demands_a_limit_that_the_pods_lack() {
     environment.practice.apply(
         json!({"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": {"limits": []}}),
     );
-    assert!(environment.plan(lines[0]).await.unwrap().blast.notes.concat().contains(" demands "));
+    assert!(environment.plan(lines[0]).await.unwrap().blast.note_lines().concat().contains(" demands "));
 }
 
 #[tokio::test]
@@ -288,7 +288,7 @@ async fn a_plan_warns_if_a_vertical_autoscaler_sets_the_resources() {
     let environment = Environment::shop().await;
     let has_warning = async || {
         let plan = environment.plan("set-resources deploy/web --limits memory=2Gi").await.unwrap();
-        plan.blast.notes.concat().contains("VerticalPodAutoscaler")
+        plan.blast.note_lines().concat().contains("VerticalPodAutoscaler")
     };
     assert!(!has_warning().await);
     let annotations = json!({"vpaUpdates": "Pod resources updated by web: container 0: memory limit"});
@@ -322,7 +322,7 @@ async fn a_rollback_to_a_revision_that_was_rolled_back_needs_a_person_or_its_num
     );
     let plan = environment.plan("rollback deploy/checkout --to 2").await.unwrap();
     assert_eq!(plan.blast.approval_reason, None);
-    let notes = plan.blast.notes;
+    let notes = plan.blast.note_lines();
     assert!(notes[0].starts_with("this brings back a release that was rolled back; "), "{notes:?}");
     assert!(notes[0].contains("revision 2 (1.42)"), "{notes:?}");
 
@@ -400,7 +400,7 @@ async fn delete_pod_names_its_workload_and_its_budget() {
     );
     environment.set("StatefulSet", "db", "/spec/replicas", json!(1));
     environment.practice.settled().await;
-    let notes = environment.plan("delete-pod pod/db-0 --force").await.unwrap().blast.notes;
+    let notes = environment.plan("delete-pod pod/db-0 --force").await.unwrap().blast.note_lines();
     assert!(notes.iter().any(|note| note == "Pod db-0 is the only pod of StatefulSet db"), "{notes:?}");
     // A real cluster answers this dry run with a warning if Pod Security would refuse the new pod.
     let calls = environment.practice.audit();
@@ -425,10 +425,10 @@ async fn delete_pod_warns_that_the_deletion_counts_as_a_failure_of_a_job() {
         let pod = environment.pods(name).await.remove(0);
         let plan = environment.plan(&format!("delete-pod pod/{pod}")).await.unwrap();
         let warning = format!("deleting Pod {pod} counts as a failure of Job {name}{ending}");
-        assert!(plan.blast.notes.contains(&warning), "{:?}", plan.blast.notes);
+        assert!(plan.blast.note_lines().contains(&warning), "{:?}", plan.blast.note_lines());
         assert_eq!(plan.risk, risk);
         let limit = format!("Job {name} fails if 2 or more of its pods are deleted");
-        assert_eq!(plan.blast.notes.contains(&limit), retries == 1, "{:?}", plan.blast.notes);
+        assert_eq!(plan.blast.note_lines().contains(&limit), retries == 1, "{:?}", plan.blast.note_lines());
     }
 }
 
@@ -444,7 +444,7 @@ async fn run_job_unless_running_notices_a_job_that_somebody_started_manually() {
     environment.practice.settled().await;
     let refused = environment.plan("run-job cj/nightly-report --unless-running").await.unwrap_err();
     assert_eq!(refused.to_string(), "nothing to do: CronJob nightly-report is already running: by-hand");
-    let notes = environment.plan("run-job cj/nightly-report").await.unwrap().blast.notes;
+    let notes = environment.plan("run-job cj/nightly-report").await.unwrap().blast.note_lines();
     assert!(notes.iter().any(|note| note.starts_with("the job is already running (by-hand)")), "{notes:?}");
     let other = environment.plan("run-job cj/nightly-report").await.unwrap();
     environment.take(&other.steps).await;

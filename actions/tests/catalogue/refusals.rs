@@ -93,7 +93,15 @@ async fn a_workload_that_updates_on_delete_is_not_restarted() {
     assert!(refusal(&environment, "restart sts/db").await.contains("use delete-pod on each"));
     let plan = environment.plan("set-image sts/db db=registry.example/db:17").await.unwrap();
     assert_eq!(plan.blast.pods, 0);
-    assert!(plan.blast.notes.iter().any(|note| note.contains("OnDelete")), "{:?}", plan.blast.notes);
+    assert!(
+        plan.blast.note_lines().iter().any(|note| note.contains("OnDelete")),
+        "{:?}",
+        plan.blast.note_lines()
+    );
     let plan = environment.plan("set-image sts/db db=registry.example/db:17 --for 1h").await.unwrap();
-    assert!(plan.blast.notes.iter().any(|note| note.contains("keeps the change")), "{:?}", plan.blast.notes);
+    assert!(
+        plan.blast.note_lines().iter().any(|note| note.contains("keeps the change")),
+        "{:?}",
+        plan.blast.note_lines()
+    );
 }

@@ -406,7 +406,7 @@ async fn a_planned_start_in_a_freeze_gets_a_warning_and_waits_for_its_time() {
     let mut the_ask = ask("console:joe", "scale", "checkout", json!({ "replicas": 5 }));
     the_ask.not_before = jiff::Timestamp::from_second(env.now.as_second() + 7200).ok();
     let request = env.request(the_ask).await;
-    let notes = &request.plan.blast.notes;
+    let notes = request.plan.blast.note_lines();
     assert!(notes.iter().any(|note| note.contains("the freeze \"stocktaking\" covers")), "{notes:?}");
     for voter in ["console:ann", "console:bob"] {
         env.click(&request, voter, Verdict::Approve).await.unwrap();

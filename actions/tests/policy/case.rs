@@ -131,6 +131,7 @@ impl Case {
     /// Returns the warning about a freeze at the planned start.
     pub fn frozen_start(&self, policy: &Policy) -> Option<String> {
         self.asked(policy, |asked| policy.frozen_start(Facts { asked, plan: &self.plan }))
+            .map(|note| note.to_string())
     }
 
     /// Returns the names of the caps that Petrel checks again at votes and at the start.

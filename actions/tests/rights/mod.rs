@@ -115,7 +115,7 @@ async fn every_command_works_with_the_rights_that_it_declares_and_no_others() {
         let said = if let Some(action) = CATALOGUE.actions().into_iter().find(|action| action.name() == name)
         {
             match environment.plan_on(&with(action.rights()), &line).await {
-                Ok(plan) => plan.blast.notes.join("; "),
+                Ok(plan) => plan.blast.note_lines().join("; "),
                 Err(PlanError::Cluster(error)) => panic!("{line}: {error}"),
                 // These actions cannot be planned, because the test has no schedule, history, SSH
                 // access or database.
@@ -202,7 +202,7 @@ async fn a_plan_says_if_petrel_may_not_read_the_quotas() {
     rights.retain(|right| right.to_string() != "list resourcequotas");
     let cluster = environment.also(&with_rights(&environment.practice, &rights), 5);
     for line in ["scale deploy/checkout 9", "restart deploy/checkout"] {
-        let notes = environment.plan_on(&cluster, line).await.unwrap().blast.notes.join("; ");
+        let notes = environment.plan_on(&cluster, line).await.unwrap().blast.note_lines().join("; ");
         assert!(notes.contains("it is unknown whether a ResourceQuota refuses new pods: "), "{notes}");
     }
 }
@@ -245,7 +245,7 @@ async fn data_without_read_permission_is_shown_as_unknown() {
         environment.also(&environment.practice.limited_kubeconfig(&[&enough, more].concat()), 5)
     };
     let notes = async |cluster: &Cluster, line: &str| {
-        environment.plan_on(cluster, line).await.unwrap().blast.notes.join("; ")
+        environment.plan_on(cluster, line).await.unwrap().blast.note_lines().join("; ")
     };
     let few = kubeconfig(&[]);
     let scaled = notes(&few, "scale deploy/web 3").await;
@@ -291,7 +291,13 @@ async fn a_proposed_autoscaler_says_if_nobody_can_verify_that_it_scales() {
         let mut rights = hpa.rights();
         rights.retain(|right| right.to_string() != without);
         let cluster = limited(&environment, folder.path(), &measured.url, &rights);
-        environment.plan_on(&cluster, "hpa propose deploy/checkout").await.unwrap().blast.notes.join("; ")
+        environment
+            .plan_on(&cluster, "hpa propose deploy/checkout")
+            .await
+            .unwrap()
+            .blast
+            .note_lines()
+            .join("; ")
     };
     let said = notes("list nodes.metrics.k8s.io").await;
     assert!(said.contains("Petrel cannot verify that the HPA scales: cannot read"), "{said}");

@@ -40,7 +40,10 @@ async fn no_way_counts_the_pods_of_a_rollout_that_is_held_back() {
     environment.practice.settled().await;
     for plan in in_every_way(&environment).await {
         assert_eq!(plan.blast.pods, 0, "{}", plan.action);
-        assert!(plan.blast.notes.iter().any(|note| note.contains("uses OnDelete updates")), "{plan:?}");
+        assert!(
+            plan.blast.note_lines().iter().any(|note| note.contains("uses OnDelete updates")),
+            "{plan:?}"
+        );
     }
 }
 

@@ -129,7 +129,7 @@ async fn the_impact_counts_each_pod_that_a_step_affects() {
         let runbook = runbook("affect-it", "Deployment", steps);
         let plan = plan(&environment, &runbook, "affect-it deploy/checkout").await.unwrap();
         assert_eq!(plan.blast.words(), impact, "{}", plan.diff);
-        let is_warned = plan.blast.notes.iter().any(|note| note.contains("no replica is left"));
+        let is_warned = plan.blast.note_lines().iter().any(|note| note.contains("no replica is left"));
         assert_eq!(is_warned, plan.diff.contains("+spec.replicas: 0"), "{}", plan.diff);
     }
 }

@@ -202,7 +202,7 @@ rule = [
         let filter = ledger::RequestFilter { limit: 1, ..Default::default() };
         let request = env.app.ledger.requests().list(&filter).await.unwrap().pop().expect(&said);
         assert_eq!(request.ask.person.0, person, "{said}");
-        let notes = &request.plan.blast.notes;
+        let notes = request.plan.blast.note_lines();
         assert_eq!(notes.iter().any(|note| note.contains("an incident began")), is_warned, "{notes:?}");
     }
 }

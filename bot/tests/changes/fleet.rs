@@ -168,7 +168,9 @@ async fn prepare_raises_autoscalers_replicas_and_nodes_and_gives_them_back() {
     })
     .await;
     let Reply::Request(request) = env.reply("ann", line).await else { panic!("no request") };
-    assert!(request.plan.blast.notes.concat().contains("drains and removes the nodes that it has added"));
+    assert!(
+        request.plan.blast.note_lines().concat().contains("drains and removes the nodes that it has added")
+    );
     let card = env.titled("ops", "ann", "for 3x load").await;
     let shown = draw::text(&card, str::to_string);
     assert!(
@@ -216,7 +218,7 @@ async fn a_planned_preparation_starts_before_the_load_and_warns_of_quotas() {
     let Reply::Request(request) = reply else { panic!("{reply:#?}") };
     assert_eq!(request.ask.not_before, Some(at - SignedDuration::from_mins(15)));
     assert_eq!(request.plan.temporary_for(), Some(SignedDuration::from_mins(4 * 60 + 15)));
-    let notes = &request.plan.blast.notes;
+    let notes = request.plan.blast.note_lines();
     assert!(notes.iter().any(|note| note.ends_with("busy hours: frontend")), "{notes:?}");
     assert!(notes.iter().any(|note| note.contains("quota shop will refuse")), "{notes:?}");
 }

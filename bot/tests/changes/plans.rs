@@ -412,6 +412,6 @@ async fn under_argo_cd_a_plan_keeps_the_target_and_offers_a_pull_request() {
     shop.env.apply(tracked);
     let plan = shop.ask("hpa propose deploy/checkout --at \"in 1h\"").await.plan;
     assert_eq!(plan.flow.standing[0].targets, None);
-    let notes = plan.blast.notes.join("; ");
+    let notes = plan.blast.note_lines().join("; ");
     assert!(plan.blast.in_manifests && notes.contains("spec.minReplicas, Argo CD"), "{notes}");
 }

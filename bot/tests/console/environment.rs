@@ -92,7 +92,7 @@ impl Console {
                 new: serde_json::json!({HOSTILE: 6}),
                 ..MaskedEffect::default()
             }],
-            blast: BlastRadius { notes: vec![HOSTILE.into()], ..BlastRadius::default() },
+            blast: BlastRadius { notes: vec![model::Note::Worded(HOSTILE.into())], ..BlastRadius::default() },
             ..examples::plan("checkout")
         };
         let line = format!("scale deploy/checkout 6 --why \"{why}\"");

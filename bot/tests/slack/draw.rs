@@ -279,7 +279,7 @@ proptest! {
 fn a_request_whose_warnings_do_not_fit_says_so_above_its_buttons() {
     let mut view = view(request(ask(), needs(1)));
     assert!(!shown(&card(&view)).contains(Card::CUT_WARNING));
-    view.request.plan.blast.notes = vec!["a harmless warning".into(); 40];
+    view.request.plan.blast.notes = vec![model::Note::Worded("a harmless warning".into()); 40];
     let message = drawn(&card(&view));
     assert_fits(&message);
     assert!(serde_json::to_string(&message.blocks[..3]).unwrap().contains(Card::CUT_WARNING));

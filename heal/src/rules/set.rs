@@ -42,8 +42,8 @@ pub struct Rules {
     pub objectives: Vec<ParsedObjective>,
     /// Log rules in the format for the agents of log patrol.
     pub logs: Vec<patrol::rule::LogRule>,
-    /// Warnings about the rule files, as printed by [`Problem::render`].
-    pub warnings: Vec<String>,
+    /// Each warning, with its file.
+    pub warnings: Vec<(Problem, RuleFile)>,
 }
 
 /// Returns a short hash of the names and texts of rule files.
@@ -119,10 +119,9 @@ impl Rules {
                 rules.add(Rule { title, place, filter: filter.flatten(), then, otherwise, text });
             }
             for problem in problems {
-                let report = problem.render(&file.name, &file.source, false);
                 match problem.level {
-                    ProblemLevel::Error => reports.push(report),
-                    ProblemLevel::Warning => rules.warnings.push(report),
+                    ProblemLevel::Error => reports.push(problem.render(&file.name, &file.source, false)),
+                    ProblemLevel::Warning => rules.warnings.push((problem, RuleFile::clone(file))),
                 }
             }
         }

@@ -98,7 +98,7 @@ fn one_error_refuses_all_files_and_is_reported_with_its_position() {
     let refused = Rules::load(&files, &StepCatalogue::standard()).unwrap_err();
     insta::assert_snapshot!(refused.reports.join("\n\n"));
     let rules = Rules::load(&files[1..], &StepCatalogue::standard()).unwrap();
-    assert!(rules.warnings[0].contains("nothing checks whether `restart` helped"));
+    assert!(rules.warnings[0].0.message.contains("nothing checks whether `restart` helped"));
     assert_eq!((rules.by_title("a").unwrap().place.as_str(), rules.all().len()), ("a.heal:1", 1));
 }
 

@@ -31,7 +31,7 @@ fn the_pack_has_the_listed_rules_and_a_copy_of_it_is_valid() {
     let text = Pack::all().text();
     assert_eq!(text, include_str!("../../pack/standard.heal"));
     let copied = with_pack(&text, &Pack::all());
-    assert_eq!(copied.warnings, Vec::<String>::new());
+    assert_eq!(copied.warnings, []);
     assert!(copied.all().iter().all(|rule| !rule.is_shipped()), "each copy replaces its original");
 }
 

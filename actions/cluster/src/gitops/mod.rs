@@ -14,7 +14,7 @@ use crate::{Cluster, ClusterError, RbacResource, Right, Verb, may};
 use fields::{overrides, run_comparison};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use model::{ObjectRef, PatchKind, Plan, Step, has_placeholder, kinds};
+use model::{Note, ObjectRef, PatchKind, Plan, Step, has_placeholder, kinds};
 use owner::{MAX_WAIT_S, RevertPrediction, leaves_settings_unknown};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -73,11 +73,9 @@ pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
         }
     }
     for (warning, objects) in objects {
-        plan.blast.notes.push(if objects.len() == changes.len() {
-            warning
-        } else {
-            let others = if objects.len() > 1 { " and others" } else { "" };
-            format!("for {}{others}, {warning}", words(objects[0]))
+        plan.blast.notes.push(match objects.len() {
+            count if count == changes.len() => Note::Reverts(warning),
+            count => Note::RevertsSome { object: words(objects[0]), has_others: count > 1, warning },
         });
     }
 }

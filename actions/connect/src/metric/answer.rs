@@ -84,7 +84,7 @@ pub(super) struct PrometheusResponse {
     status: String,
     data: Option<Data>,
     #[serde(default)]
-    warnings: Vec<String>,
+    warnings: Vec<QueryWarning>,
     /// VictoriaMetrics sets this instead of a warning if a storage node is down.
     #[serde(default)]
     is_partial: bool,
@@ -92,6 +92,24 @@ pub(super) struct PrometheusResponse {
     error_type: String,
     #[serde(default)]
     error: String,
+}
+
+#[derive(Deserialize)]
+#[serde(from = "String")]
+enum QueryWarning {
+    /// Thanos also lists hints about the style of a query as warnings.
+    StyleHint,
+    MissingData(String),
+}
+
+impl From<String> for QueryWarning {
+    fn from(text: String) -> QueryWarning {
+        if text.starts_with("PromQL info:") {
+            QueryWarning::StyleHint
+        } else {
+            QueryWarning::MissingData(text)
+        }
+    }
 }
 
 impl PrometheusResponse {
@@ -104,11 +122,12 @@ impl PrometheusResponse {
         })
     }
 
-    /// Returns the reasons why data may be missing. Thanos also lists hints about the style of a
-    /// query as warnings.
+    /// Returns the reasons why data may be missing.
     fn missing_data(&self, hide: impl Fn(&str) -> String) -> Vec<MissingData> {
-        let warnings = self.warnings.iter().filter(|text| !text.starts_with("PromQL info:"));
-        let reported = warnings.map(|text| MissingData::Reported(hide(text)));
+        let reported = self.warnings.iter().filter_map(|warning| match warning {
+            QueryWarning::StyleHint => None,
+            QueryWarning::MissingData(text) => Some(MissingData::Reported(hide(text))),
+        });
         self.is_partial
             .then_some(MissingData::StorageNode)
             .into_iter()

@@ -11,15 +11,11 @@ use actions::relation::share_fields;
 use cluster::{Cluster, ClusterError, gitops};
 use jiff::Timestamp;
 use ledger::{Activity, LedgerError, RequestView};
-use model::{Ask, Decision, Demand, MaskedPlanWithDigest, Person, Plan, Refusal, Request, RequestId};
+use model::{Ask, Decision, Demand, MaskedPlanWithDigest, Note, Person, Plan, Refusal, Request, RequestId};
 use serde_json::Value;
 use text::compute::in_queue_of;
 use text::secret::hide;
 use text::shorten::truncate_error;
-
-/// The warning for a break-glass request, which does not wait for runs with another target.
-const OVERLAP: &str = "another request is changing this object; find it with `requests`. If it has another target, \
-    both run at the same time, and can prevent or reverse each other's undo";
 
 /// A request that the gate has not stored yet, with everything that planning needs.
 pub(super) struct Submission<'a> {
@@ -112,7 +108,7 @@ impl Submission<'_> {
         let warning = policy.frozen_start(Facts { asked, plan: &masked.plan });
         masked.plan.blast.notes.extend(warning);
         if ask.break_glass && gate.ledger.requests().is_locked(&plan.target).await? {
-            masked.plan.blast.notes.push(OVERLAP.into());
+            masked.plan.blast.notes.push(Note::Overlap);
         }
         if let Some(other) = corrected.filter(|other| !share_fields(&masked.plan, &other.plan)) {
             activity.target_busy = Some(other.id);

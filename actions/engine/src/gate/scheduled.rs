@@ -6,7 +6,7 @@ use actions::relation::{builds_on, starts_after};
 use cluster::footprint::FieldPath;
 use jiff::Timestamp;
 use ledger::{LedgerError, RequestFilter};
-use model::{LayeredObject, Request, RequestState, Step};
+use model::{LayeredObject, Note, Request, RequestState, Step};
 use serde_json::json;
 
 /// Maximum number of waiting requests to read for one target.
@@ -19,7 +19,7 @@ pub(super) struct Prediction {
     pub without: Vec<LayeredObject>,
     pub after: Vec<Step>,
     /// Names the last request that is planned before the start.
-    pub note: Option<String>,
+    pub note: Option<Note>,
 }
 
 impl Submission<'_> {
@@ -42,9 +42,7 @@ impl Submission<'_> {
         earlier.retain(|other| starts_after(ask, &other.ask) && builds_on(other));
         earlier.sort_by_key(|other| other.ask.not_before);
         let after = earlier.iter().flat_map(|other| patches_until(other, start)).collect();
-        let note = |last: &Request| {
-            format!("the plan starts from the state after request {}, which comes earlier", last.id.short())
-        };
+        let note = |last: &Request| Note::StartsAfter { request: last.id };
         Ok(Prediction { without, after, note: earlier.last().map(note) })
     }
 }

@@ -3,13 +3,12 @@
 //! Webhooks do not see changes of webhook configurations, so Petrel can always end the drill.
 
 use super::fault::repair_condition;
-use super::staged::NOTE;
 use crate::catalogue::action::{PlanContext, PlanError};
 use crate::catalogue::effect::{Diff, Effect};
 use cluster::ClusterError;
 use cluster::views::core::Namespace;
 use cluster::views::{Listing, Pod};
-use model::{BlastRadius, ObjectRef, Plan, Step, Target, Verify};
+use model::{BlastRadius, Note, ObjectRef, Plan, Step, Target, Verify};
 use serde_json::{Value, json};
 
 const API_VERSION: &str = "admissionregistration.k8s.io/v1";
@@ -108,15 +107,9 @@ pub(in crate::catalogue) async fn plan(
         "drill {}: each call that creates or changes workloads in Namespace {} {}, for {within_s} s",
         fault.name, target.name, fault.what
     );
-    let mut notes = vec![
-        "this affects Petrel's own changes there, too; running pods continue, and objects can be deleted"
-            .into(),
-        NOTE.into(),
-    ];
+    let mut notes = vec![Note::AffectsPetrel, Note::Drill];
     if fault.policy == "Ignore" {
-        notes.push(
-            "there is no delay if the API server's network rejects connections to 192.0.2.1 at once".into(),
-        );
+        notes.push(Note::DelayNeedsTimeout);
     }
     let diff = Diff::of(&Effect::creation(&object, &created));
     Ok(Plan {

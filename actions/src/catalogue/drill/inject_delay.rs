@@ -94,11 +94,8 @@ pub(in crate::catalogue) async fn inject(context: PlanContext<'_>, delay: &Delay
     let routing = routing(&subject, &namespace, &service).await?;
     let (mut blast, _) = subject.blast().await?;
     blast.pods = 0;
-    blast.notes.push(format!(
-        "{percent} % of the requests that sidecars send to Service {service} take {} longer",
-        seconds(delay_ms)
-    ));
-    blast.notes.push("Petrel removes the delay when the time is up or the request is cancelled".into());
+    blast.notes.push(Note::Delay { percent, service: service.to_string(), delay: seconds(delay_ms) });
+    blast.notes.push(Note::DelayEnds);
     let DelayChange { object, step, undo, diff, prior, until_removed } = match routing {
         Some(found) => amend(&subject, &found, &services, &fault, &mut blast.notes).await?,
         None => make(&subject, &namespace, &service, &fault).await?,
@@ -210,7 +207,7 @@ async fn amend(
     found: &Value,
     services: &[String],
     fault: &Value,
-    notes: &mut Vec<String>,
+    notes: &mut Vec<Note>,
 ) -> Result<DelayChange> {
     let name = text(found, "/metadata/name");
     let routes = found["spec"]["http"].as_array().map_or(&[][..], Vec::as_slice);
@@ -221,7 +218,7 @@ async fn amend(
         return Err(PlanError::Invalid(format!("{KIND} {name} has no HTTP route that leads only to {whom}")));
     };
     if delayed.len() < routes.len() {
-        notes.push(format!("Petrel does not delay the routes of {KIND} {name} that have other destinations"));
+        notes.push(Note::OtherRoutes { kind: KIND, name: name.to_string() });
     }
     if routes.iter().any(|route| !route["fault"].is_null()) {
         return Err(PlanError::Invalid(format!(

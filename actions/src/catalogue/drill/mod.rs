@@ -194,7 +194,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             subject.kind_and_name()
         )));
     };
-    draft.blast.notes.push(staged::NOTE.into());
+    draft.blast.notes.push(Note::Drill);
     let object = subject.reference.clone();
     let pointer = format!("/spec/template/spec/containers/0/{field}");
     draft.summary = format!(

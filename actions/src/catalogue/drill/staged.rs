@@ -6,12 +6,8 @@ use super::fault::repair_condition;
 use crate::catalogue::action::{PlanContext, PlanError};
 use crate::catalogue::effect::{Diff, Effect};
 use cluster::views::{Node, OfKind, View};
-use model::{BlastRadius, ObjectRef, PatchKind, Plan, Step, Target, Verify};
+use model::{BlastRadius, Note, ObjectRef, PatchKind, Plan, Step, Target, Verify};
 use serde_json::{Value, json};
-
-/// The note on the plan of every drill.
-pub const NOTE: &str =
-    "a drill causes this fault; Petrel removes it at the end, or when somebody cancels the drill";
 
 const ANNOTATION: &str = "practice.petrel.dev/fault";
 const POINTER: &str = "/metadata/annotations/practice.petrel.dev~1fault";
@@ -81,7 +77,7 @@ pub(in crate::catalogue) async fn plan(
     Ok(Plan {
         resource_version: node.metadata.resource_version.unwrap_or_default(),
         steps: vec![patch(change(fault.name.into()))],
-        blast: BlastRadius { notes: vec![NOTE.into()], ..BlastRadius::default() },
+        blast: BlastRadius { notes: vec![Note::Drill], ..BlastRadius::default() },
         prior: change(Value::Null),
         undo: vec![patch(change(Value::Null))],
         verify: Verify { conditions: vec![changed], within_s },

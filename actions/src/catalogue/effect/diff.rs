@@ -6,7 +6,7 @@ use cluster::objects::{compare, configured, mask_for_approvers};
 use cluster::views::{OfKind, Pod};
 use helm::ChartSecrets;
 use model::{
-    EffectVerb, MaskedEffect, MaskedPlan, ObjectRef, Plan, Risk, Secrecy, SecretCopies, Timing,
+    EffectVerb, MaskedEffect, MaskedPlan, Note, ObjectRef, Plan, Risk, Secrecy, SecretCopies, Timing,
     marked_secrets, readable,
 };
 use serde_json::{Value, json};
@@ -206,11 +206,11 @@ pub fn warn_of_hidden_values(plan: &mut MaskedPlan, declared: Risk) {
         Secrecy::Visible => return,
         // Even a plain word can be an encoded script. Actions such as `apply` lower their risk for
         // harmless changes, but nobody can see whether this change is harmless.
-        Secrecy::Hidden => (declared, "the change writes hidden values; check them at their source"),
-        Secrecy::MayRun => (Risk::High, "a hidden value may be a command; check the value at its source"),
+        Secrecy::Hidden => (declared, Note::HiddenValues),
+        Secrecy::MayRun => (Risk::High, Note::HiddenCommand),
     };
     plan.risk = plan.risk.max(risk);
-    plan.blast.notes.push(note.into());
+    plan.blast.notes.push(note);
 }
 
 #[cfg(test)]

@@ -140,7 +140,7 @@ impl<'a> Impact<'a> {
         }
         if let Some((from, to)) = scaling.filter(|(from, to)| from != to && !effect.creates()) {
             let name = label(object, self.namespace());
-            own.notes.push(format!("the replicas of {name} change from {from} to {to}"));
+            own.notes.push(Note::ReplicasChange { workload: name, from, to });
             own.notes.extend(changed.autoscaler_warnings(to).await?);
         }
         self.merge(own);
@@ -155,7 +155,7 @@ impl<'a> Impact<'a> {
         if seen.controller().is_some() && !self.sizes.contains_key(&pod.namespace) {
             let listing = Listing::of(pod.namespace.as_deref()).at_most(MAX_PODS);
             let listed = self.cluster.readable_views::<Pod>("pods", listing).await?;
-            self.blast.notes.extend(listed.unknown);
+            self.blast.notes.extend(listed.unknown.map(Note::Unread));
             let sizes = self.sizes.entry(pod.namespace.clone()).or_default();
             for owner in listed.items.iter().filter(|other| other.is_live()).filter_map(workload_of_pod) {
                 *sizes.entry(owner).or_default() += 1;

@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(blast("StatefulSet", &set(3, 0, scaled), &set(3, 0, scaled)), BlastRadius::default());
         assert_eq!(blast("StatefulSet", &set(3, 0, scaled), &Value::Null), BlastRadius::default());
         for (when, may_be_temporary) in [(scaled, false), (deleted, true)] {
-            let notes = vec!["a webhook keeps backups, with all their data".to_string()];
+            let notes = vec![model::Note::Worded("a webhook keeps backups, with all their data".into())];
             let mut blast = BlastRadius { notes, ..BlastRadius::default() };
             assert_eq!(record_autoscaler_loss(&set(3, 0, when), &mut blast).is_none(), may_be_temporary);
             assert_eq!(check_temporary(&blast).is_ok(), may_be_temporary);

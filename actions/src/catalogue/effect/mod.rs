@@ -20,7 +20,7 @@ pub(crate) use impact::Impact;
 pub use impact::add_missing;
 pub(super) use privileges::{new_privileges, powerful_change};
 pub use tally::scaled;
-pub(crate) use warning::{NO_REPLICA, Warning, warnings};
+pub(crate) use warning::{Warning, warnings};
 
 use cluster::objects::{controlled_by, spec::scale_target, without_replicas};
 use cluster::views::{Pod, View};

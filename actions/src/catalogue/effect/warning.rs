@@ -4,17 +4,14 @@ use super::{Effect, add_missing, label, loss, new_privileges, powerful_change};
 use cluster::objects::{harm::Interruption, has_owner, hides_command, node_access, spec::scale_target};
 use cluster::readiness::is_terminating;
 use cluster::views::Replicas;
-use model::{BlastRadius, Danger, Kind, Risk};
+use model::{BlastRadius, Danger, Kind, Note, Risk};
 use serde_json::Value;
-
-/// The warning for a change that scales a workload to zero.
-pub(crate) const NO_REPLICA: &str = "no replica is left, so requests to the workload fail";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Warning {
-    Note(String),
+    Note(Note),
     /// The effect grants powers, or can cause an outage.
-    Risky(String),
+    Risky(Note),
     /// Kubernetes cannot undo the effect.
     Irreversible(Danger),
     /// The effect destroys something, so a person must approve it.
@@ -24,10 +21,6 @@ pub(crate) enum Warning {
 }
 
 impl Warning {
-    pub fn note(text: impl Into<String>) -> Warning {
-        Warning::Note(text.into())
-    }
-
     /// Shows the warning once, and records what follows from it. Returns its risk.
     pub fn add_to(self, blast: &mut BlastRadius) -> Risk {
         if let Warning::Destroys(danger) | Warning::UndoDestroys(danger) = &self
@@ -38,8 +31,8 @@ impl Warning {
         let risk =
             if matches!(self, Warning::Note(_) | Warning::UndoDestroys(_)) { Risk::Low } else { Risk::High };
         match self {
-            Warning::Note(text) | Warning::Risky(text) => add_missing(&mut blast.notes, vec![text]),
-            Warning::UndoDestroys(danger) => add_missing(&mut blast.notes, vec![danger.to_string()]),
+            Warning::Note(note) | Warning::Risky(note) => add_missing(&mut blast.notes, vec![note]),
+            Warning::UndoDestroys(danger) => add_missing(&mut blast.notes, vec![Note::Danger(danger)]),
             Warning::Destroys(danger) => blast.demand_approval(danger),
             Warning::Irreversible(danger) => {
                 blast.is_irreversible = true;
@@ -53,8 +46,8 @@ impl Warning {
 /// Returns the warnings about any effect. `namespace` is the one that labels leave out.
 pub(crate) fn warnings(effect: &Effect, namespace: Option<&str>) -> Vec<Warning> {
     let powers = powerful_change(effect, namespace).into_iter().chain(new_privileges(effect));
-    let risky = powers.chain(scales_to_zero(effect).then(|| NO_REPLICA.into()));
-    let notes = [is_lost(effect), interruption(effect).map(String::from)].into_iter().flatten();
+    let risky = powers.chain(scales_to_zero(effect).then_some(Note::NoReplica));
+    let notes = [is_lost(effect), interruption(effect)].into_iter().flatten();
     let risky = risky.map(Warning::Risky);
     risky.chain(loss::warnings(effect)).chain(notes.map(Warning::Note)).collect()
 }
@@ -68,22 +61,20 @@ pub(super) fn of_manifests(effects: &[Effect], namespace: Option<&str>) -> Vec<W
         // A change of other lines can make a hidden command run, for example by removing the
         // quotes around it (G12).
         if hides_command(before) && hides_command(after) {
-            let advice = "check that the change cannot run it";
-            let text = format!("{} has a hidden value that may be a command; {advice}", effect.name());
-            all.push(Warning::Risky(text));
+            all.push(Warning::Risky(Note::KeepsHiddenCommand { object: effect.name() }));
         }
         if effect.creates() && has_owner(after) {
             let name = label(object, namespace);
-            let text = format!("{name} has an owner, and Kubernetes deletes it unless that owner exists");
-            all.push(Warning::note(text));
+            let note = Note::HasOwner { name };
+            all.push(Warning::Note(note));
         }
     }
     for hpa in new().filter(|effect| effect.object.kind == Kind::HorizontalPodAutoscaler) {
         let scaled = scale_target(&hpa.after);
         if !new().any(|one| scaled == Some((one.object.kind.as_str(), one.object.name.as_str()))) {
             let name = &hpa.object.name;
-            let text = format!("an undo deletes the HPA {name}, but keeps the replicas that it has set");
-            all.push(Warning::note(text));
+            let note = Note::UndoKeepsReplicas { name: name.clone() };
+            all.push(Warning::Note(note));
         }
     }
     all
@@ -105,16 +96,16 @@ fn scales_to_zero(effect: &Effect) -> bool {
 }
 
 /// Warns of a change of an object that is being deleted, unless the change is about that deletion.
-fn is_lost(effect: &Effect) -> Option<String> {
+fn is_lost(effect: &Effect) -> Option<Note> {
     (is_terminating(&effect.before) && !effect.deletes() && !effect.changes("/metadata/finalizers"))
-        .then(|| format!("{} is being deleted, so this change will be lost", effect.name()))
+        .then(|| Note::BeingDeleted { object: effect.name() })
 }
 
 /// Returns a warning if Kubernetes stops pods or containers because of a change.
-fn interruption(effect: &Effect) -> Option<&'static str> {
+fn interruption(effect: &Effect) -> Option<Note> {
     Some(match Interruption::of(&effect.object.kind, &effect.before, &effect.after)? {
-        Interruption::NodeLabel => "DaemonSets that select the old label remove their pods from these nodes",
-        Interruption::Resize => "the containers restart, because their resizePolicy is RestartContainer",
+        Interruption::NodeLabel => Note::NodeLabel,
+        Interruption::Resize => Note::ResizeRestarts,
     })
 }
 
@@ -134,7 +125,7 @@ mod tests {
         };
         let (low, high) = (|text| Some((text, Risk::Low)), |text| Some((text, Risk::High)));
         for (kind, before, after, expected) in [
-            ("Deployment", replicas(3), replicas(0), high(NO_REPLICA)),
+            ("Deployment", replicas(3), replicas(0), high("no replica is left")),
             ("Deployment", replicas(3), replicas(1), None),
             ("Deployment", Value::Null, replicas(0), None),
             ("RoleBinding", Value::Null, json!({}), high("creates RoleBinding x")),
@@ -157,7 +148,7 @@ mod tests {
             let mut blast = BlastRadius::default();
             let is_expected = match (found.as_slice(), expected) {
                 ([one], Some((start, risk))) => {
-                    one.clone().add_to(&mut blast) == risk && blast.notes[0].starts_with(start)
+                    one.clone().add_to(&mut blast) == risk && blast.notes[0].to_string().starts_with(start)
                 }
                 (found, expected) => found.is_empty() && expected.is_none(),
             };

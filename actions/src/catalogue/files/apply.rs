@@ -111,7 +111,7 @@ struct FileObject {
     body: Value,
     kind: PatchKind,
     /// Says that the file's number of replicas has no effect.
-    note: Option<String>,
+    note: Option<Note>,
 }
 
 /// Reads the file with manifests, and returns what it would do to each object.
@@ -146,7 +146,7 @@ async fn read_changes(context: PlanContext<'_>) -> Result<Vec<FileObject>> {
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let mut objects = read_changes(context).await?;
-    let notes: Vec<String> = objects.iter().filter_map(|object| object.note.clone()).collect();
+    let notes: Vec<Note> = objects.iter().filter_map(|object| object.note.clone()).collect();
     objects.retain(|one| {
         one.effect.creates() || configured(&one.effect.before) != configured(&one.effect.after)
     });
@@ -155,7 +155,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if effects.is_empty() {
         ensure_none_is_being_applied(&context).await?;
         return Err(PlanError::Nothing(
-            notes.into_iter().next().unwrap_or("all objects already match the file".into()),
+            notes.first().map_or("all objects already match the file".into(), Note::to_string),
         ));
     }
     let mut charts = helm::ChartSecretReader::new(context.cluster);
@@ -295,18 +295,14 @@ pub fn restores_settings(step: &Step) -> bool {
 
 /// Returns a warning if a new workload may adopt existing pods.
 /// Such a workload gets no undo step, because its deletion would stop these pods.
-async fn adoption_warning(context: &PlanContext<'_>, effect: &Effect) -> Result<Option<String>> {
+async fn adoption_warning(context: &PlanContext<'_>, effect: &Effect) -> Result<Option<Note>> {
     if !can_adopt(&effect.object.kind) {
         return Ok(None);
     }
     let name = label(&effect.object, Some(&context.target.name));
     match would_adopt(context.cluster, &effect.object, &effect.after).await {
-        Ok(adopts) => Ok(adopts.then(|| {
-            format!("{name} takes over existing pods. It can replace them, and Petrel cannot undo that")
-        })),
-        Err(ClusterError::Forbidden { .. }) => Ok(Some(format!(
-            "Petrel may not check whether {name} takes over existing pods, so an undo keeps it"
-        ))),
+        Ok(adopts) => Ok(adopts.then(|| Note::AdoptsPods { name: name.clone() })),
+        Err(ClusterError::Forbidden { .. }) => Ok(Some(Note::AdoptionUnchecked { name })),
         Err(error) => Err(error.into()),
     }
 }

@@ -167,14 +167,14 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             let workload = Workload::of(workload_kind, &object);
             let (reads, name) =
                 (reads(&workload.pod_spec, &map.name, &keys), format!("{kind} {}", workload.name()));
-            let mut note = |what: &str| impact.blast.notes.push(format!("{name} {what}"));
+
             is_read |= reads != Reads::Never;
             match reads {
                 Reads::Never => continue,
-                _ if workload.is_terminating() => note("is being deleted, so Petrel does not restart it"),
+                _ if workload.is_terminating() => impact.blast.notes.push(Note::NoRestart { workload: name }),
                 Reads::Always if !restart_all => others.push(name),
                 _ if workload.holds_rollouts() => {
-                    note("is paused or uses OnDelete updates, so its pods keep the old values");
+                    impact.blast.notes.push(Note::KeepsOldValues { workload: name });
                 }
                 Reads::Always | Reads::AtStart => {
                     plan = with_restart(plan, &workload, object, &at, &mut impact).await?;
@@ -187,11 +187,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         plan.summary.push_str(&format!(", and restart {}", listed(&restarted, " and ")));
     }
     if !others.is_empty() {
-        let note = format!("{} will see the new values in about a minute", listed(&others, " and "));
+        let note = Note::SeeNewValues { workloads: listed(&others, " and ") };
         impact.blast.notes.push(note);
     }
     if !is_read {
-        impact.blast.notes.push("no Deployment, StatefulSet or DaemonSet reads these keys".into());
+        impact.blast.notes.push(Note::NoReader);
     }
     let (blast, risk) = impact.finish();
     Ok(Plan { blast, risk, ..plan })

@@ -118,7 +118,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         if !autoscalers.items.is_empty() || autoscalers.unknown.is_some() {
             cluster::views::Replicas::copy(&subject.object, &mut new);
         }
-        unknown_autoscalers = autoscalers.unknown.map(|why| format!("the replicas stay as they are: {why}"));
+        unknown_autoscalers = autoscalers.unknown.map(|why| Note::AutoscalersUnread { why });
     }
     let change = undo_patch(&configured(&subject.object), &configured(&new));
     let draft = Draft::new(&subject, PatchKind::Merge, change).await?;
@@ -126,7 +126,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let Verify { conditions, within_s } =
         impact.add_manifests(&[draft.effect(&subject)], context.ledger).await?;
     let (mut blast, risk) = impact.finish();
-    let note = |field: &String| format!("{field} keeps its present value, because Petrel keeps no secrets");
+    let note = |field: &String| Note::KeepsSecretField { field: field.clone() };
     blast.notes.extend(kept.iter().map(note).chain(unknown_autoscalers));
     let summary = format!("restore {name} of {}", subject.kind_and_name());
     Draft { summary, about_replicas: true, blast, risk: Some(risk), conditions, within_s, ..draft }

@@ -28,7 +28,7 @@ pub async fn claim_conditions(
     let listed = cluster.views::<StorageClass>(Listing::default()).await;
     let mut classes = match listed {
         Err(ClusterError::Forbidden { message }) => {
-            blast.notes.push(format!("Petrel does not check whether the new claims get a volume: {message}"));
+            blast.notes.push(Note::ClaimsUnchecked { message: message.to_string() });
             return Ok(Vec::new());
         }
         listed => listed?.items,

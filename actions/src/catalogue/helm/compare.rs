@@ -161,7 +161,7 @@ async fn compare_objects(
     }));
     if let Some(owner) = old_objects.values().find_map(|object| label(object, "helm.toolkit.fluxcd.io/name"))
     {
-        blast.notes.push(format!("Flux will revert this; change HelmRelease {owner} instead"));
+        blast.notes.push(Note::FluxRelease { owner: owner.to_string() });
         blast.in_manifests = true;
     }
 
@@ -198,13 +198,12 @@ async fn verify_other_workloads(
 }
 
 /// Returns a warning if a change creates an object that `helm` never deletes.
-fn kept_by_undo(operation: HelmOperation, change: &Effect) -> Option<String> {
+fn kept_by_undo(operation: HelmOperation, change: &Effect) -> Option<Note> {
     let ObjectRef { kind, name, .. } = &change.object;
     let policy = annotation(&change.after, RESOURCE_POLICY_ANNOTATION);
     // The undo of an installation is `helm uninstall`, which keeps objects with any policy.
     let is_kept = policy == Some(KEEP) || operation == HelmOperation::Install && policy.is_some();
-    (change.creates() && is_kept)
-        .then(|| format!("an undo keeps {kind} {name}, because of its resource policy"))
+    (change.creates() && is_kept).then(|| Note::UndoKeeps { kind: kind.to_string(), name: name.to_string() })
 }
 
 /// Returns the objects of a release before the command, its objects afterwards, and the added

@@ -5,7 +5,6 @@ use super::compare::{Comparison, Transition, compare};
 use super::predict::{ApplyMethod, HelmOperation};
 use super::render::{busy_error, render};
 use crate::catalogue::definition::RELEASE;
-use crate::catalogue::origin;
 use crate::catalogue::prelude::*;
 use crate::catalogue::undo::revision_to_restore;
 use cluster::memory_of;
@@ -21,8 +20,6 @@ const MAX_RECENT_REVISIONS: usize = 10;
 /// [`recent_values`] reads no further revision once it has this many bytes of JSON, or of memory.
 const MAX_RECENT_VALUES: usize = 4 << 20;
 const MAX_RECENT_MEMORY: usize = 16 << 20;
-const LEFT_BEHIND: &str = "the last revision is not deployed, so Helm may leave objects of recent revisions \
-                           behind; look for them afterwards";
 
 /// The parameters of `helm-rollback` and `helm-uninstall`.
 #[derive(Clone, Copy, Deserialize)]
@@ -86,7 +83,7 @@ pub async fn plan(context: PlanContext<'_>, operation: HelmOperation) -> Result<
     // Helm deletes only the objects of the one revision that it replaces. For a rollback, that is
     // the newest one, so a single failure leaves nothing behind.
     if history.len() > 1 && count_failed(&history) > usize::from(operation == HelmOperation::Rollback) {
-        comparison.blast.notes.push(LEFT_BEHIND.into());
+        comparison.blast.notes.push(Note::LeftBehind);
     }
     let mut plan = assemble_plan(&context, &release, &history, change, comparison);
     if let Some((request, before)) = corrected {
@@ -95,7 +92,7 @@ pub async fn plan(context: PlanContext<'_>, operation: HelmOperation) -> Result<
             *command = rollback_arguments(before.number, ApplyMethod::of(&before.content));
         }
         plan.flow.corrects = Some(Box::new(Correction { requests: vec![request], own_undo }));
-        plan.blast.notes.push(origin::note(request));
+        plan.blast.notes.push(Note::Corrects { request });
     }
     Ok(plan)
 }

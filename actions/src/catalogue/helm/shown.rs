@@ -3,7 +3,7 @@
 use super::predict::HookObject;
 use crate::catalogue::effect::{Diff, Effect, Warning, label, new_privileges, powerful_change};
 use cluster::objects::hides_copies;
-use model::{ObjectRef, Timing};
+use model::{Note, ObjectRef, Timing};
 use serde_json::{Value, json};
 use text::mask::Secrets;
 
@@ -40,9 +40,9 @@ impl HookObject<'_> {
     /// Warns of a powerful or privileged object, and of the replacement of another hook's object.
     pub fn warnings(&self, namespace: &str) -> impl Iterator<Item = Warning> {
         let name = label(&self.effect.object, Some(namespace));
-        let replaces = self.is_foreign.then(|| format!("replaces {name}, which another hook has created"));
+        let replaces = self.is_foreign.then_some(Note::ReplacesHook { name });
         let own = powerful_change(&self.effect, Some(namespace)).into_iter().chain(replaces);
-        let all = own.map(|what| format!("a hook {what}")).chain(new_privileges(&self.effect));
+        let all = own.map(|what| Note::OfHook(Box::new(what))).chain(new_privileges(&self.effect));
         all.map(Warning::Risky)
     }
 }
@@ -53,7 +53,7 @@ pub fn copied_secrets_warning<'a>(
     namespace: &str,
     effects: impl Iterator<Item = &'a Effect>,
     copies: &Secrets,
-) -> Option<String> {
+) -> Option<Note> {
     let mut names = Vec::new();
     for Effect { object, before, after } in effects {
         let name = label(object, Some(namespace));
@@ -61,10 +61,7 @@ pub fn copied_secrets_warning<'a>(
             names.push(name);
         }
     }
-    let warning = format!(
-        "the chart copies secret values into {}; the diff hides them, so you cannot check them",
-        names.join(", ")
-    );
+    let warning = Note::CopiedSecrets { objects: names.join(", ") };
     (!names.is_empty()).then_some(warning)
 }
 

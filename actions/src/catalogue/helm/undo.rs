@@ -21,7 +21,6 @@ use text::json::items;
 use text::mask::Secrets;
 
 const AFTER_FAILURE: &str = "after a failure";
-const UNDO_DIFFERS: &str = "Petrel applies a stored revision that differs from the cluster; see the diff";
 
 /// The command that an undo takes back.
 #[derive(Clone, Copy)]
@@ -239,25 +238,24 @@ pub fn undo_warnings(namespace: &str, command: UndoneCommand<'_>, changes: &[Eff
     let mut all = Vec::new();
     let is_recreated = |change: &Effect| command.deleted(&change.object).is_some();
     if !changes.iter().all(is_recreated) {
-        all.push(Warning::note(UNDO_DIFFERS));
+        all.push(Warning::Note(Note::RevisionDiffers));
     }
     if changes.iter().any(is_recreated) {
-        all.push(Warning::note("Petrel creates deleted objects again from a stored revision; see the diff"));
+        all.push(Warning::Note(Note::Recreates));
     }
     for change @ Effect { object, after, .. } in changes {
         if command.deleted(object).is_some_and(|live| loses_address(object, after, live)) {
             let name = label(object, Some(namespace));
-            all.push(Warning::note(format!("{name} returns with another IP address or node port")));
+            all.push(Warning::Note(Note::OtherAddress { name }));
         }
         all.extend(warnings(change, Some(namespace)));
     }
     let switches = command.changes.iter().filter_map(|change| strategy_warning(namespace, change));
     all.extend(switches.map(Warning::Note));
-    let (text, danger) =
-        (|text: String| format!("{AFTER_FAILURE}: {text}"), |one| Danger::AfterFailure(Box::new(one)));
+    let (note, danger) = (|one| Note::AfterFailure(Box::new(one)), |one| Danger::AfterFailure(Box::new(one)));
     let after_failure = |warning| match warning {
-        Warning::Note(one) => Warning::Note(text(one)),
-        Warning::Risky(one) => Warning::Risky(text(one)),
+        Warning::Note(one) => Warning::Note(note(one)),
+        Warning::Risky(one) => Warning::Risky(note(one)),
         Warning::Irreversible(one) => Warning::Irreversible(danger(one)),
         Warning::Destroys(one) => Warning::Destroys(danger(one)),
         Warning::UndoDestroys(one) => Warning::UndoDestroys(danger(one)),
@@ -267,13 +265,13 @@ pub fn undo_warnings(namespace: &str, command: UndoneCommand<'_>, changes: &[Eff
 
 /// Returns a warning if a Deployment switches to rolling updates. A rollback can keep the defaults
 /// of `rollingUpdate`, and the API server refuses them together with `Recreate`.
-fn strategy_warning(namespace: &str, change: &Effect) -> Option<String> {
+fn strategy_warning(namespace: &str, change: &Effect) -> Option<Note> {
     let [old, new] =
         [&change.before, &change.after].map(|object| Workload::of(Kind::Deployment, object).strategy);
     (change.object.kind == Kind::Deployment && old == Strategy::Recreate && new != old && !change.deletes())
         .then(|| {
             let name = label(&change.object, Some(namespace));
-            format!("the rollback can fail, because Helm may be unable to switch {name} back to Recreate")
+            Note::StrategySwitch { name }
         })
 }
 
@@ -325,7 +323,7 @@ mod tests {
         for one in found {
             one.add_to(&mut blast);
         }
-        assert!(blast.notes.iter().any(|note| note.starts_with(warning)), "{blast:?}");
+        assert!(blast.note_lines().iter().any(|note| note.starts_with(warning)), "{blast:?}");
     }
 
     #[test]
@@ -355,7 +353,7 @@ mod tests {
         let command = UndoneCommand { manifests: &manifests, method, changes: &changes, autoscalers: &NONE };
         for (address, port, warns) in [(None, port, true), (address, None, true), (address, port, false)] {
             let found = undo_warnings("shop", command, &change(Value::Null, service(address, port)));
-            assert_eq!(found.iter().any(|one| matches!(one, Warning::Note(text) | Warning::Risky(text) if text.contains("another IP"))), warns, "{found:?}");
+            assert_eq!(found.iter().any(|one| matches!(one, Warning::Note(text) | Warning::Risky(text) if text.to_string().contains("another IP"))), warns, "{found:?}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use cluster::views::{Budget, Listing, Pod, View};
 use cluster::{Cluster, ClusterError, PartialList};
-use model::{BlastRadius, Danger};
+use model::{BlastRadius, Danger, Note};
 
 /// Maximum number of budgets that Petrel reads.
 const MAX_BUDGETS: u32 = 5_000;
@@ -21,11 +21,11 @@ impl DisruptionBudgets {
     /// Use this function for actions that ignore disruption budgets: rollouts, scaling and
     /// forced deletions.
     pub fn add_to_blast(&self, pods: &[Pod], blast: &mut BlastRadius) {
-        blast.notes.extend(self.0.unknown.clone());
+        blast.notes.extend(self.0.unknown.clone().map(Note::Unread));
         for budget in self.of(pods) {
             blast.budgets.push(format!("{} ({} more)", budget.name(), budget.allowed));
         }
-        blast.notes.extend(self.warnings(pods).iter().map(Danger::to_string));
+        blast.notes.extend(self.warnings(pods).into_iter().map(Note::Danger));
     }
 
     /// Returns a warning for each budget of these pods that allows no disruption.
@@ -53,19 +53,22 @@ impl DisruptionBudgets {
     }
 
     /// Describes each budget that blocks an eviction now, with a pod that has to wait for it.
-    pub fn blockers(&self, pods: &[Pod]) -> Vec<String> {
+    pub fn blockers(&self, pods: &[Pod]) -> Vec<Note> {
         let describe = |budget: &Budget| {
             let mut waiting = pods.iter().filter(|pod| budget.selects(pod) && !pod.is_pending());
             let (pod, others) = (waiting.next()?.name(), waiting.count());
-            let others = if others > 0 { format!(" and {others} more") } else { String::new() };
-            let why = match budget.never_allows() {
-                true => {
-                    format!("it needs all {} pods, so add a replica or change the budget", budget.expected)
-                }
-                false => format!("it needs {} ready pods and has {}", budget.desired, budget.healthy),
-            };
-            let namespace = budget.namespace().unwrap_or_default();
-            Some(format!("disruption budget {namespace}/{} blocks pod {pod}{others}: {why}", budget.name()))
+            let (budget_name, pod) =
+                (format!("{}/{}", budget.namespace().unwrap_or_default(), budget.name()), pod.to_string());
+            Some(match budget.never_allows() {
+                true => Note::BudgetNeedsAll { budget: budget_name, pod, others, all: budget.expected },
+                false => Note::BudgetSpent {
+                    budget: budget_name,
+                    pod,
+                    others,
+                    needs: budget.desired,
+                    has: budget.healthy,
+                },
+            })
         };
         self.of(pods).filter(|budget| budget.allowed == 0).filter_map(describe).collect()
     }
@@ -73,19 +76,13 @@ impl DisruptionBudgets {
     /// Adds notes about budgets that block evictions. `may_name` is false if some readers of the
     /// request may not see their namespaces (G13).
     pub fn add_eviction_note(&self, pods: &[Pod], may_name: bool, blast: &mut BlastRadius) {
-        blast.notes.extend(self.0.unknown.clone());
+        blast.notes.extend(self.0.unknown.clone().map(Note::Unread));
         let blockers = self.blockers(pods);
         let named = if may_name { blockers.len().min(MAX_NAMED) } else { 0 };
-        let more = if named > 0 { " more" } else { "" };
+
         blast.notes.extend(blockers.iter().take(named).cloned());
-        match blockers.len() - named {
-            0 => {}
-            1 => blast
-                .notes
-                .push(format!("1{more} disruption budget blocks evictions now, so its pods have to wait")),
-            full => blast.notes.push(format!(
-                "{full}{more} disruption budgets block evictions now, so their pods have to wait"
-            )),
+        if blockers.len() > named {
+            blast.notes.push(Note::BudgetsBlock { count: blockers.len() - named, are_more: named > 0 });
         }
         if self.of(pods).next().is_some() {
             blast.budgets.push("respected".into());
@@ -93,8 +90,7 @@ impl DisruptionBudgets {
         let has_several = |pod: &Pod| self.0.items.iter().filter(|budget| budget.selects(pod)).count() > 1;
         // Kubernetes ignores the budgets of a pod that has not started.
         if pods.iter().any(|pod| !pod.is_pending() && has_several(pod)) {
-            let warning = "some pods have several disruption budgets, and Kubernetes cannot evict such pods";
-            blast.notes.push(warning.into());
+            blast.notes.push(Note::SeveralBudgets);
         }
     }
 

@@ -65,7 +65,7 @@ async fn assess_workloads(
     let mut own = BlastRadius::default();
     let (risk, room) = largest.assess(cluster, ledger, &workload, &pods, &mut own).await;
     let name = name_of(change);
-    add_missing(&mut blast.notes, own.notes.iter().map(|note| format!("{name}: {note}")).collect());
+    add_missing(&mut blast.notes, own.notes.into_iter().map(|note| note.about(&name)).collect());
     let unchecked = if growing.is_empty() { "" } else { "; other workloads were not checked" };
     if room == Room::Enough {
         blast.facts.push((CAPACITY.into(), format!("{HAS_ROOM} of {name}{unchecked}")));
@@ -139,9 +139,7 @@ impl Growth {
         if !self.is_jump() {
             return Risk::Low;
         }
-        blast
-            .notes
-            .push(format!("{name} can add {} pods; Petrel has not checked the room for them", self.added()));
+        blast.notes.push(Note::RoomUnchecked { name: name.to_string(), count: self.added() });
         Risk::High
     }
 
@@ -174,7 +172,7 @@ impl Growth {
         blast.notes.extend(shortage(&room, added));
         quota::warn_of_more(cluster, workload.namespace(), [&workload.pod_spec, like], added, blast).await;
         if now > 0 && self.is_jump() {
-            blast.notes.push(format!("{wanted} replicas are {} times the current number", wanted / now));
+            blast.notes.push(Note::Jump { wanted, factor: wanted / now });
         }
         (self.risk(&room), room)
     }
@@ -211,14 +209,13 @@ fn spec_of_new_pod<'a>(workload: &'a Workload, pods: &'a [Pod]) -> &'a PodSpec {
     like.map_or(&workload.pod_spec, |pod| &pod.spec)
 }
 
-fn shortage(room: &Room, added: u32) -> Option<String> {
+fn shortage(room: &Room, added: u32) -> Option<Note> {
     match room {
         Room::Enough => None,
-        Room::For(free, remedy) => Some(format!(
-            "the nodes have room for {free} more such pods; {} will wait for other nodes{remedy}",
-            added - free
-        )),
-        Room::Unknown(why) => Some(format!("it is unknown whether the nodes have room: {why}")),
+        Room::For(free, remedy) => {
+            Some(Note::RoomForSome { free: *free, waiting: added - free, remedy: remedy.clone() })
+        }
+        Room::Unknown(why) => Some(Note::RoomUnknown { why: why.clone() }),
     }
 }
 

@@ -4,13 +4,14 @@ use crate::admission::limit_range::{Breach, Violation, rules, violations};
 use crate::size::pod_size;
 use cluster::is_dns_label;
 use cluster::views::core::{Container, LimitRange, PodSpec};
+use model::Note;
 
 pub(in crate::catalogue) fn containers(pod: &PodSpec) -> impl Iterator<Item = &Container> {
     pod.containers.iter().chain(pod.init_containers.iter().flatten())
 }
 
 /// Returns a warning for each LimitRange of a namespace that refuses a pod.
-pub fn refusals(ranges: &[LimitRange], pod: &PodSpec) -> Vec<String> {
+pub fn refusals(ranges: &[LimitRange], pod: &PodSpec) -> Vec<Note> {
     // The resources of a whole pod replace the sums of its containers.
     let has_sums = pod.resources.as_ref().is_none_or(|own| *own == Default::default());
     let size =
@@ -20,7 +21,7 @@ pub fn refusals(ranges: &[LimitRange], pod: &PodSpec) -> Vec<String> {
     all.into_iter().map(warning).collect()
 }
 
-fn warning(Violation { rule, container, breach }: Violation<'_>) -> String {
+fn warning(Violation { rule, container, breach }: Violation<'_>) -> Note {
     let (name, say) = (rule.resource.name(), |amount| rule.resource.quantity(amount));
     let why = match breach {
         Breach::Missing(bound) => format!("the {name} {} is missing", bound.name()),
@@ -36,7 +37,7 @@ fn warning(Violation { rule, container, breach }: Violation<'_>) -> String {
         }
     };
     let place = container.map(|name| format!("in container {}, ", container_name(name))).unwrap_or_default();
-    format!("LimitRange {} will refuse the new pods: {place}{why}", rule.range)
+    Note::LimitRangeRefuses { range: rule.range.to_string(), place, why }
 }
 
 /// Returns the name of a container for a warning. In a chart, it can be any text.
@@ -92,7 +93,7 @@ mod tests {
             let pod =
                 json!({"containers": [{"name": "web", "resources": resources}], "initContainers": [sidecar]});
             let expected = expected.map(|why| format!("LimitRange team will refuse the new pods: {why}"));
-            assert_eq!(refusals(&range, &typed(&pod)), Vec::from_iter(expected), "{resources}");
+            assert_eq!(Note::lines(&refusals(&range, &typed(&pod))), Vec::from_iter(expected), "{resources}");
         }
     }
 }

@@ -4,7 +4,7 @@
 use crate::nodes::{Layout, PodShape, Shortage, providers};
 use cluster::{Cluster, ClusterError};
 use ledger::Ledger;
-use model::BlastRadius;
+use model::{BlastRadius, Note};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -51,7 +51,7 @@ pub async fn warn_of_stranded_pods(
     let layout = match layout(cluster, ledger).await {
         Ok(layout) => layout,
         Err(why) => {
-            return blast.notes.push(format!("it is unknown whether the other nodes have room: {why}"));
+            return blast.notes.push(Note::OtherNodesUnknown { why: why.to_string() });
         }
     };
     let shortage = layout.shortage_without(nodes);
@@ -59,9 +59,7 @@ pub async fn warn_of_stranded_pods(
         let (pods, remedy) =
             (crate::catalogue::workload::pods(shortage.waiting), remedy(cluster, &layout, &shortage).await);
         // Chats shorten long lists of notes.
-        blast
-            .notes
-            .insert(0, format!("the other nodes have no room for {pods}, which will be pending{remedy}"));
+        blast.notes.insert(0, Note::StrandedPods { pods, remedy });
     }
 }
 

@@ -9,7 +9,7 @@ use cluster::views::core::{LimitRange, PodSpec, ResourceQuota};
 use cluster::views::{Bound, Listing, OfKind, Pod, View, Workload};
 use cluster::views::{amount_of, limits, millis, requests};
 use cluster::{Cluster, ClusterError};
-use model::{BlastRadius, Danger, Kind, ObjectRef, SizeRule};
+use model::{BlastRadius, Danger, Kind, Note, ObjectRef, SizeRule};
 use serde_json::Value;
 
 /// Maximum number of objects of one kind that are read in a namespace.
@@ -65,7 +65,7 @@ pub async fn warn_of_more(
 ) {
     let quotas = Quotas::read(cluster, namespace, &[template], blast).await;
     let shortages = quotas.of(size).filter_map(|quota| shortage(quota, size, added));
-    let missing = quotas.missing_amount(template).map(|danger| danger.to_string());
+    let missing = quotas.missing_amount(template).map(Note::Danger);
     shortages.chain(missing).for_each(|note| add_note(note, blast));
 }
 
@@ -86,7 +86,7 @@ pub async fn warn_of_total(
     }
 }
 
-fn total_shortage(quota: &ResourceQuota, added: &[(&PodSpec, u32)]) -> Option<String> {
+fn total_shortage(quota: &ResourceQuota, added: &[(&PodSpec, u32)]) -> Option<Note> {
     let lacking = free(quota).filter_map(|(name, free)| {
         let need: i128 = added.iter().map(|(pod, count)| usage(pod, name, 1) * i128::from(*count)).sum();
         let units = (need - free) as f64 / 1000.0;
@@ -97,9 +97,8 @@ fn total_shortage(quota: &ResourceQuota, added: &[(&PodSpec, u32)]) -> Option<St
         (need > free.max(0)).then(|| format!("{name} by {more}"))
     });
     let lacking: Vec<String> = lacking.collect();
-    (!lacking.is_empty()).then(|| {
-        format!("quota {} will refuse some of the pods; raise its {}", quota.name(), lacking.join(", and "))
-    })
+    (!lacking.is_empty())
+        .then(|| Note::QuotaTooSmall { quota: quota.name().to_string(), amounts: lacking.join(", and ") })
 }
 
 /// Like [`warn_of_more`], for an object that creates pods but has no replicas, such as a Job.
@@ -133,11 +132,11 @@ fn added_pods(object: &ObjectRef, before: &Value, after: &Value) -> Option<(PodS
 pub async fn warn_of_return(cluster: &Cluster, workload: &Workload, blast: &mut BlastRadius) {
     let pod = Pod { metadata: workload.metadata.clone(), spec: workload.pod_spec.clone(), ..Pod::default() };
     for warning in replacement_warnings(cluster, pod, blast).await {
-        blast.notes.push(format!("the removed pods may not return: {warning}"));
+        blast.notes.push(Note::MayNotReturn { warning });
     }
 }
 
-fn add_note(note: String, blast: &mut BlastRadius) {
+fn add_note(note: Note, blast: &mut BlastRadius) {
     if !blast.notes.contains(&note) {
         blast.notes.push(note);
     }
@@ -204,7 +203,7 @@ pub async fn warn_of_evictions(cluster: &Cluster, pods: &[Pod], blast: &mut Blas
         }
         Ok(None) => {}
         Err(error) => {
-            blast.notes.push(format!("it is unknown whether a ResourceQuota refuses new pods: {error}"))
+            blast.notes.push(Note::AdmissionUnread { kind: ResourceQuota::KIND, why: error.to_string() })
         }
     }
 }
@@ -255,7 +254,7 @@ async fn list<T: OfKind>(cluster: &Cluster, namespace: Option<&str>, blast: &mut
         Err(error) => (Vec::new(), Some(error.to_string())),
     };
     if let Some(why) = unknown {
-        add_note(format!("it is unknown whether a {} refuses new pods: {why}", T::KIND), blast);
+        add_note(Note::AdmissionUnread { kind: T::KIND, why }, blast);
     }
     items
 }
@@ -276,7 +275,7 @@ pub async fn warn_of_new_size(
     for quota in quotas.of(new) {
         let freed = Some(old).filter(|old| counts(quota, old, &quotas.rules));
         if let Some(note) = growth_shortage(quota, freed, new, blast.pods) {
-            blast.notes.push(format!("{note}, so stopped pods may not be replaced"));
+            blast.notes.push(Note::MayNotBeReplaced { note: Box::new(note) });
         }
     }
     warn_of_limit_ranges(cluster, after, blast).await;
@@ -297,13 +296,13 @@ pub async fn warn_of_surge(cluster: &Cluster, workload: &Workload, blast: &mut B
     let (added, pod) = (surge(workload, blast.pods), &workload.pod_spec);
     let quotas = Quotas::read(cluster, workload.namespace(), &[pod], blast).await;
     if let Some(note) = quotas.missing_amount(pod) {
-        add_note(note.to_string(), blast);
+        add_note(Note::Danger(note), blast);
     }
     for quota in quotas.of(pod) {
         if let Some(warning) = replacement_warning(quota, pod) {
             blast.add_serious_warning(warning);
         } else if let Some(note) = shortage(quota, pod, added) {
-            blast.notes.push(format!("{note}, so the rollout may be slow or stop"));
+            blast.notes.push(Note::MaySlowRollout { note: Box::new(note) });
         }
     }
 }
@@ -313,7 +312,7 @@ fn surge(workload: &Workload, replaced: u32) -> u32 {
     workload.strategy.surge(workload.declared_replicas.unwrap_or(replaced)).min(replaced)
 }
 
-fn shortage(quota: &ResourceQuota, pod: &PodSpec, added: u32) -> Option<String> {
+fn shortage(quota: &ResourceQuota, pod: &PodSpec, added: u32) -> Option<Note> {
     // A pod without the resource gets a default from a LimitRange. Assume the smallest amount.
     describe_shortage(quota, added, "additional", |name| usage(pod, name, 1))
 }
@@ -325,7 +324,7 @@ fn growth_shortage(
     old: Option<&PodSpec>,
     new: &PodSpec,
     replaced: u32,
-) -> Option<String> {
+) -> Option<Note> {
     describe_shortage(quota, replaced, "larger", |name| {
         usage(new, name, 0) - old.map_or(0, |old| usage(old, name, 0))
     })
@@ -349,15 +348,14 @@ fn usage(pod: &PodSpec, name: &str, unset: i128) -> i128 {
 fn describe_shortage(
     quota: &ResourceQuota,
     pods: u32,
-    adjective: &str,
+    adjective: &'static str,
     need: impl Fn(&str) -> i128,
-) -> Option<String> {
+) -> Option<Note> {
     let rooms =
         free(quota).filter_map(|(name, free)| Some((free.max(0).checked_div(need(name).max(0))?, name)));
     let (room, resource) = rooms.min()?;
-    let (name, noun) = (quota.name(), if pods == 1 { "pod" } else { "pods" });
-    (room < i128::from(pods))
-        .then(|| format!("quota {name} ({resource}) has room for {room} of {pods} {adjective} {noun}"))
+    let (quota, resource) = (quota.name().to_string(), resource.to_string());
+    (room < i128::from(pods)).then_some(Note::QuotaRoom { quota, resource, room, wanted: pods, adjective })
 }
 
 #[cfg(test)]
@@ -405,7 +403,10 @@ mod tests {
             let status = json!({"hard": {"count/pods": "9", name: hard}, "used": {name: used}});
             let quota = json!({"metadata": {"name": "team"}, "status": status});
             let note = |room: u32| format!("quota team ({name}) has room for {room} of 2 additional pods");
-            assert_eq!(shortage(&typed(&quota), &typed(&pod), 2), room.map(note));
+            assert_eq!(
+                shortage(&typed(&quota), &typed(&pod), 2).map(|note| note.to_string()),
+                room.map(note)
+            );
         }
     }
 
@@ -465,7 +466,8 @@ mod tests {
         for (cpu, room) in [("110m", Some(0)), ("30m", Some(1)), ("25m", None), ("10m", None)] {
             let note = |room: u32| format!("quota team (cpu) has room for {room} of 2 larger pods");
             assert_eq!(
-                growth_shortage(&typed(&quota), Some(&typed(&pod("20m"))), &typed(&pod(cpu)), 2),
+                growth_shortage(&typed(&quota), Some(&typed(&pod("20m"))), &typed(&pod(cpu)), 2)
+                    .map(|note| note.to_string()),
                 room.map(note)
             );
         }

@@ -119,11 +119,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     for (place, chosen) in places.iter().zip(&chosen) {
         let words = place.words();
         let Some(Chosen { jobs, left, .. }) = chosen else {
-            notes.push(format!("{words} is left out, because it is not ready and does not answer"));
+            notes.push(Note::PodLeftOut { place: words.to_string() });
             continue;
         };
         for name in left {
-            notes.push(format!("in {words}, {} is left alone, because it is not text", printable_name(name)));
+            notes.push(Note::NoText { place: words.to_string(), file: printable_name(name).to_string() });
         }
         if jobs.is_empty() {
             continue;
@@ -148,7 +148,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 }
             }
         }
-        notes.push(format!("in {words}, {} of logs are removed or compressed", bytes(freed)));
+        notes.push(Note::LogsFreed { place: words.to_string(), size: bytes(freed) });
         let words = std::iter::once(stamp.clone()).chain(jobs.iter().flat_map(FileJob::words));
         steps.push(place.step(command(ROTATE, &glob.folder, words)));
     }
@@ -172,7 +172,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         return Err(PlanError::Nothing(why));
     }
     if emptied > 0 {
-        notes.push("lines that are written while a log is compressed and emptied are lost".into());
+        notes.push(Note::LinesLost);
     }
     let at = match (subject.reference.kind.as_str(), steps.len()) {
         ("Node", _) => "on its machine".to_string(),

@@ -133,7 +133,7 @@ impl ScalerChange<'_> {
         let after = Scaler::read(&draft.after).map_err(|why| PlanError::Invalid(why.to_string()))?;
         let (title, ReplicaRange { min, max }) = (scaler.title(), after.range);
         if max < scaler.range.max {
-            blast.notes.push(format!("{title} can no longer scale above {max}, also under high load"));
+            blast.notes.push(Note::LowerMaximum { title: title.clone(), max });
         }
         if let Some(warning) = loss::record_autoscaler_loss(&subject.object, &mut blast)
             && (max < scaler.range.max || min < scaler.range.min || after.range == scaler.range)
@@ -153,9 +153,9 @@ impl ScalerChange<'_> {
                 conditions.push(Condition::NotCrashLooping { object });
             }
         } else if scaler.is_paused {
-            blast.notes.push(format!("{title} is paused, so the change has no effect until it is resumed"));
+            blast.notes.push(Note::PausedAutoscaler { title });
         } else if subject.replicas() == 0 && !scaler.starts_stopped_workload() {
-            blast.notes.push(format!("{title} is inactive while there are 0 replicas"));
+            blast.notes.push(Note::InactiveAutoscaler { title });
         } else if !blast.was_failing {
             conditions.push(Condition::ReplicasWithin {
                 object: object.clone(),
@@ -177,9 +177,7 @@ pub fn warn_of_one_way_pause(scaler: &Scaler, plan: &mut Plan) {
     let pauses = [(scaler.pauses_scale_out(), "out", "adds"), (scaler.pauses_scale_in(), "in", "removes")];
     for (_, direction, verb) in pauses.into_iter().filter(|(is_on, ..)| *is_on && !scaler.is_paused) {
         let title = scaler.title();
-        let note = format!(
-            "{title} has paused scaling {direction}: the load {verb} no pods, but its minimum and maximum apply"
-        );
+        let note = Note::OneWayPause { title, direction, verb };
         if !plan.blast.notes.contains(&note) {
             plan.blast.notes.push(note);
         }
@@ -188,14 +186,12 @@ pub fn warn_of_one_way_pause(scaler: &Scaler, plan: &mut Plan) {
 }
 
 /// Returns the note for a ScaledObject that does not follow the load at present.
-pub fn takes_over_later(scaler: &Scaler) -> String {
+pub fn takes_over_later(scaler: &Scaler) -> Note {
     let (title, range) = (scaler.title(), range_in_words(scaler.range));
     match scaler.held_at {
-        Some(count) => format!("{title} is paused at {count}, and takes over after the pause, with {range}"),
-        None if scaler.is_paused => {
-            format!("{title} is paused, and takes over after the pause, with {range}")
-        }
-        None => format!("{title} has no HPA, and takes over when it is ready, with {range}"),
+        Some(count) => Note::HeldByPause { title, count, range },
+        None if scaler.is_paused => Note::TakesOverAfterPause { title, range },
+        None => Note::TakesOverWhenReady { title, range },
     }
 }
 
@@ -207,9 +203,9 @@ pub fn why_not_zero(scaler: &Scaler) -> Option<String> {
 }
 
 /// Returns the note for a manifest whose number of replicas has no effect.
-pub fn replicas_stay(workload: &ObjectRef, owner: &ReplicaOwner) -> String {
+pub fn replicas_stay(workload: &ObjectRef, owner: &ReplicaOwner) -> Note {
     let (ObjectRef { kind, name, .. }, owner) = (workload, super::owner_in_words(owner));
-    format!("{kind} {name} keeps its replicas, because {owner} owns them; change them with `scale`")
+    Note::ReplicasStay { kind: kind.to_string(), name: name.to_string(), owner }
 }
 
 /// Returns true if a plan of `scale` changes only the bounds of an autoscaler.

@@ -20,7 +20,7 @@ use cluster::{
     ARGO_ROLLOUTS, CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, LIMIT_RANGES, NODES,
     PODS, PartialList, QUOTAS, REPLICA_SETS, RbacResource, host,
 };
-use model::{BlastRadius, Condition, Danger, Kind, ObjectRef, PatchKind, Plan, Target, WORKLOADS};
+use model::{BlastRadius, Condition, Danger, Kind, Note, ObjectRef, PatchKind, Plan, Target, WORKLOADS};
 use serde_json::Value;
 
 /// The kinds that Petrel lists to plan and watch a rollout.
@@ -223,54 +223,40 @@ impl LiveTarget {
     }
 
     /// Returns warnings about the workload's autoscalers, for a change to `wanted` replicas.
-    pub async fn autoscaler_warnings(&self, wanted: u32) -> Result<Vec<String>, ClusterError> {
+    pub async fn autoscaler_warnings(&self, wanted: u32) -> Result<Vec<Note>, ClusterError> {
         Ok(autoscaler_warnings(self.autoscalers().await?, wanted))
     }
 
     /// Adds notes about a change of the pod template, for approvers.
     pub fn add_rollout_notes(&self, pods: &[Pod], blast: &mut BlastRadius) {
         if self.is_paused() {
-            blast
-                .notes
-                .push(format!("{} is paused: its pods change only when it is resumed", self.kind_and_name()));
+            blast.notes.push(Note::Paused { workload: self.kind_and_name() });
         } else if self.updates_on_delete() {
-            blast.notes.push(format!(
-                "{} uses OnDelete updates: a pod changes only when it is deleted",
-                self.kind_and_name()
-            ));
+            blast.notes.push(Note::OnDelete { workload: self.kind_and_name() });
         }
         let Workload { kind, strategy, argo, .. } = &self.workload;
         if argo.has_holds && !self.is_paused() {
-            blast.notes.push(format!(
-                "{} releases in steps: Petrel verifies it until its first pause or analysis, and Argo Rollouts does the rest",
-                self.kind_and_name()
-            ));
+            blast.notes.push(Note::ReleasesInSteps { workload: self.kind_and_name() });
         }
         if let partition @ 1.. = strategy.partition() {
             blast.add_serious_warning(Danger::Partition { workload: self.kind_and_name(), partition });
             blast.pods = blast.pods.saturating_sub(partition);
         }
         if kind.has_replicas() && blast.total_pods > self.replicas() && self.workload.has_old_pods() {
-            blast.notes.push(format!(
-                "{} has {} pods instead of {}, because its last rollout has not finished",
-                self.kind_and_name(),
-                blast.total_pods,
-                self.replicas()
-            ));
+            blast.notes.push(Note::UnfinishedRollout {
+                workload: self.kind_and_name(),
+                count: blast.total_pods,
+                replicas: self.replicas(),
+            });
         }
         if *kind == Kind::StatefulSet && !self.updates_on_delete() && self.workload.lacks_ready_pods() {
-            blast.notes.push(
-                "Petrel may delete pods that are not ready, because a StatefulSet would wait for them".into(),
-            );
+            blast.notes.push(Note::DeletesUnreadyPods);
         }
         if self.workload.holds_rollouts() {
             (blast.pods, blast.budgets) = (0, Vec::new());
         }
         if self.workload.declared_replicas == Some(0) {
-            blast.notes.push(format!(
-                "{} has 0 replicas, so no pod shows whether the change works",
-                self.kind_and_name()
-            ));
+            blast.notes.push(Note::NoPodToVerify { workload: self.kind_and_name() });
         }
         if blast.pods > 0 {
             warn_of_rollout(&self.workload, blast);
@@ -341,16 +327,14 @@ fn stop_and_start_s(pod: &PodSpec) -> u32 {
         .fold(grace, u32::saturating_add)
 }
 
-fn autoscaler_warnings(owners: PartialList<ReplicaOwner>, wanted: u32) -> Vec<String> {
+fn autoscaler_warnings(owners: PartialList<ReplicaOwner>, wanted: u32) -> Vec<Note> {
     let warnings = owners.items.iter().map(|owner| match (wanted, owner) {
-        (0, ReplicaOwner::Keda(hpa)) => {
-            format!("KEDA (HPA {}) can scale this up again, unless its ScaledObject is paused", hpa.name())
-        }
+        (0, ReplicaOwner::Keda(hpa)) => Note::KedaStartsAgain { hpa: hpa.name().to_string() },
         (_, ReplicaOwner::KedaWithoutHpa(scaler)) => bounds::takes_over_later(scaler),
-        (0, _) => format!("{} is inactive while there are 0 replicas", owner_in_words(owner)),
-        _ => format!("{} will overrule this", owner_in_words(owner)),
+        (0, _) => Note::InactiveAutoscaler { title: owner_in_words(owner) },
+        _ => Note::Overruled { owner: owner_in_words(owner) },
     });
-    owners.unknown.into_iter().chain(warnings).collect()
+    owners.unknown.map(Note::Unread).into_iter().chain(warnings).collect()
 }
 
 /// Returns a text such as `an HPA (checkout, 2-10)`.

@@ -80,7 +80,7 @@ async fn plan_pause(context: PlanContext<'_>) -> Result<Plan> {
     let mut draft = Draft::new(&subject, PatchKind::Merge, paused(true.into())).await?;
     draft.blast.total_pods = subject.workload.status.replicas;
     if subject.workload.has_old_pods() || subject.workload.readiness() != Readiness::Current {
-        draft.blast.notes.push("a rollout is under way: it stops half-way until it is resumed".into());
+        draft.blast.notes.push(Note::StopsRollout);
     }
     draft.summary = format!("pause rollouts of {}", subject.kind_and_name());
     draft.conditions = vec![field(&subject, true.into())];
@@ -104,13 +104,7 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
         (blast.pods, blast.budgets, blast.notes) = (0, Vec::new(), Vec::new());
     } else {
         blast.pods = waiting.min(blast.total_pods);
-        blast.notes.insert(
-            0,
-            format!(
-                "the pod template has changes that are not rolled out yet: {} will be replaced",
-                pods(blast.pods)
-            ),
-        );
+        blast.notes.insert(0, Note::WaitingChanges { count: blast.pods });
         pod_impact::warn_of_rollout(&subject.workload, &mut blast);
         pod_impact::warn_of_lost_pods(&subject.workload, &all_pods, context.cluster.now(), &mut blast);
         quota::warn_of_surge(&subject.cluster, &subject.workload, &mut blast).await;

@@ -18,16 +18,15 @@ pub(super) async fn warn(
     blast: &mut BlastRadius,
 ) -> Result<Risk, ClusterError> {
     let owners = subject.autoscalers().await?;
-    blast.notes.extend(owners.unknown);
+    blast.notes.extend(owners.unknown.map(Note::Unread));
     for owner in &owners.items {
         let metrics = owner.hpa().into_iter().flat_map(|hpa| hpa.metrics());
         let changes = metrics.filter_map(|one| pod_factor(one, &subject.workload, new));
         blast.notes.extend(changes.map(|(resource, factor)| {
-            let start = format!("{} measures {resource} against the request", owner_in_words(owner));
+            let (owner, resource) = (owner_in_words(owner), resource.to_string());
             match factor.is_normal() {
-                true => format!("{start}, so at the same load it wants {factor:.1} times as many pods"),
-                false if factor.is_finite() => format!("{start}, so it now starts to scale by it"),
-                false => format!("{start}, so it can no longer scale by it"),
+                true => Note::ScalesByFactor { owner, resource, factor },
+                false => Note::ScalesByRequest { owner, resource, starts: factor.is_finite() },
             }
         }));
     }
@@ -46,7 +45,7 @@ pub(super) async fn warn(
     let listing = Listing { labels: Some(&labels), ..Listing::of(subject.workload.namespace()) };
     // Many clusters have no metrics API, and its outage must not prevent a fix.
     let Ok(mut usage) = Usage::of_pods(&subject.cluster, listing).await else {
-        blast.notes.push("Petrel cannot read whether the pods use more than the new limit".into());
+        blast.notes.push(Note::UsageUnread);
         return Ok(Risk::Low);
     };
     usage.retain(|one| running.iter().any(|pod| pod.name() == one.name()));
@@ -62,8 +61,9 @@ pub(super) async fn warn(
                 .push(("Memory in use".into(), format!("up to {:.0}Mi per pod", most / f64::from(1 << 20))));
             risk = Risk::High;
         } else {
-            let start = format!("container {container} uses more {resource} than its new limit");
-            blast.notes.push(format!("{start}, so Kubernetes will throttle it"));
+            blast
+                .notes
+                .push(Note::Throttled { container: container.to_string(), resource: resource.to_string() });
             blast.facts.push(("CPU in use".into(), format!("up to {:.0}m per pod", most * 1000.0)));
         }
     }

@@ -74,8 +74,7 @@ async fn plan_for_rollout(context: PlanContext<'_>, subject: &LiveTarget) -> Res
         blast.add_serious_warning(Danger::OnlyPodRestarts { workload: name.clone() });
     }
     if running.iter().any(|pod| !pod.is_terminating() && !pod.is_ready()) {
-        let why = "Argo Rollouts restarts no pod while too many are not ready; restart-pods replaces those";
-        blast.notes.push(why.into());
+        blast.notes.push(Note::RolloutWaitsForPods);
     }
     let object = || subject.reference.clone();
     let draft = Draft {

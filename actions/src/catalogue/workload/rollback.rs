@@ -88,9 +88,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         draft.blast.demand_approval(doubt);
     }
     if to.is_none() && running_on_target(&context).await?.iter().any(changes_pods_temporarily) {
-        let warning = "a drill or temporary change counts as a release while it is in effect, so this \
-                       rollback might remove only that change; to go back further, choose a revision with --to";
-        draft.blast.notes.insert(0, warning.into());
+        draft.blast.notes.insert(0, Note::TemporaryRelease);
     }
     if let Some(unhealthy) = unhealthy {
         warn_of_unhealthy(&subject, revisions, unhealthy, wanted, &mut draft.blast);
@@ -185,9 +183,7 @@ fn warn_of_unhealthy(
     blast: &mut BlastRadius,
 ) {
     let (skipped, number) = (unhealthy.number, wanted.number);
-    blast
-        .notes
-        .push(format!("this skips revision {skipped}, which was not healthy; --to {skipped} chooses it"));
+    blast.notes.push(Note::SkipsRevision { skipped });
     // Without this, each repetition of a rollback would go one release further back.
     if was_rolled_back(revisions, unhealthy, &unhealthy.template, &canonical(subject.template())) {
         let why = Danger::AlreadyRolledBack { skipped, revision: number };
@@ -222,10 +218,7 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
         blast.pods = blast.pods.saturating_sub(wanted.pods).max(1).min(blast.pods);
     }
     if *template != wanted.template {
-        blast.notes.push(format!(
-            "revision {number} was released during a temporary change or a drill; the rollback \
-             leaves that change out"
-        ));
+        blast.notes.push(Note::ReleasedDuringTemporary { number });
     }
     // After an earlier rollback, the revision has the cause of the release that was rolled back.
     if !wanted.cause.is_empty() && wanted.earlier.is_empty() {
@@ -258,11 +251,7 @@ async fn warn_of_faults(
         let by = earlier.map(|earlier| {
             format!(" by request {} at {}", earlier.by.short(), model::format_time(earlier.at))
         });
-        let warning = format!(
-            "this brings back a release that was rolled back{}; unless the fault of revision \
-             {number}{tag} is fixed, choose another revision with --to",
-            by.unwrap_or_default()
-        );
+        let warning = Note::WasRolledBack { by: by.unwrap_or_default(), number, tag: tag.clone() };
         blast.notes.insert(0, warning);
         // Require approval, so that a person reads this warning before the rollback.
         // A request with `--to` needs none, because it names the revision.
@@ -272,10 +261,7 @@ async fn warn_of_faults(
     } else if had_incident(revisions, wanted, &incident_starts(context).await) {
         // The note gives no details of the incident, because some readers of the request may not be
         // allowed to read the incident.
-        blast.notes.push(format!(
-            "an incident began while the release of revision {number}{tag} was running; if that \
-             release caused it, choose another revision with --to"
-        ));
+        blast.notes.push(Note::IncidentDuringRelease { number, tag: tag.clone() });
     }
 }
 

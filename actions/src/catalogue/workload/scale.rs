@@ -324,25 +324,18 @@ pub async fn impact(
         pods.iter().filter(|pod| is_failing(pod, at) || pod.is_lost(at) && keeps_place(pod)).count();
     let is_ordered = subject.workload.is_ordered;
     if wanted == 0 {
-        blast.notes.push(effect::NO_REPLICA.into());
+        blast.notes.push(Note::NoReplica);
     }
     // Scaling to 0 ignores failing pods. Only a StatefulSet with `OrderedReady` waits for them.
     if failing > 0 && (wanted > 0 || is_ordered) {
         blast.was_failing = true;
-        blast.notes.push(format!(
-            "pods are already failing ({failing} of {}); Petrel only checks that the replicas are set, \
-             not that pods are ready",
-            pods.len()
-        ));
+        blast.notes.push(Note::AlreadyFailing { failing, all: pods.len() });
         if is_ordered {
-            blast.notes.push("a StatefulSet may add or remove no pods until the others are ready".into());
+            blast.notes.push(Note::OrderedPods);
         }
     }
     if subject.is_paused() {
-        blast.notes.push(format!(
-            "{} is paused: the number of replicas changes, but the rollout does not continue",
-            subject.kind_and_name()
-        ));
+        blast.notes.push(Note::ScalesPaused { workload: subject.kind_and_name() });
     }
     Ok((blast, risk))
 }

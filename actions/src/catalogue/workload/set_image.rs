@@ -86,7 +86,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             continue;
         }
         if floats(image) {
-            notes.push(format!("{image} can change at any time: it has neither a fixed tag nor a digest"));
+            notes.push(Note::FloatingImage { image: image.to_string() });
         }
         words.push(format!("{container} to {image}"));
     }

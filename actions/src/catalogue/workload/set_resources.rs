@@ -144,8 +144,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     draft.risk = Some(risk.max(context.risk));
     // A VerticalPodAutoscaler puts this annotation on the pods whose resources it has set.
     if running.iter().any(|pod| pod.annotation("vpaUpdates").is_some()) {
-        let note = "a VerticalPodAutoscaler sets the resources of these pods, so it can overrule this change";
-        draft.blast.notes.push(note.into());
+        draft.blast.notes.push(Note::VerticalAutoscaler);
     }
     // The server may format the quantity differently, so verify the value from the dry run.
     let pointer = format!("/spec/template/spec/{list}/{index}/resources");

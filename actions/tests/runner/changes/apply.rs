@@ -256,7 +256,7 @@ async fn a_change_that_kubernetes_cannot_undo_is_a_high_risk() {
     let SubmitOutcome::Request { request, .. } = apply(&env, &[settings]).await else { panic!("no request") };
     assert_eq!(request.plan.risk, Risk::High);
     let warning = "ConfigMap settings becomes immutable, and Kubernetes cannot undo that";
-    assert_eq!(request.plan.blast.notes, [warning]);
+    assert_eq!(request.plan.blast.note_lines(), [warning]);
 }
 
 #[tokio::test]
@@ -278,7 +278,7 @@ async fn pods_that_can_take_over_their_node_are_a_high_risk() {
     web["spec"]["template"]["spec"]["hostPID"] = true.into();
     let SubmitOutcome::Request { request, .. } = apply(&env, &[web]).await else { panic!("no request") };
     assert_eq!(request.plan.risk, Risk::High);
-    assert_eq!(request.plan.blast.notes, ["Deployment web can take over its node: hostPID"]);
+    assert_eq!(request.plan.blast.note_lines(), ["Deployment web can take over its node: hostPID"]);
 
     let job = |image: &str| {
         let pod = json!({"hostPID": true, "restartPolicy": "Never", "containers": [{"name": "app", "image": image}]});
@@ -314,7 +314,7 @@ async fn another_service_account_and_weaker_pod_security_are_a_high_risk() {
         let submitted = apply(&env, &[object]).await;
         let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
         assert_eq!(request.plan.risk, Risk::High, "{warning}");
-        assert_eq!(request.plan.blast.notes, [warning]);
+        assert_eq!(request.plan.blast.note_lines(), [warning]);
     }
 }
 
@@ -360,7 +360,7 @@ async fn removing_all_replicas_is_a_high_risk() {
     let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
     assert_eq!(request.plan.risk, Risk::High);
     assert_eq!(
-        request.plan.blast.notes,
+        request.plan.blast.note_lines(),
         [
             "no replica is left, so requests to the workload fail",
             "the replicas of Deployment checkout change from 1 to 0"
@@ -383,7 +383,8 @@ async fn a_change_beside_a_hidden_command_is_a_high_risk() {
         let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
         let config_set = env.view(env.ask("config-set configmap/settings MODE=run").await).await.request;
         for plan in [&request.plan, &config_set.plan] {
-            let found = plan.blast.notes.iter().filter(|note| note.contains("may be a command")).count();
+            let found =
+                plan.blast.note_lines().iter().filter(|note| note.contains("may be a command")).count();
             assert_eq!((plan.risk, found), (risk, warnings), "{plan:?}");
         }
     }
@@ -447,7 +448,7 @@ async fn a_plan_warns_of_the_owner_of_a_new_object() {
     let owner = json!({"apiVersion": "v1", "kind": "Service", "name": "gone", "uid": "1"});
     let metadata = json!({"name": "settings", "ownerReferences": [owner]});
     let plan = planned(&env, &[json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})]).await;
-    let notes = plan.blast.notes.join("; ");
+    let notes = plan.blast.note_lines().join("; ");
     assert!(notes.contains("ConfigMap settings has an owner, and Kubernetes deletes it"), "{notes}");
 }
 
@@ -484,7 +485,7 @@ async fn a_plan_warns_of_a_limit_range_and_of_the_replicas_of_a_new_autoscaler()
     let mut new = deployment("new", 1, "shop/app:1");
     new["spec"]["template"]["spec"] = large["spec"]["template"]["spec"].clone();
     let file = [large, autoscaler("web"), new, autoscaler("new")];
-    let notes = planned(&env, &file).await.blast.notes.join("; ");
+    let notes = planned(&env, &file).await.blast.note_lines().join("; ");
     assert_eq!(notes.matches("LimitRange small will refuse the new pods").count(), 2, "{notes}");
     assert!(notes.contains("an undo deletes the HPA web, but keeps the replicas"), "{notes}");
     assert!(!notes.contains("the HPA new"), "{notes}");

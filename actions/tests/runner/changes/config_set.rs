@@ -151,7 +151,11 @@ async fn a_new_value_does_not_restart_a_reader_that_is_being_deleted() {
     env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "a");
     let plan = env.view(env.ask("config-set cm/settings LOG_LEVEL=debug").await).await.request.plan;
     assert!(plan.summary.ends_with("and restart Deployment b"), "{}", plan.summary);
-    assert!(plan.blast.notes.join("; ").contains("Deployment a is being deleted"), "{:?}", plan.blast.notes);
+    assert!(
+        plan.blast.note_lines().join("; ").contains("Deployment a is being deleted"),
+        "{:?}",
+        plan.blast.note_lines()
+    );
 }
 
 #[tokio::test]

@@ -37,7 +37,7 @@ async fn waits_only_for_the_replacement(env: &Environment, owner: &Value) {
     .await;
     let _runner = env.runner("w1").await;
     let id = env.ask("delete-pod pod/web-old").await;
-    let notes = env.view(id).await.request.plan.blast.notes;
+    let notes = env.view(id).await.request.plan.blast.note_lines();
     assert!(notes.iter().any(|note| note.contains("has only 1 of 2 pods ready")), "{notes:?}");
     eventually("the card to say that the pod is missing", || async {
         env.view(id).await.run?.progress.filter(|line| line == "0 of 1 pods ready")
@@ -100,9 +100,9 @@ async fn the_policy_decides_again_if_the_pod_has_become_the_last_ready_one() {
     let plan = env.view(id).await.request.plan;
     assert_eq!(plan.risk, Risk::High);
     assert!(
-        plan.blast.notes.iter().any(|note| note.contains("the last ready pod")),
+        plan.blast.note_lines().iter().any(|note| note.contains("the last ready pod")),
         "{:?}",
-        plan.blast.notes
+        plan.blast.note_lines()
     );
 }
 

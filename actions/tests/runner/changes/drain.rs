@@ -476,7 +476,7 @@ async fn a_drain_without_force_does_not_destroy_a_pod_that_arrives_after_the_pla
         "metadata": {"name": "checkout", "namespace": NAMESPACE},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "checkout"}}}}));
     env.practice.settled().await;
-    let notes = env.planned("drain node/node-1 --force", |_| {}).await.plan.blast.notes;
+    let notes = env.planned("drain node/node-1 --force", |_| {}).await.plan.blast.note_lines();
     assert!(notes.iter().any(|note| note.contains("pods that arrive later")), "{notes:?}");
     let _runner = env.runner("w1").await;
     let id = env.ask("drain node/node-1").await;
@@ -560,7 +560,7 @@ async fn a_drain_names_the_budget_and_the_pod_unless_the_policy_hides_namespaces
         let _runner = env.runner("w1").await;
         blocked_by_budget(&env, request.id).await;
         let progress = env.view(request.id).await.run.unwrap().progress.unwrap();
-        for text in [progress, request.plan.blast.notes.join("; ")] {
+        for text in [progress, request.plan.blast.note_lines().join("; ")] {
             assert_eq!([text.contains(&pod), text.contains("keep")], [is_named; 2], "{text}");
         }
     }

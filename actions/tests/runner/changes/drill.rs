@@ -74,7 +74,7 @@ async fn a_repair_can_run_during_a_drill_and_ends_it() {
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(template(&env)["containers"], before["containers"]);
     assert_eq!(env.step_keys(), [format!("{id}/1/act/0"), format!("{healing}/1/act/0")]);
-    let notes = env.view(healing).await.request.plan.blast.notes;
+    let notes = env.view(healing).await.request.plan.blast.note_lines();
     assert!(notes.iter().any(|note| note.contains("might remove only that change")), "{notes:?}");
 }
 

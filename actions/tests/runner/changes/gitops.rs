@@ -49,7 +49,7 @@ async fn kustomization(env: &Environment) {
 async fn warnings(env: &Environment, line: &str) -> Vec<String> {
     let ask = env.planned(line, |_| {}).await.ask;
     match env.gate().explain(&ask, Timestamp::now()).await.expect("an answer") {
-        Explanation::Decided(plan, _) => plan.blast.notes,
+        Explanation::Decided(plan, _) => plan.blast.note_lines(),
         other => panic!("{line}: {other:?}"),
     }
 }
@@ -505,7 +505,7 @@ async fn the_last_of_many_changes_gets_its_warning_too() {
     eventually("the warning", || async {
         let explained = env.gate().explain(&ask, Timestamp::now()).await.expect("an answer");
         let Explanation::Decided(plan, _) = explained else { panic!("{explained:?}") };
-        plan.blast.notes.iter().any(|note| note.contains("helm upgrade"))
+        plan.blast.note_lines().iter().any(|note| note.contains("helm upgrade"))
     })
     .await;
 }

@@ -119,7 +119,7 @@ async fn a_minimum_for_which_the_nodes_have_no_room_is_a_high_risk() {
     let line = "hpa propose deploy/checkout --min 500";
     let plan = plan(&env, line, "2026-11-21T12:00:00Z").await.expect("a proposal");
     assert_eq!(plan.risk, Risk::High, "{:?}", plan.blast);
-    assert!(plan.blast.notes.concat().contains("will wait for other nodes"), "{:?}", plan.blast);
+    assert!(plan.blast.note_lines().concat().contains("will wait for other nodes"), "{:?}", plan.blast);
 }
 
 #[tokio::test]
@@ -173,7 +173,7 @@ async fn a_new_autoscaler_says_how_many_of_the_running_pods_it_removes() {
     env.practice.apply(scaled);
     let plan = env.planned("hpa propose deploy/checkout --load qps", |_| {}).await.plan;
     assert_eq!(plan.blast.facts[0].1, "60 pods regardless of load");
-    assert!(plan.blast.notes.iter().any(|note| note.contains("of the 60 pods")), "{:?}", plan.blast);
+    assert!(plan.blast.note_lines().iter().any(|note| note.contains("of the 60 pods")), "{:?}", plan.blast);
 }
 
 #[tokio::test]
@@ -193,7 +193,7 @@ async fn an_autoscaler_can_also_scale_by_the_forecast() {
     let (carries, expected) = (carries.parse::<f64>().expect("a number") / 1000.0, (500.0 - 25.0) / 2.0);
     assert!((carries / expected - 1.0).abs() < 0.1, "{carries} for {expected}");
     assert_eq!(after["minReplicas"], before["minReplicas"]);
-    let notes = env.view(id).await.request.plan.blast.notes;
+    let notes = env.view(id).await.request.plan.blast.note_lines();
     assert!(notes.iter().any(|note| note.contains("does not read external metrics yet")), "{notes:?}");
 
     let back = env.ask("hpa rollback deploy/checkout").await;

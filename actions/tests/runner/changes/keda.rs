@@ -113,7 +113,7 @@ async fn scale_says_that_a_paused_scaled_object_takes_over_again() {
     for (value, is_paused) in [("True", true), ("1", true), ("yes", true), ("False", false), ("0", false)] {
         configure(&env, json!({PAUSED: value}), json!([kafka()]), json!({})).await;
         let request = env.planned("scale deploy/web 12", |_| {}).await;
-        let notes = request.plan.blast.notes.join("; ");
+        let notes = request.plan.blast.note_lines().join("; ");
         let expected = "ScaledObject web is paused, and takes over after the pause, with 2 to 10 replicas";
         assert_eq!(notes.contains(expected), is_paused, "{value}: {notes}");
     }
@@ -127,7 +127,7 @@ async fn a_plan_names_a_pause_in_one_direction_and_starts_what_keda_leaves_stopp
         configure(&env, pause, json!([kafka()]), json!({"idleReplicaCount": 0})).await;
         for line in ["scale deploy/web 4", "hpa set deploy/web --max 20"] {
             let request = env.planned(line, |_| {}).await;
-            let notes = request.plan.blast.notes.join("; ");
+            let notes = request.plan.blast.note_lines().join("; ");
             let count = notes.matches(&format!("ScaledObject web has paused scaling {direction}:")).count();
             assert_eq!((count, request.plan.risk), (1, model::Risk::Medium), "{line}: {notes}");
         }

@@ -114,7 +114,7 @@ async fn a_pool_keeps_its_new_nodes_if_an_old_one_stays_down() {
     env.practice.apply(node);
     env.practice.settled().await;
     report(3, 3);
-    let notes = env.planned("scale-nodes md/workers 6", |_| {}).await.plan.blast.notes;
+    let notes = env.planned("scale-nodes md/workers 6", |_| {}).await.plan.blast.note_lines();
     assert!(!notes.iter().any(|note| note.contains("not ready")), "the node is replaced: {notes:?}");
     report(3, 2);
     let _runner = env.runner("w1").await;
@@ -193,7 +193,7 @@ async fn a_pool_of_karpenter_gets_a_higher_limit_and_spare_nodes() {
     }
     env.practice.apply(json!({"apiVersion": KARPENTER, "kind": "NodePool", "metadata": {"name": "web"},
         "spec": {"limits": {"cpu": "50"}}}));
-    let notes = async |line: &str| env.planned(line, |_| {}).await.plan.blast.notes.join("; ");
+    let notes = async |line: &str| env.planned(line, |_| {}).await.plan.blast.note_lines().join("; ");
     let drained = notes("drain node/node-1").await;
     assert!(
         drained.contains("no room for 2 pods") && drained.contains("beyond the limit of Karpenter"),
@@ -278,7 +278,7 @@ async fn prepare_adds_no_nodes_to_a_pool_that_would_choose_which_to_remove() {
     env.practice.apply(checkout);
     env.practice.settled().await;
     let plan = env.planned("prepare ns/shop --load 3x --for 1h --only checkout", |_| {}).await.plan;
-    let notes = plan.blast.notes.join("; ");
+    let notes = plan.blast.note_lines().join("; ");
     assert!(!json!(plan.steps).to_string().contains("NodePool"), "{notes}");
     assert!(notes.contains("`scale-nodes nodepool/web "), "{notes}");
 }

@@ -87,7 +87,7 @@ async fn the_second_of_two_rollbacks_does_not_return_to_the_broken_release() {
     assert!(note.starts_with("nothing was done: "), "{note}");
     assert_eq!(env.image("checkout"), good);
     let (_, again) = env.plan_at("rollback deploy/checkout", Timestamp::now()).await;
-    let notes = again.expect("a plan").blast.notes;
+    let notes = again.expect("a plan").blast.note_lines();
     assert!(notes[0].contains(&format!("was rolled back by request {} at ", first.short())), "{notes:?}");
 }
 
@@ -149,7 +149,7 @@ async fn a_rollback_warns_of_a_temporary_change_of_the_pods() {
     assert!(note.starts_with("nothing was done: "), "{note}");
     assert!(note.contains("It has a temporary change"), "{note}");
 
-    let notes = env.planned("rollback deploy/checkout", |_| {}).await.plan.blast.notes;
+    let notes = env.planned("rollback deploy/checkout", |_| {}).await.plan.blast.note_lines();
     assert!(notes.iter().any(|note| note.contains("might remove only that change")), "{notes:?}");
 }
 

@@ -76,7 +76,11 @@ async fn a_pod_on_a_dead_node_does_not_prevent_the_rotation_in_other_pods() {
     let plan = &env.planned(LINE, |_| {}).await.plan;
     assert!(plan.summary.ends_with("in 1 pod"), "{}", plan.summary);
     let note = format!("pod {} is left out", name.as_str().expect("a name"));
-    assert!(plan.blast.notes.iter().any(|one| one.starts_with(&note)), "{:?}", plan.blast.notes);
+    assert!(
+        plan.blast.note_lines().iter().any(|one| one.starts_with(&note)),
+        "{:?}",
+        plan.blast.note_lines()
+    );
 }
 
 #[tokio::test]

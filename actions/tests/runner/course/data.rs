@@ -49,7 +49,7 @@ async fn submit(env: &Environment, line: &str) -> SubmitOutcome {
 async fn approved(env: &Environment, line: &str) -> (RequestId, Vec<String>) {
     let SubmitOutcome::Request { request, .. } = submit(env, line).await else { panic!("no request") };
     crate::runner::start::order::approve_as(env, "console:bob", request.id).await;
-    (request.id, request.plan.blast.notes.clone())
+    (request.id, request.plan.blast.note_lines().clone())
 }
 
 fn failing_step() -> Statement {

@@ -89,7 +89,7 @@ async fn a_plan_hides_the_password_of_a_failed_revision_and_warns_about_its_obje
     helm.mark(1, "deployed");
     helm.mark(2, "failed");
     let plan = request(upgrade(env, &chart, "password: third-one").await).plan.clone();
-    let (diff, notes) = (&plan.diff, plan.blast.notes.join("; "));
+    let (diff, notes) = (&plan.diff, plan.blast.note_lines().join("; "));
     assert!(diff.contains("-  login: app (hidden") && !diff.contains(SECRET), "{diff}");
     assert!(notes.contains("Helm may leave objects"), "{notes}");
 }
@@ -100,7 +100,7 @@ async fn a_plan_warns_if_the_pods_of_a_chart_do_not_fit_on_the_nodes() {
     let chart = helm.upload("1.0.0", WORKLOAD).await;
     let outcome = install(&helm.env, "ann", &chart, "{replicas: 50000, image: shop/app}").await;
     let SubmitOutcome::Request { request, .. } = outcome else { panic!("{outcome:?}") };
-    let notes = request.plan.blast.notes.join("; ");
+    let notes = request.plan.blast.note_lines().join("; ");
     assert!(notes.contains("will wait for other nodes"), "{notes}");
 }
 
@@ -289,7 +289,11 @@ async fn people_approve_that_a_hook_replaces_the_object_of_another_hook() {
     let request = helm.env.view(id).await.request;
     assert_eq!(request.revision, 2, "people were asked again");
     let warning = "a hook replaces ConfigMap level, which another hook has created";
-    assert!(request.plan.blast.notes.iter().any(|note| note == warning), "{:?}", request.plan.blast.notes);
+    assert!(
+        request.plan.blast.note_lines().iter().any(|note| note == warning),
+        "{:?}",
+        request.plan.blast.note_lines()
+    );
     assert_eq!(level(&helm.env), Some("info".into()));
 }
 
@@ -347,7 +351,7 @@ async fn a_plan_warns_if_a_quota_refuses_the_pods_of_a_hook_or_a_new_object() {
     ];
     let chart = helm.upload("1.0.0", &objects.map(|one| format!("---\n{one:#}\n")).concat()).await;
     let id = helm.env.ask(&format!("helm-install web {chart}")).await;
-    let notes = helm.env.view(id).await.request.plan.blast.notes.concat();
+    let notes = helm.env.view(id).await.request.plan.blast.note_lines().concat();
     let lacks = |container: &str| notes.contains(&format!("container {container} lacks"));
     assert_eq!(["hook", "cron", "bare"].map(lacks), [true, true, false], "{notes}");
     assert!(notes.find("hostPID").expect("a warning") < notes.find("quota").expect("a note"), "{notes}");
@@ -380,7 +384,11 @@ async fn secret_values_are_hidden_wherever_a_chart_copies_them() {
     assert!(newest.info.notes.contains(SECRET) && !newest.values_and_notes().contains(SECRET));
 
     let warning = "the chart copies secret values into Deployment web, ConfigMap web; the diff hides them, so you cannot check them";
-    assert!(request.plan.blast.notes.iter().any(|note| note == warning), "{:?}", request.plan.blast.notes);
+    assert!(
+        request.plan.blast.note_lines().iter().any(|note| note == warning),
+        "{:?}",
+        request.plan.blast.note_lines()
+    );
 
     // The diff shows approvers that a password has changed.
     runner.stop().await;
@@ -448,7 +456,7 @@ async fn an_installation_overwrites_a_kept_object_as_its_plan_shows() {
         LEVEL.replace("{name: level}", "{name: level, annotations: {helm.sh/resource-policy: delete}}");
     let _runner = helm.env.runner("w1").await;
     let install = format!("helm-install web {}", helm.upload("1.0.0", &kept).await);
-    let notes = helm.env.planned(&install, |_| {}).await.plan.blast.notes;
+    let notes = helm.env.planned(&install, |_| {}).await.plan.blast.note_lines();
     assert!(notes.iter().any(|note| note.contains("an undo keeps ConfigMap level")), "{notes:?}");
     helm.succeeds(&install).await;
     helm.succeeds("helm-uninstall web").await;

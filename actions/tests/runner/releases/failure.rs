@@ -329,7 +329,7 @@ async fn the_new_plan_of_an_interrupted_install_names_the_definitions_that_may_r
     }));
     let _runner = helm.env.runner("w2").await;
     let request = helm.env.until(id, &[RequestState::Awaiting]).await.request;
-    let notes = request.plan.blast.notes.join("; ");
+    let notes = request.plan.blast.note_lines().join("; ");
     assert!(notes.contains("an interrupted attempt may have installed"), "{notes}: {:?}", request.note);
 }
 

@@ -281,7 +281,7 @@ async fn approvers_are_warned_of_the_powers_of_a_chart_and_its_hooks() {
     let privileged = WORKLOAD.replace("{name: app,", "{name: app, securityContext: {privileged: true},");
     let hook = HOOK.replace("{restartPolicy:", "{hostPID: true, restartPolicy:");
     let chart = helm.upload("1.0.0", &format!("{privileged}{hook}{POWERFUL_HOOK}")).await;
-    let notes = helm.env.planned(&format!("helm-install web {chart}"), |_| {}).await.plan.blast.notes;
+    let notes = helm.env.planned(&format!("helm-install web {chart}"), |_| {}).await.plan.blast.note_lines();
     for warning in [
         "Deployment web can take over its node: app: privileged",
         "Job migrate can take over its node: hostPID",
@@ -458,7 +458,7 @@ data: {LEVEL: info}
     let rollback = "helm-rollback web";
     let preview = async |line: &str| {
         let plan = helm.env.planned(line, |_| {}).await.plan;
-        format!("{}{:?}", plan.diff, plan.blast.notes)
+        format!("{}{:?}", plan.diff, plan.blast.note_lines())
     };
     let shown = preview(&upgrade).await;
     assert!(shown.contains("@@ ConfigMap level @@") && !shown.contains("after a failure"), "{shown}");
@@ -500,7 +500,7 @@ data: {LEVEL: info}
         for part in ["@@ after a failure: RoleBinding forged @@", "image: evil/app:1"] {
             assert!(plan.diff.contains(part), "{line}, {part}: {}", plan.diff);
         }
-        let notes = plan.blast.notes;
+        let notes = plan.blast.note_lines();
         assert!(notes.iter().any(|note| note == "after a failure: creates RoleBinding forged"), "{notes:?}");
     }
 

@@ -188,7 +188,7 @@ async fn a_rollout_that_would_now_stop_all_pods_gets_a_new_plan() {
         let runner = env.runner(name).await;
         let request = env.until(id, &[RequestState::Awaiting]).await.request;
         assert_eq!(request.revision, 2, "{line}: {:?}", request.note);
-        assert!(request.plan.blast.notes.iter().any(|note| note.contains(warning)), "{line}");
+        assert!(request.plan.blast.note_lines().iter().any(|note| note.contains(warning)), "{line}");
         runner.stop().await;
     }
 }

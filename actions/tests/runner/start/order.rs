@@ -77,7 +77,7 @@ async fn a_break_glass_request_warns_of_a_file_that_is_changing_its_object() {
     crate::runner::changes::apply::verifying(&env, &[stuck]).await;
     let ask = env.planned("scale deploy/checkout 3", |_| {}).await.ask;
     let id = submit(&env, Ask { break_glass: true, why: Some("an outage".into()), ..ask }).await;
-    let notes = env.view(id).await.request.plan.blast.notes.join("; ");
+    let notes = env.view(id).await.request.plan.blast.note_lines().join("; ");
     assert!(notes.contains("another request is changing this object"), "{notes}");
 }
 

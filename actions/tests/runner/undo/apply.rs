@@ -254,7 +254,7 @@ async fn an_undo_keeps_a_new_workload_that_has_adopted_older_pods() {
     assert!(!note.contains("kubectl"), "{note}");
     assert!(env.get("Deployment", "web").is_some() && data(&env).is_some());
     let plan = env.view(id).await.request.plan;
-    assert!(plan.blast.notes.iter().any(|note| note.contains("takes over existing pods")), "{plan:?}");
+    assert!(plan.blast.note_lines().iter().any(|note| note.contains("takes over existing pods")), "{plan:?}");
     assert_eq!(plan.risk, Risk::High);
 }
 
@@ -298,7 +298,7 @@ async fn an_undo_keeps_a_new_stateful_set_that_would_delete_its_claims() {
     let storage = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
     set["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": storage}]);
     let (id, _, note) = applied(&env, &[set]).await;
-    let warnings = env.view(id).await.request.plan.blast.notes;
+    let warnings = env.view(id).await.request.plan.blast.note_lines();
     assert!(!warnings.iter().any(|warning| warning.contains("after an undo")), "{warnings:?}");
     assert!(note.contains("Petrel kept StatefulSet db") && !note.contains("delete statefulset"), "{note}");
     assert!(env.get("StatefulSet", "db").is_some());

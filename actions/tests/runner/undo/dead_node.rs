@@ -80,7 +80,7 @@ async fn a_template_that_reaches_no_pod_of_a_stateful_set_is_undone() {
     let (env, _) = with_dead_node("dead_node_ordered", db).await;
     let _runner = env.runner("w1").await;
     let id = env.ask_with("set-image sts/db app=shop/db:2", |plan| plan.verify.within_s = 5).await;
-    let notes = env.view(id).await.request.plan.blast.notes;
+    let notes = env.view(id).await.request.plan.blast.note_lines();
     assert!(notes.iter().any(|note| note.starts_with("the node of pod db-0 seems to be down")), "{notes:?}");
     env.ends(id, RequestState::RolledBack).await;
 }

@@ -60,7 +60,7 @@ async fn a_rollback_of_a_statefulset_to_a_temporary_image_needs_approval_or_its_
     env.ends(temporary, RequestState::Succeeded).await;
     let plan = env.planned("rollback sts/db", |_| {}).await.plan;
     assert!(plan.blast.approval_reason.is_some());
-    assert!(plan.blast.notes.iter().any(|note| note.contains("temporary or undone")));
+    assert!(plan.blast.note_lines().iter().any(|note| note.contains("temporary or undone")));
     let plan = env.planned("rollback sts/db --to 3", |_| {}).await.plan;
     assert!(plan.blast.approval_reason.is_none());
 }

@@ -327,7 +327,7 @@ async fn a_plan_names_only_the_temporary_changes_of_its_own_fields() {
     for (line, is_named) in
         [("set-image deploy/checkout app=shop/app:2", true), ("scale deploy/checkout 3", false)]
     {
-        let notes = env.planned(line, |_| {}).await.plan.blast.notes.join("; ");
+        let notes = env.planned(line, |_| {}).await.plan.blast.note_lines().join("; ");
         assert_eq!(notes.contains(&id.short()), is_named, "{line}: {notes}");
     }
     let outcome = apply(&env, &[deployment("checkout", 3, "shop/app:2")]).await;

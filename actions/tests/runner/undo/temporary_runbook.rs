@@ -94,7 +94,7 @@ async fn a_warning_does_not_name_a_request_that_concerns_other_namespaces() {
         env.ask_as_bob("scale deploy/checkout 4 --for 1h", |plan| plan.flow.reads.extend([elsewhere])).await;
     crate::runner::plans::paused(&env, id).await;
     for line in ["scale deploy/checkout 4", "scale deploy/checkout 5 --for 1h"] {
-        let why = env.planned(line, |_| {}).await.plan.blast.notes.join("; ");
+        let why = env.planned(line, |_| {}).await.plan.blast.note_lines().join("; ");
         assert!(why.contains("of another request") && !why.contains(&id.short()), "{line}: {why}");
     }
 }
@@ -343,7 +343,7 @@ async fn the_undo_replaces_the_pod_that_blocks_a_stateful_set() {
     let boost = Runbook { lasts: Some(value(3600)), ..runbook("boost", "StatefulSet", vec![crash]) };
     load_runbooks(vec![boost.load(capacity::BUILT_IN)]);
     let id = env.ask("boost StatefulSet/checkout").await;
-    let notes = env.view(id).await.request.plan.blast.notes;
+    let notes = env.view(id).await.request.plan.blast.note_lines();
     assert!(notes.iter().any(|note| note.starts_with("an undo deletes the pods")), "{notes:?}");
     let note = env.ends(id, RequestState::RolledBack).await;
     assert!(note.contains("pod checkout-0"), "{note}");

@@ -60,7 +60,7 @@ async fn scaling_is_not_blamed_for_pods_that_were_already_failing() {
     env.practice.apply(deployment("checkout", 1, "crash"));
     env.practice.settled().await;
     let id = env.ask("scale deploy/checkout 2").await;
-    let notes = env.view(id).await.request.plan.blast.notes.join("; ");
+    let notes = env.view(id).await.request.plan.blast.note_lines().join("; ");
     assert!(notes.contains("pods are already failing (1 of 1)"), "{notes}");
     let _runner = env.runner("w1").await;
     env.ends(id, RequestState::Succeeded).await;

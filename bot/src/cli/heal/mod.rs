@@ -102,8 +102,8 @@ impl CheckArgs {
     fn run(self) -> Result<ExitCode> {
         let files = rules::files(&self.path)?;
         let Some(rules) = rules::load(&files)? else { return Ok(ExitCode::FAILURE) };
-        for warning in &rules.warnings {
-            print(&format!("{warning}\n"))?;
+        for (warning, file) in &rules.warnings {
+            print(&format!("{}\n", warning.render(&file.name, &file.source, false)))?;
         }
         print(&format!(
             "{} rules, {} runbooks and {} objectives in {} files, version {}\n",

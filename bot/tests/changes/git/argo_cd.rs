@@ -53,7 +53,7 @@ async fn a_change_is_checked_again_after_the_self_heal_from_another_cluster() {
         }
         hub.practice.apply(store.clone());
         let blast = planned(&env, &format!("scale deploy/checkout {replicas}")).await.plan.blast;
-        assert_eq!(blast.reverted_in_s, expected, "{store}: {:?}", blast.notes);
+        assert_eq!(blast.reverted_in_s, expected, "{store}: {:?}", blast.note_lines());
     }
 }
 

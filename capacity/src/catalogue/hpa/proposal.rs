@@ -200,20 +200,19 @@ impl ProposalSubject {
             blast.facts.push(("Target".into(), "stays as it is, because a GitOps tool manages it".into()));
         }
         match &self.scaler {
-            None if min < replicas => blast.notes.push(format!(
-                "at low load, the HPA removes up to {} of the {replicas} pods; --min keeps more",
-                replicas - min
-            )),
+            None if min < replicas => {
+                blast.notes.push(Note::RemovesPodsAtLowLoad { count: replicas - min, replicas })
+            }
             Some(scaler) if terms.targets.is_some() && scaler.has_other_metrics() => {
                 let title = scaler.title();
-                blast.notes.push(format!("the other metrics of {title} can keep more pods than the replay"));
+                blast.notes.push(Note::OtherMetrics { title });
             }
             _ => {}
         }
         if let Some(earlier) = &self.earlier {
             let words = scaling_in_words(&terms.previous);
             let id = earlier.request.short();
-            blast.notes.push(format!("this replaces the plan of request {id}; the way back stays {words}"));
+            blast.notes.push(Note::ReplacesPlan { id, words });
         }
     }
 
@@ -258,8 +257,7 @@ impl ProposalSubject {
                 equals: metric.into(),
             });
         } else {
-            let why = "this cluster does not read external metrics yet, so the HPA would never scale down; see docs/capacity/METRICS.md";
-            plan.blast.notes.push(why.into());
+            plan.blast.notes.push(Note::NoExternalMetrics);
         }
         Ok(())
     }
@@ -276,9 +274,10 @@ impl ProposalSubject {
         let later = reverts(context, object.clone(), json!({field: terms.rest.max.saturating_add(1)})).await;
         // After a release, the plan sets its minimum again. The old replicas would remove pods at once.
         let is_harmful = later.reverted_in_s.is_some() || matches!(terms.previous, PreviousScaling::Fixed(_));
-        let advice = if later.in_manifests { "; remove the field from the manifest first" } else { "" };
+
         for warning in later.notes.iter().filter(|_| is_harmful) {
-            blast.notes.push(format!("for each later change of spec.{field}, {warning}{advice}"));
+            let (field, note) = (field.to_string(), Box::new(warning.clone()));
+            blast.notes.push(Note::RevertsLaterChanges { field, note, in_manifests: later.in_manifests });
             blast.in_manifests |= later.in_manifests;
         }
     }
@@ -323,9 +322,9 @@ fn new_hpa(terms: &StandingTerms, mark: PlanMark, forecast: Option<Value>) -> Va
 
 /// Returns false if the cluster lacks the metrics API, without which no HPA works. Adds a note if
 /// that is unknown.
-async fn has_metrics_api(subject: &LiveTarget, notes: &mut Vec<String>) -> Result<bool, ClusterError> {
+async fn has_metrics_api(subject: &LiveTarget, notes: &mut Vec<Note>) -> Result<bool, ClusterError> {
     let (called, version) = ("the usage of nodes", "metrics.k8s.io/v1beta1");
-    let cannot_verify = |why: String| format!("Petrel cannot verify that the HPA scales: {why}");
+    let cannot_verify = |why: String| Note::ScalingUnverified { why };
     match subject.cluster.list_readable(called, version, "NodeMetrics", None, 1).await {
         // Plan as usual, so that the digest does not depend on the outage.
         Err(ClusterError::Other { status: Some(503), .. }) => {

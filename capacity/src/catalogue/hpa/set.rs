@@ -93,9 +93,9 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     // KEDA's webhook accepts triggers that its operator cannot read.
     if scaler.is_keda && !scaler.is_paused {
         match KedaReport::of(&scaler.json) {
-            KedaReport::Failing(_) => plan.blast.notes.push(format!(
-                "{title} is already failing, so Petrel cannot check that it is ready afterwards"
-            )),
+            KedaReport::Failing(_) => {
+                plan.blast.notes.push(Note::FailingAutoscaler { title: title.to_string() })
+            }
             _ => plan.verify.conditions.push(Condition::ScalingActive { object: scaler.reference() }),
         }
     }

@@ -109,10 +109,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     let mut blast = BlastRadius { facts, ..BlastRadius::default() };
     if wanted < now && !outlook.is_autoscaled() {
-        blast.notes.push(format!("drains and removes {} of {now} nodes; their pods move", now - wanted));
-        blast.notes.push("the data in local and emptyDir volumes on these nodes is lost".to_string());
+        blast.notes.push(Note::RemovesNodes { count: now - wanted, now });
+        blast.notes.push(Note::NodeDataLost);
     } else if wanted < needed_then {
-        blast.notes.push("the forecast needs more nodes than this".to_string());
+        blast.notes.push(Note::FewerThanForecast);
     }
     if wanted > now {
         tolerate_unready_nodes(&owner, &mut blast);
@@ -172,9 +172,7 @@ fn tolerate_unready_nodes(owner: &PoolOwner<'_>, blast: &mut BlastRadius) {
     blast.unready_nodes = unready.take(lacking as usize).map(|node| node.name.clone()).collect();
     if !blast.unready_nodes.is_empty() {
         let count = blast.unready_nodes.len();
-        blast
-            .notes
-            .push(format!("nodes that are already not ready: {count}; Petrel waits only for the others"));
+        blast.notes.push(Note::UnreadyNodes { count });
     }
 }
 

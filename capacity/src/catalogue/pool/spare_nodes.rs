@@ -86,12 +86,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             )));
         }
         Some(provider) if pool.size() + nodes > provider.max_nodes => {
-            blast.notes.push("the limit of the pool allows fewer nodes; `scale-nodes` raises it".into());
+            blast.notes.push(Note::PoolLimit);
         }
         Some(_) => {}
-        None => {
-            blast.notes.push("Petrel has found no autoscaler for this pool, so the nodes may not come".into())
-        }
+        None => blast.notes.push(Note::NoPoolAutoscaler),
     }
     // The id of the request lets the spare nodes of two peaks overlap.
     let own =
@@ -106,7 +104,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         let body = json!({"apiVersion": class.api_version, "kind": class.kind, "metadata": {"name": PRIORITY_CLASS},
             "value": PRIORITY, "preemptionPolicy": "Never"});
         new.insert(0, (class, body));
-        blast.notes.push(format!("the new PriorityClass {PRIORITY_CLASS} stays for later requests"));
+        blast.notes.push(Note::PriorityClassStays { name: PRIORITY_CLASS });
     }
     let (mut diff, mut steps) = (Diff::default(), Vec::new());
     for (object, body) in new {

@@ -59,10 +59,13 @@ fn combine(context: PlanContext<'_>, summary: String, parts: Vec<Plan>) -> Plan 
 }
 
 fn add_impact(all: &mut BlastRadius, part: BlastRadius, name: &str) {
-    let named = |text: String| if text.starts_with(name) { text } else { format!("{name}: {text}") };
     all.add_pods(part.change, part.pods, part.total_pods);
     add_missing(&mut all.budgets, part.budgets);
-    all.notes.extend(part.notes.into_iter().map(named));
+    all.notes.extend(
+        part.notes
+            .into_iter()
+            .map(|note| if note.to_string().starts_with(name) { note } else { note.about(name) }),
+    );
     let within = |danger| Danger::In { workload: name.into(), danger: Box::new(danger) };
     all.serious_warnings.extend(part.serious_warnings.into_iter().map(within));
     all.approval_reason = all.approval_reason.take().or(part.approval_reason.map(within));
@@ -89,7 +92,7 @@ async fn combine_temporarily(
         if let Step::Suspend { owner, .. } = &pause
             && !plan.steps.contains(&pause)
         {
-            plan.blast.notes.push(format!("the sync of {} {} is paused meanwhile", owner.kind, owner.name));
+            plan.blast.notes.push(Note::SyncPaused { owner: owner.clone(), is_elsewhere: false });
             plan.steps.insert(0, pause.clone());
             plan.undo.push(pause);
         }

@@ -15,9 +15,6 @@ use std::fmt;
 /// For more pods than this, Petrel computes no nodes. Such a number is a mistake.
 const MAX_PODS: u64 = 20_000;
 
-const REMOVES_NODES: &str = "at the end, Petrel drains and removes the nodes that it has added; \
-    the data in local and emptyDir volumes on these nodes is lost";
-
 /// The new size or limit of a pool. It is chosen once, because the nodes of a pool come and go until
 /// the request starts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -165,7 +162,7 @@ impl PoolChange {
             let mut draft = Draft::new(&subject, PatchKind::Merge, patch).await?;
             if self.is_fixed {
                 draft.risk = Some(Risk::High);
-                draft.blast.notes.push(REMOVES_NODES.into());
+                draft.blast.notes.push(Note::RemovesAddedNodes);
             }
             Draft { summary: self.summary.clone(), about_replicas: true, ..draft }.plan(context, &subject)
         };

@@ -165,11 +165,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let added: Vec<(&PodSpec, u32)> =
         raised.iter().map(|(member, wanted)| (&member.pod, added_pods(member, *wanted))).collect();
     warn_of_total(context.cluster, namespace, &added, &mut plan.blast).await;
-    plan.blast.notes.extend(basis.nodes.warnings.iter().map(ToString::to_string));
+    plan.blast.notes.extend(basis.nodes.warnings.iter().map(|why| Note::MissingNodes(why.to_string())));
     if let Some((_, names)) = fact("", &basis.without_history) {
-        plan.blast.notes.push(format!(
-            "without a load history, the present pods count as those of the busy hours: {names}"
-        ));
+        plan.blast.notes.push(Note::NoLoadHistory { names });
     }
     let rule = format!(
         "{factor}x the busy hours of the last 8 days with an autoscaler, or else {factor}x the replicas"

@@ -1,6 +1,6 @@
 //! The risk and the impact of a change.
 
-use crate::{Danger, ObjectRef};
+use crate::{Danger, Note, ObjectRef};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -43,9 +43,8 @@ pub struct BlastRadius {
     /// Disruption budgets of these pods, with the number of disruptions that they still allow.
     /// Example: `checkout-pdb (1 more)`.
     pub budgets: Vec<String>,
-    /// The lines that approvers read, such as `an HPA (checkout, 2-10) will overrule this`. Nothing
-    /// is decided from them.
-    pub notes: Vec<String>,
+    /// The warnings that approvers read.
+    pub notes: Vec<Note>,
     /// The warnings in `notes` which predict an outage, lost data or an incomplete rollout. If a
     /// new one appears before the first change, Petrel asks again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -89,9 +88,13 @@ pub struct BlastRadius {
 }
 
 impl BlastRadius {
+    pub fn note_lines(&self) -> Vec<String> {
+        Note::lines(&self.notes)
+    }
+
     pub fn add_serious_warning(&mut self, warning: Danger) {
         if !self.serious_warnings.contains(&warning) {
-            self.notes.push(warning.to_string());
+            self.notes.push(Note::Danger(warning.clone()));
             self.serious_warnings.push(warning);
         }
     }

@@ -6,6 +6,7 @@ mod danger;
 mod difference;
 mod effect;
 mod impact;
+mod note;
 mod plan;
 mod standing;
 
@@ -15,5 +16,6 @@ pub use danger::*;
 pub use difference::*;
 pub use effect::*;
 pub use impact::*;
+pub use note::*;
 pub use plan::*;
 pub use standing::*;

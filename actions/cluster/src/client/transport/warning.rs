@@ -3,7 +3,7 @@
 
 use super::copies::hide_copies;
 use http::HeaderMap;
-use model::{Plan, PodChange, UndoWhen, action_name};
+use model::{Note, Plan, PodChange, UndoWhen, action_name};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,12 +15,8 @@ const MORE_WARNINGS: &str = "More warnings";
 /// The API server silently drops further warnings once those of an answer have this many
 /// characters. See `truncateAtTotalRunes` in k8s.io/apiserver.
 const SERVER_LIMIT_CHARS: usize = 4_096;
-const INCOMPLETE: &str =
-    "the cluster has reached its limit for warnings, so security warnings may be missing";
+
 const MAX_CHARS: usize = 400;
-/// The beginning of the note about Pod Security.
-/// The note says "if", because the API server's warning does not say whether the level is enforced.
-const REFUSES_PODS: &str = "if Pod Security is enforced, the cluster will refuse new pods, because they";
 
 /// A warning of the API server about a dry run.
 #[derive(Debug, PartialEq, Eq)]
@@ -85,7 +81,7 @@ pub fn add_warnings(plan: &mut Plan, mut warnings: Vec<DryRunWarning>) {
     plan.blast.notes.extend(first.iter().map(|warning| note(warning, &secrets)));
     if !rest.is_empty() {
         let count = rest.len();
-        plan.blast.notes.push(format!("and {count} more: see “{MORE_WARNINGS}” on the request's page"));
+        plan.blast.notes.push(Note::MoreWarnings { count, label: MORE_WARNINGS });
         let texts: Vec<String> = rest.iter().map(|warning| secrets.hide(&warning.text)).collect();
         plan.blast.facts.push((MORE_WARNINGS.into(), texts.join("\n")));
     }
@@ -105,16 +101,18 @@ fn by_importance(warnings: Vec<DryRunWarning>) -> Vec<DryRunWarning> {
     ranked.into_iter().map(|(_, warning)| warning).collect()
 }
 
-fn note(warning: &DryRunWarning, secrets: &Secrets) -> String {
-    let start = match warning.source {
-        WarningSource::ServerLimit => return INCOMPLETE.into(),
-        WarningSource::PodSecurity => REFUSES_PODS,
-        WarningSource::AdmissionPolicy | WarningSource::Other | WarningSource::Field => "the cluster warns:",
-    };
+fn note(warning: &DryRunWarning, secrets: &Secrets) -> Note {
     let text = secrets.hide(&warning.text);
-    match text.char_indices().nth(MAX_CHARS) {
-        Some((end, _)) => format!("{start} {}…", &text[..end]),
-        None => format!("{start} {text}"),
+    let text = match text.char_indices().nth(MAX_CHARS) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    };
+    match warning.source {
+        WarningSource::ServerLimit => Note::WarningsIncomplete,
+        WarningSource::PodSecurity => Note::PodSecurity(text),
+        WarningSource::AdmissionPolicy | WarningSource::Other | WarningSource::Field => {
+            Note::ClusterWarns(text)
+        }
     }
 }
 
@@ -130,7 +128,10 @@ pub(in crate::client) fn remember(headers: &HeaderMap) {
         found.push(DryRunWarning { source: WarningSource::of(&text), text: hide_copies(&text) });
     }
     if chars >= SERVER_LIMIT_CHARS {
-        found.push(DryRunWarning { text: INCOMPLETE.into(), source: WarningSource::ServerLimit });
+        found.push(DryRunWarning {
+            text: Note::WarningsIncomplete.to_string(),
+            source: WarningSource::ServerLimit,
+        });
     }
     // Ignore warnings outside `with_warnings`.
     let _ = WARNINGS.try_with(|all| {
@@ -156,7 +157,7 @@ mod tests {
         let mut plan = Plan { action: "restart".into(), ..model::examples::plan("web") };
         plan.blast.notes.clear();
         add_warnings(&mut plan, warnings);
-        let note = format!(r#"{REFUSES_PODS} would violate PodSecurity "restricted:latest""#);
+        let note = Note::PodSecurity(r#"would violate PodSecurity "restricted:latest""#.into());
         assert_eq!(plan.blast.notes, [note]);
     }
 
@@ -171,7 +172,7 @@ mod tests {
         *body = json!({"password": "hunter2"});
         add_warnings(&mut plan, warnings);
         let note = "the cluster warns: (hidden) and (hidden) are weak, token=(hidden)";
-        assert_eq!(plan.blast.notes.last().unwrap(), note);
+        assert_eq!(plan.blast.notes.last().unwrap().to_string(), note);
     }
 
     #[tokio::test]
@@ -187,9 +188,10 @@ mod tests {
         let mut plan = Plan { action: "apply".into(), ..model::examples::plan("web") };
         plan.blast = model::BlastRadius::default();
         add_warnings(&mut plan, warnings);
-        let wanted = [INCOMPLETE, "PodSecurity 0", last[1], last[0], "PodSecurity 1", "and 104 more"];
+        let wanted =
+            ["its limit for warnings", "PodSecurity 0", last[1], last[0], "PodSecurity 1", "and 104 more"];
         assert_eq!(plan.blast.notes.len(), wanted.len());
-        for (note, part) in plan.blast.notes.iter().zip(wanted) {
+        for (note, part) in plan.blast.note_lines().iter().zip(wanted) {
             assert!(note.contains(part), "{note}");
         }
         assert_eq!(plan.blast.facts[0].1.lines().count(), 104);

@@ -19,16 +19,13 @@ use actions::policy::Policy;
 use cluster::ClusterError;
 use jiff::SignedDuration;
 use model::outcome::{Advice, Reason, plain};
-use model::{MaskedPlan, Outcome, Plan, Request, Step};
+use model::{MaskedPlan, Note, Outcome, Plan, Request, Step};
 use serde_json::Value;
 use std::ops::ControlFlow::{Break, Continue};
 use text::secret::hide;
 
 /// How long an answer of the compliance service is valid.
 const COMPLIANCE_LASTS: SignedDuration = SignedDuration::from_mins(5);
-
-const LEFTOVER_DEFINITIONS: &str = "an interrupted attempt may have installed the CustomResourceDefinitions \
-    of the chart, and they remain even if this plan does not run";
 
 /// Checks the approval, freezes, caps and the plan again before the first step and the first
 /// change (G2, G3). Returns the object of the step.
@@ -72,7 +69,7 @@ async fn recheck_until_known(
             }
             Ok(Recheck::Differs(mut plan)) => {
                 if attempt.history().has_begun(index) && has_definitions(step) {
-                    plan.blast.notes.push(LEFTOVER_DEFINITIONS.into());
+                    plan.blast.notes.push(Note::LeftoverDefinitions);
                 }
                 abandon_step(&mut attempt.journal, index, Failure::PlanChanged).await?;
                 // The new plan of a rule's fix from before an outage could overwrite a repair by hand.

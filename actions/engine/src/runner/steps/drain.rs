@@ -13,7 +13,7 @@ use cluster::views::{Listing, Node, OfKind, Pod, View};
 use cluster::{Cluster, ClusterError, ListMemory, Permit};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use model::{ObjectRef, Phase, Step, StepState};
+use model::{Note, ObjectRef, Phase, Step, StepState};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use text::secret::HIDDEN;
@@ -242,7 +242,7 @@ async fn evict(
     // Pods with `emptyDir` data or without a controller can arrive between plan and cordon.
     let lost = lost_in_drain(&pods);
     if !step.force && !lost.is_empty() {
-        return Ok(Round::Blocked(Failure::NeedsForce { lost }));
+        return Ok(Round::Blocked(Failure::NeedsForce { lost: Note::lines(&lost) }));
     }
     let pods: Vec<ObjectRef> = pods.iter().map(Pod::reference).collect();
     let evictions = stream::iter(pods).map(|pod| async move {

@@ -65,7 +65,7 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     if request.state == RequestState::Awaiting && ask.healing_rule.is_some() {
         all.extend(ask.approval_reason.iter().map(|why| warning(format!("Check before you approve: {why}"))));
     }
-    all.extend(blast.notes.iter().map(|note| warning(upper(note))));
+    all.extend(blast.note_lines().iter().map(|note| warning(upper(note))));
     if request.state == RequestState::Awaiting && plan.diff.len() > LONG_DIFF {
         let lines = plan.diff.lines().count();
         all.push(warning(format!("Long diff: read all {lines} lines on the request's page")));

@@ -133,27 +133,37 @@ fn without_output(words: Vec<Word>) -> Vec<Word> {
     kept
 }
 
+/// An option of kubectl that `accept` removes from a query.
+#[derive(Debug, PartialEq, thiserror::Error)]
+enum IgnoredOption<'a> {
+    #[error("Petrel ignores `{0}` and answers once. Repeat the command for newer data.")]
+    Follow(&'a str),
+    #[error(
+"Petrel ignores `-o` and cannot show a whole object as YAML or JSON.{}",
+if *.is_get { " `describe KIND/NAME` shows the details of an object." } else { "" }
+)]
+    Output { is_get: bool },
+    #[error("Petrel ignores `--timeout` and does not wait.")]
+    Timeout,
+    #[error("Petrel ignores `--sort-by`.")]
+    SortBy,
+}
+
 /// Explains the options of a query that `accept` removes, and what to use instead.
 pub fn ignored_options_note(line: &str) -> Option<String> {
     let words = split(line).ok()?;
     let is_get = words.iter().any(|word| word.text.eq_ignore_ascii_case("get"));
-    let details = if is_get { " `describe KIND/NAME` shows the details of an object." } else { "" };
-    let notes = words.iter().filter_map(|word| match word.text.as_str() {
-        option @ ("-f" | "--follow" | "-w" | "--watch") => {
-            Some(format!("Petrel ignores `{option}` and answers once. Repeat the command for newer data."))
-        }
+    let mut ignored = Vec::from_iter(words.iter().filter_map(|word| match word.text.as_str() {
+        option @ ("-f" | "--follow" | "-w" | "--watch") => Some(IgnoredOption::Follow(option)),
         option if option.starts_with("-o") || option.starts_with("--output") => {
-            Some(format!("Petrel ignores `-o` and cannot show a whole object as YAML or JSON.{details}"))
+            Some(IgnoredOption::Output { is_get })
         }
-        option if option.starts_with("--timeout") => {
-            Some("Petrel ignores `--timeout` and does not wait.".to_string())
-        }
-        option if option.starts_with("--sort-by") => Some("Petrel ignores `--sort-by`.".to_string()),
+        option if option.starts_with("--timeout") => Some(IgnoredOption::Timeout),
+        option if option.starts_with("--sort-by") => Some(IgnoredOption::SortBy),
         _ => None,
-    });
-    let mut notes: Vec<String> = notes.collect();
-    notes.dedup();
-    (!notes.is_empty()).then(|| notes.join(" "))
+    }));
+    ignored.dedup();
+    (!ignored.is_empty()).then(|| Vec::from_iter(ignored.iter().map(ToString::to_string)).join(" "))
 }
 
 /// Translates a kubectl command or a question, if it is one. For example, `kubectl rollout undo

@@ -251,7 +251,7 @@ pub fn plan(plan: &MaskedPlan, with_diff: bool) -> Html {
                 div { dt { "Impact" } dd {
                     (plan.blast.words())
                     @for budget in &plan.blast.budgets { br; "Disruption budget " (visible::line(budget)) }
-                    @for note in &plan.blast.notes { br; (visible::line(note)) }
+                    @for note in &plan.blast.note_lines() { br; (visible::line(note)) }
                 } }
             }
             @if with_diff && !plan.diff.is_empty() { (code(CodeLanguage::Diff, &plan.diff)) }
