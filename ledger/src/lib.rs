@@ -35,6 +35,7 @@ mod ticker;
 pub use audit::checkpoint::{Checkpoint, Head, verify_checkpoint};
 pub use audit::entries::{Entry, EntryFilter, SealedEntry};
 pub use audit::verify::{AuditResult, Fault};
+pub use chat::ceiling::Admission;
 pub use chat::delivered::CARD_EDIT_DELAY;
 pub use chat::delivery::{CardSubject, Delivery, DeliveryLimits, ReplyTo};
 pub use chat::gateway::GatewaySession;
@@ -54,7 +55,7 @@ pub use database::handle::{ConnectSettings, Ledger};
 pub use database::listen::WakeListener;
 pub use database::notify::Wake;
 pub use gauge::Gauges;
-pub use incidents::call::DueCall;
+pub use incidents::call::{DueCall, RecentPage};
 pub use incidents::investigation::{Investigation, ModelUsage};
 pub use incidents::moments::IncidentMoment;
 pub use incidents::{

@@ -73,7 +73,8 @@ const GRANTS: &[(&str, &str)] = &[
         "select, insert (request, repository, number, url, state, opened_at, due_at, signature, base),
          update (state, due_at, signature)",
     ),
-    ("card", "select, insert (id, request, incident, content, key), update, delete"),
+    ("card", "select, insert (id, request, incident, content, key, is_summary), update, delete"),
+    ("admission", "select, insert (card, room, incident, at, is_critical, is_posted, summary), update"),
     ("delivery", "select, insert (card, room, only_for, wanted), update, delete"),
     (
         "inbox",

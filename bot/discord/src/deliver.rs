@@ -254,7 +254,7 @@ impl Discord {
         match (delivery.may_be_posted, &delivery.subject) {
             // Edit the message, because Discord may have returned an outdated one from an earlier
             // attempt.
-            (true, CardSubject::Request(_) | CardSubject::Incident(_)) => {
+            (true, CardSubject::Request(_) | CardSubject::Incident(_) | CardSubject::Summary) => {
                 self.api.edit(&sending.channel, &posted?, &sending.message).await
             }
             _ => posted,
@@ -275,7 +275,7 @@ impl Discord {
             let wanted = match sending.delivery.subject {
                 CardSubject::Request(id) => SubjectId::of_request(id),
                 CardSubject::Incident(id) => SubjectId::of_incident(id),
-                CardSubject::Fixed(_) => return false,
+                CardSubject::Summary | CardSubject::Fixed(_) => return false,
             };
             let rows = message["components"].as_array().into_iter().flatten();
             let mut buttons = rows.flat_map(|row| row["components"].as_array().into_iter().flatten());

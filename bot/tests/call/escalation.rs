@@ -98,7 +98,7 @@ impl Case {
             self.app.ledger.chat().claim_deliveries(platform, "w", Duration::ZERO, &limits).await.unwrap();
         let fixed = due.into_iter().filter_map(|delivery| match delivery.subject {
             CardSubject::Fixed(card) => Some((delivery.room.0, card.to_string())),
-            CardSubject::Request(_) | CardSubject::Incident(_) => None,
+            CardSubject::Request(_) | CardSubject::Incident(_) | CardSubject::Summary => None,
         });
         fixed.filter(|(_, card)| card.contains(text)).collect()
     }

@@ -1,5 +1,6 @@
 //! Tests paging for incidents, and messages to approvers who are on call.
 
+mod ceiling;
 mod decisions;
 mod escalation;
 mod storm;
@@ -256,7 +257,7 @@ async fn no_recovery_is_reported_if_the_problem_has_returned() {
         .unwrap();
     let said = |delivery: Delivery| match delivery.subject {
         CardSubject::Fixed(card) => Some(card["title"].to_string()),
-        CardSubject::Request(_) | CardSubject::Incident(_) => None,
+        CardSubject::Request(_) | CardSubject::Incident(_) | CardSubject::Summary => None,
     };
     let lines: Vec<String> = sent.into_iter().filter_map(said).collect();
     assert!(matches!(&lines[..], [line] if line.contains("cart: recovered")), "{lines:?}");
@@ -309,7 +310,7 @@ async fn people_read_how_their_request_ended_wherever_they_asked() {
     let expected = BTreeSet::from([line("api", direct), line("form", direct), line("chat", "slack:T1:C1")]);
     let said = |delivery: Delivery| match delivery.subject {
         CardSubject::Fixed(card) => Some((card["title"].as_str()?.to_string(), delivery.room.0)),
-        CardSubject::Request(_) | CardSubject::Incident(_) => None,
+        CardSubject::Request(_) | CardSubject::Incident(_) | CardSubject::Summary => None,
     };
     eventually("a line for each request", async || {
         let sent = app

@@ -1,4 +1,4 @@
-//! Tests when an alert storm begins, and which incidents get a card or a page in it.
+//! Tests when an alert storm begins, and which incidents get a page in it.
 
 use super::{POLICY, server};
 use crate::environment::{self, app, ledger};
@@ -56,17 +56,12 @@ async fn incident_of(app: &App, number: u32) -> IncidentId {
     open.iter().find(|(one, _)| one.group.to_string().ends_with(&format!("app-{number}"))).unwrap().0.id
 }
 
-async fn has_card(app: &App, number: u32) -> bool {
-    !app.ledger.chat().shown_in(incident_of(app, number).await.0).await.unwrap().is_empty()
-}
-
 #[tokio::test]
 async fn standing_warnings_neither_begin_a_storm_nor_keep_it_going() {
     let (app, now) = (replica("storm_standing", "http://127.0.0.1:9").await, Timestamp::now());
     let after = |minutes| now + SignedDuration::from_mins(minutes);
     report(&app, 0..25, ["JobFailed", "warning"], after(-3 * 24 * 60), now).await;
     assert!(!is_storm(&app, now).await, "the problems are three days old");
-    assert!(has_card(&app, 0).await);
     report(&app, 25..35, ["JobFailed", "warning"], after(0), after(1)).await;
     assert!(!is_storm(&app, after(1)).await, "ten incidents are new");
     report(&app, 35..45, ["JobFailed", "warning"], after(0), after(4)).await;
@@ -89,17 +84,13 @@ async fn page_about_storm(name: &str, webhook: String) -> App {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn in_a_storm_warnings_share_one_page_and_each_critical_incident_gets_its_card_and_page() {
+async fn in_a_storm_warnings_share_one_page_and_each_critical_incident_gets_its_own() {
     let (address, heard) = server("").await;
     let app = page_about_storm("call_storm_once", format!("{address}/page")).await;
     assert_eq!(heard.lock().unwrap().len(), 1);
     // The incident of `app-24` becomes critical, and that of `app-25` is new.
     let now = Timestamp::now();
     report(&app, 24..26, ["Down", "critical"], now, now).await;
-    assert_eq!(
-        [has_card(&app, 23).await, has_card(&app, 24).await, has_card(&app, 25).await],
-        [false, true, true]
-    );
     eventually("all calls", async || app.ledger.incidents().due_calls().await.unwrap().is_empty()).await;
     let keys: Vec<Value> = heard.lock().unwrap().iter().map(|page| page["key"].clone()).collect();
     assert_eq!(keys.len(), 3, "{keys:?}");

@@ -11,8 +11,8 @@ use ledger::{
     AlertUpdate, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentUpdate, Queue, Result, Ticker,
     WaitingEvent, Wake,
 };
-use model::event::{Event, EventState, Fingerprint, Severity};
-use model::incident::{Alert, AlertChange, Group, Handling, Incident, StormCounts, assign_to_incident};
+use model::event::{Event, EventState, Fingerprint};
+use model::incident::{Alert, AlertChange, Group, Handling, Incident, assign_to_incident};
 use model::{Actor, IncidentId, entry_kind};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -162,10 +162,9 @@ fn decide_changes(
         draft.apply(alert, change, group, firing, now);
     }
     draft.settle(now);
-    let storms = state.storms.into_iter().collect();
     BatchChanges {
         alerts: draft.alert_updates(now),
-        incidents: draft.incident_updates(&storms, rooms),
+        incidents: draft.incident_updates(rooms),
         entries: draft.entries(),
     }
 }
@@ -281,25 +280,15 @@ impl BatchDraft {
         self.changed_alerts.iter().filter_map(row).collect()
     }
 
-    fn incident_updates(&self, storms: &BTreeSet<String>, rooms: &Rooms) -> Vec<IncidentUpdate> {
-        let mut opened_in: HashMap<Option<&str>, StormCounts> = HashMap::new();
-        for incident in self.opened.keys().filter_map(|id| self.incidents.get(id)) {
-            opened_in.entry(incident.group.cluster()).or_default().add(incident);
-        }
+    fn incident_updates(&self, rooms: &Rooms) -> Vec<IncidentUpdate> {
         let row = |id: &IncidentId| {
             let incident = self.incidents.get(id)?;
             let (opened, cluster) = (self.opened.get(id), incident.group.cluster());
-            let is_storm = cluster.is_some_and(|cluster| storms.contains(cluster))
-                || opened_in.get(&cluster).is_some_and(|counts| counts.is_storm());
-            // Nobody can read hundreds of cards. So in a storm, an incident gets its card only when
-            // it is or becomes critical. The ledger creates each card once.
-            let is_critical = incident.severity == Severity::CRITICAL && incident.end.is_none();
-            let has_card = is_critical || opened.is_some() && !is_storm;
             let evidence = opened.map(|event| event.evidence.clone()).unwrap_or_default();
             Some(IncidentUpdate {
                 incident: incident.clone(),
                 handling: Handling { evidence, event: opened.cloned(), ..Handling::default() },
-                rooms: if has_card { rooms.of(cluster) } else { Vec::new() },
+                rooms: if opened.is_some() { rooms.of(cluster) } else { Vec::new() },
             })
         };
         self.changed_incidents.iter().filter_map(row).collect()

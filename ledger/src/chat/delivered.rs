@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Minimum time between two edits of a card.
 pub const CARD_EDIT_DELAY: Duration = Duration::from_millis(250);
 /// Minimum time between the first message about an incident and its first edit. Rules and evidence
-/// change the card several times within the first seconds.
+/// change the card several times within the first seconds. A summary always changes that often.
 const NEW_INCIDENT_EDIT_DELAY: Duration = Duration::from_secs(2);
 
 impl Chat<'_> {
@@ -37,7 +37,7 @@ impl Chat<'_> {
         instead: Option<&Value>,
     ) -> Result<bool> {
         let edit_delay = match (&delivery.subject, &delivery.message) {
-            (CardSubject::Incident(_), None) => NEW_INCIDENT_EDIT_DELAY,
+            (CardSubject::Incident(_), None) | (CardSubject::Summary, _) => NEW_INCIDENT_EDIT_DELAY,
             _ => CARD_EDIT_DELAY,
         };
         let query = sqlx::query_scalar!(

@@ -25,6 +25,8 @@ pub enum CardSubject {
     Request(RequestId),
     /// An incident with its last request. The card is drawn at the time of delivery.
     Incident(IncidentId),
+    /// The incidents beyond the ceiling of the room. See [`crate::Chat::summarized`].
+    Summary,
     /// A card that never changes, such as an answer or a notice, as platform-neutral JSON.
     Fixed(Value),
 }
@@ -106,6 +108,7 @@ struct DeliveryRow {
     only_for: Option<String>,
     request: Option<Uuid>,
     incident: Option<Uuid>,
+    is_summary: bool,
     content: Option<String>,
     key: Option<String>,
     event: Option<Uuid>,
@@ -135,6 +138,7 @@ impl DeliveryRow {
         let subject = match (self.incident, self.request) {
             (Some(incident), _) => CardSubject::Incident(IncidentId(incident)),
             (None, Some(request)) => CardSubject::Request(RequestId(request)),
+            (None, None) if self.is_summary => CardSubject::Summary,
             (None, None) => CardSubject::Fixed(self.content(keys)?),
         };
         let reply = self.event.zip(self.replied_at).and_then(|(event, at)| {
@@ -204,7 +208,7 @@ impl Chat<'_> {
              )
              select claimed.card, claimed.room, claimed.only_for, claimed.wanted, claimed.message, claimed.reposted,
                  claimed.attempts, claimed.token, claimed.unposted_token, card.request, card.incident,
-                 card.content::text as content, card.key, inbox.id as "event?", inbox.reply_to, inbox.at as "replied_at?",
+                 card.is_summary as "is_summary!", card.content::text as content, card.key, inbox.id as "event?", inbox.reply_to, inbox.at as "replied_at?",
                  case when claimed.message is null then inbox.event::text end as typed
              from claimed join card on card.id = claimed.card
              left join request on request.id = card.request

@@ -1,5 +1,6 @@
 //! The inbox, the outbox, and the rooms of the console.
 
+pub(crate) mod ceiling;
 pub(crate) mod delivered;
 pub(crate) mod delivery;
 pub(crate) mod gateway;

@@ -167,7 +167,7 @@ impl Chat<'_> {
                 // Store the incident's id in place of a request id, because the buttons on the
                 // incident's card contain that id.
                 CardSubject::Incident(id) => Some(id.0),
-                CardSubject::Fixed(_) => None,
+                CardSubject::Summary | CardSubject::Fixed(_) => None,
             },
             card: Some(JsonText::of(card)),
         };

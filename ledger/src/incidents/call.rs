@@ -22,6 +22,14 @@ pub struct DueCall {
     due_at: DateTime<Utc>,
 }
 
+/// A page that Petrel has sent, or has tried to send.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecentPage {
+    pub key: String,
+    /// Whether the paging service has accepted the page.
+    pub is_accepted: bool,
+}
+
 impl Incidents<'_> {
     /// Lists up to 100 incidents that are due: critical ones first, then the oldest.
     pub async fn due_calls(self) -> Result<Vec<DueCall>> {
@@ -68,11 +76,23 @@ impl Incidents<'_> {
     /// even if the paging service's answer is lost.
     pub async fn begin_page(self, incident: IncidentId, key: &str) -> Result<()> {
         let query = sqlx::query!(
-            "/* call.page */ update incident_call set sent = $2 where incident = $1",
+            "/* call.page */ update incident_call set sent = $2, sent_at = $3 where incident = $1",
             incident.0,
-            key
+            key,
+            utc(self.now())
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("store a page"))
+    }
+
+    /// Lists the unresolved pages to which Petrel has added an incident after a time.
+    pub async fn pages_since(self, since: Timestamp) -> Result<Vec<RecentPage>> {
+        let query = sqlx::query_as!(
+            RecentPage,
+            r#"select sent as "key!", bool_or(page is not distinct from sent) as "is_accepted!"
+               from incident_call where sent_at > $1 and sent is not null group by sent"#,
+            utc(since)
+        );
+        query.fetch_all(&self.pool).await.map_err(sql("list recent pages"))
     }
 
     /// Stores that people were paged, and writes an entry in the audit log.

@@ -1,7 +1,7 @@
 //! The transaction that applies a batch of events to alerts and incidents. The crate `heal` decides
 //! about the changes, in `react/assign_events.rs`.
 
-use super::rows::{AlertEvent, AlertRow, AlertState, IncidentRow, StormRow};
+use super::rows::{AlertEvent, AlertRow, AlertState, IncidentRow};
 use super::{HealingEntry, record_all};
 use crate::database::connection::DbConnection;
 use crate::database::record::JsonText;
@@ -35,8 +35,6 @@ pub struct BatchState {
     /// Open incidents that the events or alerts may belong to, and the recently ended ones of their
     /// groups.
     pub incidents: Vec<Incident>,
-    /// Clusters with an alert storm.
-    pub storms: Vec<String>,
 }
 
 /// A new or changed alert to store.
@@ -167,7 +165,6 @@ impl Incidents<'_> {
             r#"select
                 array(select id from event_waiting where id = any ($1) order by id) as "events!",
                 array(select alert from alert where fingerprint = any ($2) or settle_at <= $3) as "alerts!: Vec<AlertRow>",
-                array(select storm from storm where is_active) as "storms!: Vec<Signed<StormRow>>",
                 array(select i from incident i where group_key = any ($4) and ended_at > $5) as "ended!: Vec<Signed<IncidentRow>>""#,
             &batch.event_ids,
             &batch.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
@@ -197,8 +194,7 @@ impl Incidents<'_> {
             );
             query.execute(tx).await.map_err(sql("end forged alerts"))?;
         }
-        let storms = self.verified(row.storms).into_iter().map(|storm| storm.cluster).collect();
-        Ok(BatchState { event_ids: row.events, alerts, incidents, storms })
+        Ok(BatchState { event_ids: row.events, alerts, incidents })
     }
 }
 

@@ -297,7 +297,7 @@ async fn share_incident_card(
     let rooms: Vec<String> = waiting.rooms.iter().map(|room| room.0.clone()).collect();
     let query = sqlx::query!(
         "/* incident.card */ with shared_card as (
-             -- During an alert storm, the incident has no card yet.
+             -- An incident has no card yet if no room showed incidents when it opened.
              insert into card (id, incident, request) values ($1, $2, $3)
              on conflict (incident) do update set request = excluded.request, version = card.version + 1
              returning id, version

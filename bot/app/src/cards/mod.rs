@@ -21,6 +21,7 @@ pub mod signals;
 pub mod sketch;
 pub mod standing;
 mod stored;
+pub mod summary;
 mod table;
 pub mod visible;
 

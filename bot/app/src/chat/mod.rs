@@ -2,6 +2,7 @@
 //! that a platform implements.
 
 pub mod button;
+pub(crate) mod ceiling;
 pub mod check;
 pub mod inbox;
 mod last_drawn;

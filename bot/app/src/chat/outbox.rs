@@ -6,10 +6,10 @@
 
 use super::last_drawn::LastDrawn;
 use super::platform::{ChatPlatform, DeliveryError, FailureKind, LONGEST_PAUSE};
-use super::symptom;
+use super::{ceiling, symptom};
 use crate::App;
 use crate::access::is_direct_channel;
-use crate::cards::{Card, Tone, draw, incident, request};
+use crate::cards::{Card, Tone, draw, incident, request, summary};
 use crate::shown::{Audience, card_for};
 use connect::trace;
 use futures::FutureExt;
@@ -223,6 +223,9 @@ async fn draw_and_send(
     if symptom::is_covered(app, delivery).await.map_err(DeliveryError::later)? {
         return Ok(None);
     }
+    if Box::pin(ceiling::is_folded(app, delivery)).await.map_err(DeliveryError::later)? {
+        return Ok(None);
+    }
     // The deadline does not interrupt drawing. A picture that takes too long is still stored, so
     // the next attempt reuses it. Fetching a picture's metrics takes at most half of `DEADLINE`.
     let card = draw_card(app, delivery).await.map_err(DeliveryError::later)?;
@@ -381,6 +384,9 @@ async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
             let card = incident::incident(app, *id, false, app.now()).await;
             let card = card.map_err(|error| error.to_string())?;
             card.ok_or_else(|| "its incident does not exist".into())
+        }
+        CardSubject::Summary => {
+            Box::pin(summary::summary(app, delivery, app.now())).await.map_err(|error| error.to_string())
         }
     }?;
     for_readers(app, delivery, card).await.map_err(|error| error.to_string())

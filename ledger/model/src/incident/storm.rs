@@ -2,7 +2,6 @@
 //! an approval. The number of open incidents does not matter, because most clusters have alerts
 //! that always fire.
 
-use super::incident::Incident;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -30,13 +29,6 @@ impl StormCounts {
     pub const STANDING_AFTER: SignedDuration = SignedDuration::from_hours(1);
     /// Higher counts change no decision.
     pub const ENOUGH: usize = STORM_ALERTS;
-
-    /// Counts an incident that has just opened, and its first alert.
-    pub fn add(&mut self, incident: &Incident) {
-        let age = incident.times.detected.duration_since(incident.times.began);
-        self.opened += usize::from(age <= Self::STANDING_AFTER);
-        self.arrivals += 1;
-    }
 
     pub fn is_storm(self) -> bool {
         self.reaches_part(1)

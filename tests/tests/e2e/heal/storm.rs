@@ -39,7 +39,12 @@ async fn thousands_of_alerts_make_few_incidents_and_no_automatic_changes() {
     let active_storms = count(&database, "select count(*) from storm where is_active").await;
     assert!(active_storms > 0, "Petrel has not detected the storm");
     assert_only_apps_on_the_healthy_node_await_approval(&env).await;
-    let cards = count(&database, "select count(*) from card").await;
+    wait::until("a summary in the room", || async {
+        let summaries = "select count(*) from delivery join card on id = card where is_summary and shown > 0";
+        (count(&database, summaries).await > 0).then_some(())
+    })
+    .await;
+    let cards = count(&database, "select count(*) from delivery where message is not null").await;
     assert!(cards <= 50, "{cards} cards in the room");
 }
 

@@ -273,7 +273,7 @@ fn storm(cluster: &str, labels: &BTreeMap<String, String>, begins: bool) -> Card
         true => (
             Tone::Urgent,
             format!("Alert storm in {cluster}"),
-            "Until it ends, every fix needs an approval, and only critical incidents get a card. `incidents` lists all.",
+            "Until it ends, every fix needs an approval. `incidents` lists all incidents.",
         ),
         false => (
             Tone::Good,

@@ -26,6 +26,9 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
 pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let id = resolve_id(app, caller, command).await?;
     let view = app.view_for(&caller.who, id, caller.now).await?.ok_or(Refusal::NoSuchRequest)?;
+    if let Some(room) = &caller.room {
+        app.ledger.chat().unfold(id.0, room).await?;
+    }
     Ok(Reply::public(crate::cards::request::details(app, &view, caller.now).await?))
 }
 

@@ -98,6 +98,9 @@ fn row(
 
 pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let id = find_id(app, caller, command).await?;
+    if let Some(room) = &caller.room {
+        app.ledger.chat().unfold(id.0, room).await?;
+    }
     let card = cards::incident::incident(app, id, true, caller.now).await?;
     Ok(match card.and_then(|card| app.card_for_person(&caller.who, card, caller.now)) {
         Some(card) => Reply::public(card),

@@ -4,10 +4,12 @@
 //! When an incident ends, resolves its page and posts the result in its rooms and the summary in its threads.
 
 use super::on_call::tell_on_call;
+use super::page_key::{self, Unpaged};
 use super::pager::{Pager, PagerMessage};
 use crate::App;
 use crate::access::{Guard, guard};
 use crate::cards::draw;
+use crate::chat::ceiling::NOT_PAGED;
 use crate::chat::outbox::NEWS;
 use crate::settings::Notice;
 use crate::story::Story;
@@ -16,8 +18,8 @@ use heal::react::HealingNotice;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{DueCall, IncidentFilter, LedgerError, RequestView};
 use model::event::Severity;
-use model::incident::{End, Handling, Incident, Silence, Storm, Task};
-use model::{IncidentId, RequestState, Run};
+use model::incident::{End, Handling, Incident, Silence, Task};
+use model::{RequestState, Run};
 use serde_json::json;
 use std::collections::HashSet;
 
@@ -36,8 +38,6 @@ const RECHECK_AFTER_PAGE: SignedDuration = SignedDuration::from_mins(5);
 const RECHECK_WITHOUT_PAGER: SignedDuration = SignedDuration::from_mins(5);
 /// How long Petrel tries to resolve a page that the paging service may never have accepted.
 const UNCERTAIN: SignedDuration = SignedDuration::from_hours(1);
-/// The start of the key that the pages of an alert storm share, except those of critical incidents.
-const STORM_KEY: &str = "petrel-storm-";
 
 pub async fn call(app: &App, pager: Option<&Pager>, now: Timestamp) -> Result<(), LedgerError> {
     let due = app.ledger.incidents().due_calls().await?;
@@ -85,6 +85,7 @@ async fn page_if_needed(
             (None, Some(_)) => is_old,
             _ => true,
         };
+        app.ledger.chat().redraw_summaries(due.incident).await?;
         tell_result(app, &incident).await?;
         Box::pin(post_summary(app, incident, handling)).await?;
         return Ok((!is_resolved).then_some(RETRY));
@@ -166,7 +167,7 @@ async fn unpaged_since(
     if due
         .page
         .as_ref()
-        .is_none_or(|key| key.starts_with(STORM_KEY) && incident.severity == Severity::CRITICAL)
+        .is_none_or(|key| !page_key::covers_critical(key) && incident.severity == Severity::CRITICAL)
     {
         return Ok(Some(incident.problem_since.unwrap_or(incident.times.detected)));
     }
@@ -185,18 +186,14 @@ fn without_forged_keys(due: &DueCall, handling: &Handling, cluster: &str) -> Due
     let owners = Vec::from_iter(parents.chain([due.incident]));
     let mut due = due.clone();
     for key in [&mut due.page, &mut due.sent] {
-        if key.take_if(|key| !owners.iter().any(|owner| is_own_key(key, *owner, cluster))).is_some() {
+        if key
+            .take_if(|key| !owners.iter().any(|owner| page_key::is_possible(key, *owner, cluster)))
+            .is_some()
+        {
             tracing::warn!(incident.id = %due.incident, "ignored a forged paging key; check who can write to the database");
         }
     }
     due
-}
-
-/// Whether [`page`] can have made this key for the incident.
-fn is_own_key(key: &str, incident: IncidentId, cluster: &str) -> bool {
-    let storm = format!("{STORM_KEY}{cluster}-");
-    key == format!("petrel-incident-{incident}")
-        || key.strip_prefix(storm.as_str()).is_some_and(|since| since.parse::<u64>().is_ok())
 }
 
 /// Decides whether to page people about an open incident, and returns the reason and the delay.
@@ -259,18 +256,18 @@ async fn page(
     now: Timestamp,
 ) -> Result<bool, LedgerError> {
     let cluster = incident.group.cluster().unwrap_or_default();
-    // Incidents with one cause share a key, so that the paging service shows them as one.
-    let first = handling.parent().unwrap_or(due.incident);
-    let own_key = format!("petrel-incident-{first}");
-    let key = match (&due.sent, app.ledger.incidents().storm(cluster).await?) {
-        _ if incident.severity == Severity::CRITICAL => own_key,
-        // Reuse the key of an earlier attempt, so that the service does not page people twice.
-        (Some(key), _) => key.clone(),
-        // Send a single page for the other incidents of an alert storm.
-        (None, Storm::Rages { since, .. }) => format!("{STORM_KEY}{cluster}-{}", since.as_second()),
-        (None, Storm::Calm) => own_key,
+    let is_critical = incident.severity == Severity::CRITICAL;
+    let recent = app.ledger.incidents().pages_since(app.now() - page_key::WINDOW).await?;
+    let unpaged = Unpaged {
+        // Incidents with one cause share a key, so that the paging service shows them as one.
+        owner: handling.parent().unwrap_or(due.incident),
+        cluster,
+        is_critical,
+        storm: app.ledger.incidents().storm(cluster).await?,
+        sent: page_key::last_attempt(due),
     };
-    // The incident leaves the page of a storm, or of another cause. Nobody else may be left to
+    let key = page_key::choose(&unpaged, &recent, app.now());
+    // The incident leaves a shared page, or that of another cause. Nobody else may be left to
     // resolve that page.
     if let Some(shared) = due.sent.as_ref().filter(|sent| **sent != key)
         && !app.ledger.incidents().is_paged_for_others(due, shared).await?
@@ -278,15 +275,21 @@ async fn page(
         open_pages.remove(shared);
         succeeded(app, due, pager.resolve(shared).await);
     }
-    let page = PagerMessage {
+    let mut page = PagerMessage {
         key: &key,
         summary: format!("{} at {}: {why}", incident.problem(), incident.group),
         source: incident.group.to_string(),
         link: app.config.address(&format!("/incidents/{}", due.incident)),
     };
+    if page_key::is_shared(&key) {
+        let kind = if is_critical { "critical incidents" } else { "incidents" };
+        page.summary = format!("Many {kind} in {cluster}. One of them: {}", page.summary);
+        (page.source, page.link) = (cluster.into(), app.config.address("/incidents"));
+    }
     app.ledger.incidents().begin_page(due.incident, &key).await?;
-    // Repeating the page of a storm for each incident would delay the pages of other clusters.
-    if !open_pages.contains(&key) && !succeeded(app, due, pager.page(&page).await) {
+    // Repeating a shared page for each incident would delay the pages of other clusters.
+    let is_open = open_pages.contains(&key) || page_key::has_just_paged(&key, cluster, &recent, app.now());
+    if !is_open && !succeeded(app, due, pager.page(&page).await) {
         tell_not_paged(app, due, incident, &key).await?;
         return Ok(false);
     }
@@ -300,17 +303,16 @@ async fn page(
 /// Tells the rooms that a page has failed, once for all its attempts.
 async fn tell_not_paged(app: &App, due: &DueCall, incident: &Incident, key: &str) -> Result<(), LedgerError> {
     let cluster = incident.group.cluster().unwrap_or_default();
-    let (labels, is_of_storm) = (app.labels(cluster), key.starts_with(STORM_KEY));
+    let (labels, is_shared) = (app.labels(cluster), page_key::is_shared(key));
     let (about, line) = match due.paged_at {
-        None if is_of_storm => (key.to_string(), draw::storm_not_paged(cluster, &labels)),
+        None if is_shared => (key.to_string(), draw::storm_not_paged(cluster, &labels)),
         None => (incident.id.to_string(), draw::not_paged(incident, &labels)),
         Some(last) => (format!("{}:{}", incident.id, last.as_second()), draw::not_paged(incident, &labels)),
     };
-    let (news, line) = (format!("{about}:not-paged"), draw::json(&line));
-    if !is_of_storm {
+    let (news, line) = (format!("{about}{NOT_PAGED}"), draw::json(&line));
+    if !is_shared {
         return tell_rooms(app, incident.id.0, &news, &line).await;
     }
-    // The incidents of a storm have no cards, and so no rooms.
     for room in app.config.rooms_for_notice(Notice::Incidents, cluster) {
         app.ledger.chat().post(&format!("{NEWS}{news}:{room}"), room, None, &line).await?;
     }
@@ -356,20 +358,4 @@ async fn post_summary(app: &App, incident: Incident, handling: Handling) -> Resu
         app.ledger.chat().post_in_thread(&room, &thread, "summary", &card).await?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_incident_owns_only_its_key_and_those_of_storms_in_its_cluster() {
-        let id = IncidentId::new();
-        assert!(is_own_key(&format!("petrel-incident-{id}"), id, "prod"));
-        assert!(is_own_key("petrel-storm-prod-1700000000", id, "prod"));
-        let other = format!("petrel-incident-{}", IncidentId::new());
-        for key in [other.as_str(), "petrel-storm-prod-2-1700000000", "petrel-storm-prod-", "database-down"] {
-            assert!(!is_own_key(key, id, "prod"), "{key}");
-        }
-    }
 }

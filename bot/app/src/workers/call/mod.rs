@@ -5,6 +5,7 @@
 mod approvers;
 mod incidents;
 mod on_call;
+mod page_key;
 mod pager;
 
 pub(super) use on_call::tell_on_call;

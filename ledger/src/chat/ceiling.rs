@@ -1,0 +1,156 @@
+//! The ceiling for new messages about incidents. A room gets a few each minute, and one summary
+//! stands for the rest. All replicas count in the table `admission`, under a lock of the room.
+
+use crate::database::connection::DbConnection;
+use crate::database::time::utc;
+use crate::{Chat, Delivery, Result, Wake, sql};
+use jiff::{SignedDuration, Timestamp};
+use model::{Actor, CardId, IncidentId, RoomId};
+use uuid::Uuid;
+
+const WINDOW: SignedDuration = SignedDuration::from_mins(1);
+/// Maximum number of new messages about incidents that a room gets within [`WINDOW`].
+const CEILING: i64 = 10;
+/// The last places are for critical incidents, so that a burst of warnings does not hide one.
+const RESERVED: i64 = 3;
+/// After this time without an addition to a summary, the next flood gets a new message.
+const SUMMARY_GAP: SignedDuration = SignedDuration::from_mins(10);
+
+/// What a room gets for a message about an incident.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    Posted,
+    /// The room's summary stands for the message.
+    Folded,
+}
+
+impl Chat<'_> {
+    /// Decides whether a delivery may post a new message about an incident, and gives the room a
+    /// summary if not. The decision stays, unless a folded incident becomes critical.
+    /// Call [`Chat::redraw_summaries`] afterwards.
+    pub async fn admit(
+        self,
+        delivery: &Delivery,
+        incident: IncidentId,
+        is_critical: bool,
+    ) -> Result<Admission> {
+        let (failed, card, room) = (sql("admit a message to a room"), delivery.card.0, &delivery.room.0);
+        let query = sqlx::query!(
+            "select is_posted, is_critical from admission where card = $1 and room = $2",
+            card,
+            room
+        );
+        match query.fetch_optional(&self.pool).await.map_err(failed)? {
+            Some(earlier) if earlier.is_posted => return Ok(Admission::Posted),
+            Some(earlier) if earlier.is_critical || !is_critical => return Ok(Admission::Folded),
+            Some(_) | None => {}
+        }
+        let mut tx = self.begin().await.map_err(failed)?;
+        let query = sqlx::query!("select pg_advisory_xact_lock(hashtext('petrel.room'), hashtext($1))", room);
+        query.execute(&mut *tx).await.map_err(failed)?;
+        let now = self.now();
+        let query = sqlx::query_scalar!(
+            r#"select count(*) as "count!" from admission where room = $1 and is_posted and at > $2"#,
+            room,
+            utc(now - WINDOW)
+        );
+        let posted = query.fetch_one(&mut *tx).await.map_err(failed)?;
+        let is_posted = posted < if is_critical { CEILING } else { CEILING - RESERVED };
+        let summary = if is_posted { None } else { Some(current_summary(&mut tx, delivery, now).await?) };
+        let query = sqlx::query_scalar!(
+            "/* ceiling.admit */ insert into admission as a (card, room, incident, at, is_critical, is_posted, summary)
+             values ($1, $2, $3, $4, $5, $6, $7)
+             on conflict (card, room) do update
+             set at = excluded.at, is_critical = excluded.is_critical, is_posted = a.is_posted or excluded.is_posted,
+                 summary = coalesce(excluded.summary, a.summary)
+             returning is_posted",
+            card,
+            room,
+            incident.0,
+            utc(now),
+            is_critical,
+            is_posted,
+            summary
+        );
+        let is_posted = query.fetch_one(&mut *tx).await.map_err(failed)?;
+        tx.commit().await.map_err(failed)?;
+        Ok(if is_posted { Admission::Posted } else { Admission::Folded })
+    }
+
+    /// Posts the card of a request or an incident, if a summary has stood for it in this room.
+    pub async fn unfold(self, subject: Uuid, room: &RoomId) -> Result<()> {
+        let query = sqlx::query!(
+            "/* ceiling.unfold */ with unfolded as (
+                 update admission set is_posted = true
+                 where room = $2 and not is_posted and card in (select id from card where request = $1 or incident = $1)
+                 returning card
+             )
+             update card set version = version + 1 where id in (select card from unfolded)",
+            subject,
+            room.0
+        );
+        if query.execute(&self.pool).await.map_err(sql("unfold a card"))?.rows_affected() > 0 {
+            self.wake(Wake::Card);
+        }
+        Ok(())
+    }
+
+    /// Redraws the summaries that count an incident.
+    pub async fn redraw_summaries(self, incident: IncidentId) -> Result<()> {
+        let query = sqlx::query!(
+            "/* ceiling.redraw */ update card set version = version + 1 where id in (
+                 select c.id from card c
+                 where c.id in (select summary from admission where incident = $1 and summary is not null)
+                   -- A summary in the queue is drawn anyway. A new version would send it to the end.
+                   and not exists (select from delivery d where d.card = c.id and d.shown < d.wanted
+                       and d.worker is null and d.given_up_at is null)
+                 order by c.id for no key update)",
+            incident.0
+        );
+        if query.execute(&self.pool).await.map_err(sql("redraw summaries"))?.rows_affected() > 0 {
+            self.wake(Wake::Card);
+        }
+        Ok(())
+    }
+
+    /// Lists the incidents that a summary stands for.
+    pub async fn summarized(self, summary: CardId) -> Result<Vec<IncidentId>> {
+        let query = sqlx::query_scalar!(
+            "select incident from admission where summary = $1 group by incident order by incident",
+            summary.0
+        );
+        let ids = query.fetch_all(&self.pool).await.map_err(sql("list the incidents of a summary"))?;
+        Ok(ids.into_iter().map(IncidentId).collect())
+    }
+
+    /// Returns the incident with this id, or the one whose card shows the request with this id.
+    pub async fn incident_on_card(self, subject: Uuid) -> Result<Option<IncidentId>> {
+        let query = sqlx::query_scalar!(
+            r#"select id as "id!" from incident where id = $1
+               union all select incident from card where request = $1 and incident is not null"#,
+            subject
+        );
+        let id = query.fetch_optional(&self.pool).await.map_err(sql("find the incident of a message"))?;
+        Ok(id.map(IncidentId))
+    }
+}
+
+/// Returns the summary that takes the folded messages of a room now. Creates it if there is none.
+async fn current_summary(tx: &mut DbConnection, delivery: &Delivery, now: Timestamp) -> Result<Uuid> {
+    let query = sqlx::query_scalar!(
+        r#"/* ceiling.summary */ with recent as (
+               select summary as id from admission
+               where room = $1 and not is_posted and at > $2 and summary is not null order by at desc limit 1
+           ), made as (
+               insert into card (id, is_summary) select $3, true where not exists (select from recent) returning id
+           ), queued as (
+               insert into delivery (card, room, only_for, wanted) select id, $1, $4, 1 from made
+           )
+           select id as "id!" from recent union all select id from made"#,
+        delivery.room.0,
+        utc(now - SUMMARY_GAP),
+        CardId::new().0,
+        delivery.only_for.as_ref().map(Actor::as_str)
+    );
+    query.fetch_one(tx).await.map_err(sql("find the summary of a room"))
+}
