@@ -123,7 +123,7 @@ const GRANTS: &[(&str, &str)] = &[
         "incident",
         "select, insert (id, group_key, cluster, doc, handling, revision, signature, ended_at, opened_at,
              due_at, namespace, severity, began_at, taken_by),
-         update (doc, handling, request, request_state, ended_at, due_at, revision, signature, severity,
+         update (cause_key, doc, handling, request, request_state, ended_at, due_at, revision, signature, severity,
              began_at, taken_by)",
     ),
     ("incident_call", "select, insert (incident), update, delete"),

@@ -223,7 +223,7 @@ async fn a_withdrawn_proposal_starts_no_pause_and_uses_up_no_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn beyond_the_hourly_limit_of_a_namespace_a_fix_needs_approval() {
+async fn proposals_that_wait_use_up_no_hourly_limit() {
     let scene = Scene::new("proposals_many", "").await;
     let names = Vec::from_iter((1..=11).map(|number| format!("app-{number}")));
     names.iter().for_each(|name| scene.create(name));
@@ -234,8 +234,7 @@ async fn beyond_the_hourly_limit_of_a_namespace_a_fix_needs_approval() {
         scene.warn("ManyErrors", name).await;
         reasons.push(scene.proposal(name, "rollback").await.ask.approval_reason.unwrap_or_default());
     }
-    let first = reasons.iter().position(|reason| reason.contains("limit of 10 automatic fixes"));
-    assert_eq!(first, Some(10), "{reasons:?}");
+    assert!(reasons.iter().all(|reason| !reason.contains("automatic fixes")), "{reasons:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

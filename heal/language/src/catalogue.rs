@@ -164,7 +164,11 @@ impl StepCatalogue {
             changing(RAISE_MAXIMUM, Risk::Medium, vec![workload.clone(), by]),
             changing(RETRY_JOB, Risk::Medium, vec![workload.clone()]),
             changing(ADD_NODES, Risk::High, vec![workload.clone()]),
-            changing(RESTORE_PREVIOUS, Risk::High, vec![workload.clone()]),
+            changing(
+                RESTORE_PREVIOUS,
+                Risk::High,
+                vec![workload.clone(), optional("restart", ArgumentKind::Switch)],
+            ),
             own(SCALE_UP, vec![workload, required("replicas", ArgumentKind::Count)]),
             own("notify", message()),
             own("escalate", message()),

@@ -5,12 +5,14 @@
 //! | `find` | asks [`crate::why`] about the workload or the node of an incident |
 //! | `harm` | decides which alerts a change can explain |
 //! | `link` | joins the incidents that have one cause |
+//! | `zone` | widens a node that is down to its zone |
 //! | `chart` | finds the signal that is wrong, for the incident's card |
 
 pub mod chart;
 mod find;
 mod harm;
 mod link;
+mod zone;
 
 pub use find::{alert_about, subject_of};
 pub use harm::{names_harm, reports_harm, symptom};
@@ -45,7 +47,8 @@ pub async fn diagnose(
             handling.diagnosis.as_ref().filter(|last| last.alert == event.map(|one| one.fingerprint))?;
         last.cause.clone().filter(|_| !handling.is_symptom(&incident.group))
     });
-    let source = found.as_ref().and_then(|cause| cause.elsewhere(&incident.group));
+    let found = Box::pin(zone::add(healer, &incident.group, found)).await?;
+    let source = found.as_ref().and_then(|cause| cause.source(&incident.group));
     let decide = |own: &Incident, handling: &Handling, related: &[(Incident, Handling)]| {
         link::conclude(own, handling, found, related, now)
     };

@@ -1,86 +1,69 @@
-//! Limits how many healings may start per hour for each workload, namespace and cluster (G8).
+//! Limits what fixes may change per hour without an approval (G8). Beyond a limit, a fix needs one.
 //! These limits apply in addition to the `limit` clauses of rules.
 
 use crate::rules::RuleHistory;
 use jiff::{SignedDuration, Timestamp};
 use language::ast::LimitScope;
 use model::incident::{Group, HealingAttempt};
+use std::collections::BTreeSet;
 use std::fmt;
+
+const WINDOW: SignedDuration = SignedDuration::from_hours(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caps {
-    /// The period in which healings are counted.
-    pub window: SignedDuration,
-    /// Maximum number of healings of one workload or node, by all rules.
+    /// Maximum number of automatic fixes of one workload or node, by all rules.
     pub workload: usize,
-    /// Maximum number of healings in one namespace, by all rules.
+    /// Maximum number of workloads with automatic fixes in one namespace.
     pub namespace: usize,
-    /// Maximum number of healings in one cluster, by all rules.
+    /// Maximum number of workloads and nodes with automatic fixes in one cluster.
     pub cluster: usize,
 }
 
 impl Default for Caps {
     fn default() -> Caps {
-        Caps { window: SignedDuration::from_hours(1), workload: 4, namespace: 10, cluster: 20 }
+        Caps { workload: 4, namespace: 10, cluster: 20 }
     }
 }
 
-/// The limit that another healing would exceed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+/// The limit that another automatic fix would exceed.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExceededCap {
     pub scope: LimitScope,
     pub count: usize,
-    pub window: SignedDuration,
-    /// When the next healing may start. `None` if the limit is 0.
-    pub until: Option<Timestamp>,
 }
 
 impl fmt::Display for ExceededCap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (count, scope, window) = (self.count, self.scope.word(), self.window);
-        match self.until {
-            None => write!(f, "the limit of automatic fixes per {scope} is 0"),
-            Some(until) => {
-                let until = model::format_time(until);
-                write!(
-                    f,
-                    "only {count} automatic fixes per {scope} can start within {window:#}; the next can start at {until}"
-                )
-            }
+        let (count, scope) = (self.count, self.scope.word());
+        match self.scope {
+            LimitScope::Workload => write!(f, "the {scope} has had {count} automatic fixes within an hour"),
+            _ => write!(f, "automatic fixes have changed {count} workloads of the {scope} within an hour"),
         }
     }
 }
 
 impl Caps {
-    /// Beyond the default limits, shipped rules still ask people. These limits bound their cards.
-    pub fn of_proposals() -> Caps {
-        Caps { namespace: 30, cluster: 60, ..Caps::default() }
-    }
-
-    /// Returns the limit that one more healing would exceed. Of several, returns the one that
-    /// blocks longest. `attempts` must include all recent attempts in this cluster.
+    /// Returns the narrowest limit that one more automatic fix would exceed. `attempts` must include
+    /// all recent attempts in this cluster.
     pub fn reached(
         &self,
         target: &Group,
         attempts: &[HealingAttempt],
         now: Timestamp,
     ) -> Option<ExceededCap> {
+        let changed = |scope: LimitScope| {
+            let recent = attempts.iter().filter(move |one| now.duration_since(one.at) < WINDOW);
+            recent.filter(move |one| !one.is_exempt && counts(scope, one, target)).map(|one| &one.target)
+        };
+        let others = |scope| BTreeSet::from_iter(changed(scope).filter(|one| *one != target)).len();
         let caps = [
-            (LimitScope::Workload, self.workload),
-            (LimitScope::Namespace, self.namespace),
-            (LimitScope::Cluster, self.cluster),
+            (LimitScope::Workload, self.workload, changed(LimitScope::Workload).count()),
+            (LimitScope::Namespace, self.namespace, others(LimitScope::Namespace)),
+            (LimitScope::Cluster, self.cluster, others(LimitScope::Cluster)),
         ];
-        let capped = caps.into_iter().filter_map(|(scope, count)| {
-            let counted = attempts.iter().filter(|attempt| counts(scope, attempt, target));
-            let mut times: Vec<Timestamp> = counted.map(|attempt| attempt.at).collect();
-            times.retain(|at| now.duration_since(*at) < self.window);
-            times.sort_unstable();
-            // Another healing is allowed when the attempt with this index is older than the window.
-            let leaves = times.len().checked_sub(count)?;
-            let until = times.get(leaves).map(|at| at.saturating_add(self.window).unwrap_or(Timestamp::MAX));
-            Some(ExceededCap { scope, count, window: self.window, until })
-        });
-        capped.max_by_key(|capped| capped.until.unwrap_or(Timestamp::MAX))
+        let (scope, count, _) = caps.into_iter().find(|(_, count, used)| used >= count)?;
+        Some(ExceededCap { scope, count })
     }
 }
 

@@ -55,7 +55,7 @@ pub enum Reason {
     },
     /// The event's pod runs on this node, and the node is down.
     HiddenBy(String),
-    /// The likely cause is a node or another service.
+    /// The likely cause is elsewhere, or another incident stands for it.
     Symptom,
     TakenOver {
         by: String,
@@ -107,9 +107,6 @@ pub fn react<'a>(situation: Situation<'a>) -> Reaction<'a> {
         Err(refusal) => return Reaction::Wait(Reason::CircuitBreaker(refusal.clone())),
         Ok(()) => {}
     }
-    if let Some(capped) = situation.capped {
-        return Reaction::Wait(Reason::Capped(capped.clone()));
-    }
     let approval_reasons = [
         (situation.flapping, Reason::Flapping),
         (!situation.storm.allows_acting_alone(), Reason::Storm),
@@ -118,7 +115,8 @@ pub fn react<'a>(situation: Situation<'a>) -> Reaction<'a> {
     ];
     let reasons = approval_reasons.into_iter().filter(|(holds, _)| *holds).map(|(_, reason)| reason);
     let takeover = incident.taken.as_ref().map(|(by, _)| Reason::TakenOver { by: by.clone() });
-    Reaction::Propose { proposal, approval_reasons: reasons.chain(takeover).collect() }
+    let capped = situation.capped.cloned().map(Reason::Capped);
+    Reaction::Propose { proposal, approval_reasons: reasons.chain(takeover).chain(capped).collect() }
 }
 
 impl fmt::Display for Reason {

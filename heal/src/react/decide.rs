@@ -6,9 +6,10 @@
 use super::audit::{actor, matched_name};
 use super::candidates::{self, Candidate, Candidates};
 use super::escalation;
+use super::shared;
 use super::update::{await_next_request, escalate, escalate_block};
 use crate::healer::Rooms;
-use crate::incident::{Caps, ExceededCap, Reaction, Reason, Situation, hides, react, rule_history};
+use crate::incident::{Caps, Reaction, Reason, Situation, hides, react, rule_history};
 use crate::rules::{
     ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, RuleVerdict, Rules, Truth, unmet_condition,
 };
@@ -19,7 +20,7 @@ use model::incident::{
     Alert, BreakerRefusal, CircuitBreaker, Group, Handling, HealingAttempt, Next, ProposedStep,
     RuleExecution, Silence, Task, VerifyClause,
 };
-use model::{RequestId, RequestState, entry_kind, pack};
+use model::{RequestId, RequestState, entry_kind};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
 
@@ -49,6 +50,8 @@ pub struct HealingFacts {
     pub last_request: Option<RequestState>,
     /// When the shipped rules were installed. Petrel reads this only if one of them matches.
     pub installed: Timestamp,
+    /// Whether more incidents with the same cause are arriving.
+    pub is_gathering: bool,
 }
 
 pub enum HealingDecision {
@@ -200,11 +203,7 @@ impl Decider<'_> {
             stored.under_way.is_none() && stored.last.is_some_and(|(last, _)| last < incident.times.detected);
         let breaker = if is_back { stored.clone().record_recurrence(now) } else { stored.clone() };
         let refusal = breaker.allows(now).err();
-        // Proposals of shipped rules must not use up the caps of people's own rules.
-        let counts = |attempt: &&HealingAttempt| pack::is_shipped(rule) || !pack::is_shipped(&attempt.rule);
-        let attempts: Vec<HealingAttempt> = state.attempts.iter().filter(counts).cloned().collect();
-        let reached = |caps: Caps| caps.reached(&incident.group, &attempts, now);
-        let capped = reached(if pack::is_shipped(rule) { Caps::of_proposals() } else { Caps::default() });
+        let capped = Caps::default().reached(&incident.group, &state.attempts, now);
         let node_down = state.nodes_down.iter().find(|node| hides(node, event));
         let silence = self.silence(event);
         let (storm, _) = state.storm.storm.update(state.storm.load, now);
@@ -244,9 +243,6 @@ impl Decider<'_> {
             }
             Reaction::Propose { proposal, approval_reasons } => {
                 let mut reasons: Vec<String> = approval_reasons.iter().map(Reason::to_string).collect();
-                reasons.extend(reached(Caps::default()).map(|ExceededCap { scope, count, .. }| {
-                    format!("the {} has reached its limit of {count} automatic fixes per hour", scope.word())
-                }));
                 // Blocks, limits and takeovers belong to the group of an incident (G8).
                 if !matches!(incident.group, Group::Workload { .. }) && event.subject.workload.is_some() {
                     reasons.push(UNKNOWN_HISTORY.into());
@@ -261,6 +257,10 @@ impl Decider<'_> {
                     Next::Go(execution) if execution.heals() && handling.is_symptom(&incident.group) => {
                         let note = self.symptom_note();
                         HealingDecision::Wait(self.change(Handling { note, ..handling }, RETRY))
+                    }
+                    Next::Go(execution) if self.facts.is_gathering && shared::restores(&execution) => {
+                        let note = Some(shared::GATHERING.into());
+                        HealingDecision::Wait(self.change(Handling { note, ..handling }, shared::POLL))
                     }
                     Next::Go(execution) => match inherited.filter(|_| must_wait(&execution)) {
                         Some(why) => {
@@ -346,6 +346,7 @@ impl Decider<'_> {
     ) -> HealingDecision {
         let (incident, now) = (&self.state.incident, self.now);
         let (rule, id, heals) = (execution.rule.clone(), execution.id, execution.heals());
+        let is_exempt = execution.approval_reason.is_some();
         let because = judgement
             .clauses
             .iter()
@@ -374,7 +375,8 @@ impl Decider<'_> {
                 return HealingDecision::Nothing;
             };
             let target = incident.group.clone();
-            let attempt = HealingAttempt { rule, target, at: now, healed: false, rolled_back: false };
+            let attempt =
+                HealingAttempt { rule, target, at: now, healed: false, rolled_back: false, is_exempt };
             change.incident = proposed;
             change.handling.stop_reason = None;
             change.breaker = Some(breaker);
@@ -416,7 +418,6 @@ fn why_not(judgement: &Judgement) -> String {
 fn ends_at(reason: &Reason, silenced_until: Option<Timestamp>) -> Option<Timestamp> {
     match reason {
         Reason::CircuitBreaker(BreakerRefusal::Cooling { until }) => Some(*until),
-        Reason::Capped(capped) => capped.until,
         Reason::Silenced { .. } => silenced_until,
         _ => None,
     }

@@ -27,6 +27,7 @@ pub mod people;
 pub mod reconciler;
 pub mod recovery;
 mod request;
+mod shared;
 mod since;
 mod step;
 mod storm;

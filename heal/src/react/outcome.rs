@@ -434,9 +434,10 @@ fn ended_attempt(
     HealingAttempt {
         rule: execution.rule.clone(),
         target: incident.group.clone(),
-        at: begun.map_or(now, |attempt| attempt.at),
+        at: begun.as_ref().map_or(now, |attempt| attempt.at),
         healed: result == HealingResult::Effective,
         rolled_back: execution.rolled_back,
+        is_exempt: !execution.acted || begun.is_none_or(|attempt| attempt.is_exempt),
     }
 }
 

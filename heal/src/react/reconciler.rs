@@ -7,7 +7,7 @@ use super::outcome::NextMove;
 use super::since::history_window;
 use super::step::Standing;
 use super::update::LEASE;
-use super::{condition, escalation, evidence, lead, recovery, step};
+use super::{condition, escalation, evidence, lead, recovery, shared, step};
 use crate::healer::Healer;
 use crate::rules::{ConditionResult, Truth};
 use cluster::Clusters;
@@ -17,7 +17,7 @@ use language::ast::{Probe, Term};
 use ledger::{
     CLAIMS_PER_CLUSTER, HealingChange, HealingState, HistoryWindow, Queue, Result, Ticker, Wake, Wakeups,
 };
-use model::event::Event;
+use model::event::{Event, Severity};
 use model::incident::{Alert, Group, Handling, Incident, RuleExecution, Silence};
 use model::{IncidentId, RequestId, pack};
 use std::collections::{HashMap, HashSet};
@@ -37,6 +37,8 @@ const GATHER: Duration = Duration::from_millis(2);
 const REST_PER_NEWER: Duration = Duration::from_secs(2);
 /// Further newer incidents do not prolong the rest.
 const MAX_NEWER: u32 = 900;
+/// How long a critical incident does not rest.
+const URGENT_FOR: Duration = Duration::from_mins(10);
 /// Maximum number of incidents to handle at the same time. Their tasks mostly wait for a cluster or
 /// for PostgreSQL.
 const PARALLEL: usize = 32;
@@ -285,7 +287,11 @@ async fn try_rules(
     if let Some(request) = handling.request.filter(|_| escalation::is_left_to_people(incident, handling)) {
         facts.last_request = healer.ledger.requests().view(request).await?.map(|view| view.request.state);
     }
-    let may_rest = titles.iter().all(|title| pack::is_shipped(title));
+    facts.is_gathering =
+        !titles.is_empty() && Box::pin(shared::is_gathering(healer, incident, handling, now)).await?;
+    let may_rest = titles.iter().all(|title| pack::is_shipped(title))
+        && !facts.is_gathering
+        && !is_urgent(incident, handling, now);
     let newer = if may_rest { healer.ledger.incidents().count_newer(id, MAX_NEWER).await? } else { 0 };
     // Conditions can be slow, and a silence that began meanwhile must count.
     let now = now + Duration::from_secs(began.elapsed().as_secs());
@@ -319,6 +325,13 @@ async fn try_rules(
         })
         .await?;
     Ok(started.flatten())
+}
+
+/// Whether an incident is new, critical and no symptom, so that no flood may make it rest.
+fn is_urgent(incident: &Incident, handling: &Handling, now: Timestamp) -> bool {
+    incident.severity == Severity::CRITICAL
+        && handling.parent().is_none()
+        && now < incident.times.detected + URGENT_FOR
 }
 
 /// For an incident in production, removes the attempts outside production.

@@ -6,7 +6,7 @@ mod verify;
 use super::audit::{actor, matched_name};
 use super::outcome::{NextMove, REQUEST_POLL, RETRY_FOR, StepEvent, pause, record};
 use super::request::{StepRequest, build_step_request, rollback_approval_reason};
-use super::{candidates, computed};
+use super::{candidates, computed, shared};
 use crate::healer::Healer;
 use crate::incident::Reason;
 use actions::catalogue::PlanError;
@@ -176,6 +176,11 @@ async fn submit(
     };
     match outcome {
         SubmitOutcome::Request { request, .. } => {
+            // A healing counts towards the limits from its start, until its first request needs people.
+            let needs_people = !matches!(request.decision, Decision::Allow { .. });
+            if execution.approval_reason.is_none() && needs_people == (request.id == execution.id) {
+                healer.ledger.incidents().set_exempt(execution.id, needs_people).await?;
+            }
             // When the request changes, the reconciler checks the incident again.
             // After a retry, `follow` must record at once that the request exists.
             let is_pending = matches!(request.state, RequestState::Awaiting | RequestState::Approved);
@@ -227,7 +232,7 @@ async fn prepare(
     parameters: &Map<String, Value>,
 ) -> Result<(StepRequest, Option<String>), PlanError> {
     let (catalogue, clusters) = (&healer.gate.catalogue, &healer.clusters);
-    let asked = match Box::pin(computed::compute(healer, action, target, parameters)).await? {
+    let asked = match Box::pin(computed::compute(healer, incident.id, action, target, parameters)).await? {
         Some(step) => {
             let asked =
                 build_step_request(catalogue, clusters, step.action, Some(&step.target), &step.parameters);
@@ -327,6 +332,11 @@ async fn follow(
         RequestState::Awaiting if gives_way(healer, incident, execution).await? => {
             return Box::pin(withdraw(healer, request, "one of your own rules matches a newer alert", now))
                 .await;
+        }
+        RequestState::Awaiting
+            if on_heap(|| shared::is_outgrown(healer, incident, execution, &view, now)).await? =>
+        {
+            return Box::pin(withdraw(healer, request, shared::OUTGROWN, now)).await;
         }
         RequestState::Awaiting | RequestState::Approved | RequestState::Running | RequestState::Verifying => {
             let pending = StepEvent::RequestPending(Box::new(view));

@@ -53,7 +53,7 @@ async fn check(healer: &Healer, cluster: &str, now: Timestamp) -> Result<()> {
                 (entry_kind::STORM_ENDED, HealingNotice::StormEnded { cluster: cluster.into() })
             }
         };
-        let body = json!({ "cluster": cluster, "opened": load.opened, "arrivals": load.arrivals });
+        let body = json!({ "cluster": cluster, "opened": load.opened, "arrivals": load.arrivals, "unhealthy": load.unhealthy });
         let entry = Some(HealingEntry { kind, actor: "petrel".into(), request: None, body });
         let message = |room| {
             (format!("storm:{cluster}:{transition:?}:{}:{room}", now.as_microsecond()), room, json!(notice))

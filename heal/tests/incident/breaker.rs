@@ -99,31 +99,42 @@ fn attempt(rule: &str, workload: &str, second: i64) -> HealingAttempt {
         at: at(second),
         healed: false,
         rolled_back: false,
+        is_exempt: false,
     }
 }
 
 #[test]
 fn caps_count_per_workload_namespace_and_cluster() {
-    let caps = Caps { workload: 2, namespace: 3, cluster: 4, ..Caps::default() };
+    let caps = Caps { workload: 2, namespace: 3, cluster: 4 };
     let reached = |attempts: &[HealingAttempt], target: &Group| {
-        caps.reached(target, attempts, at(1000)).map(|capped| (capped.scope, capped.until.unwrap()))
+        caps.reached(target, attempts, at(1000)).map(|capped| capped.scope)
     };
     let two = [attempt("a", "checkout", 10), attempt("b", "checkout", 20)];
-    assert_eq!(reached(&two, &group("checkout")), Some((LimitScope::Workload, at(3610))));
+    assert_eq!(reached(&two, &group("checkout")), Some(LimitScope::Workload));
     assert_eq!(reached(&two, &group("cart")), None);
     let three = [attempt("a", "x", 10), attempt("a", "y", 20), attempt("a", "z", 30)];
-    assert_eq!(reached(&three, &group("cart")), Some((LimitScope::Namespace, at(3610))));
+    assert_eq!(reached(&three, &group("cart")), Some(LimitScope::Namespace));
+    assert_eq!(reached(&three, &group("x")), None, "x is one of the three");
     let node = Group::of(&crate::rules::alert("N", &[("node", "worker-7")]));
     assert_eq!(reached(&three, &node), None);
     let mut four = three.to_vec();
+    four.push(attempt("b", "x", 40));
+    assert_eq!(reached(&four, &node), None, "four fixes have changed three workloads");
     four.push(attempt("b", "v", 40));
-    assert_eq!(reached(&four, &node), Some((LimitScope::Cluster, at(3610))));
+    assert_eq!(reached(&four, &node), Some(LimitScope::Cluster));
     assert_eq!(caps.reached(&node, &four, at(3640)), None, "all attempts are older than an hour");
     let words = caps.reached(&node, &four, at(1000)).unwrap().to_string();
-    assert_eq!(
-        words,
-        "only 4 automatic fixes per cluster can start within 1h; the next can start at 2026-02-03 05:00:10 UTC"
-    );
+    assert_eq!(words, "automatic fixes have changed 4 workloads of the cluster within an hour");
+}
+
+#[test]
+fn proposals_and_approved_fixes_use_up_no_cap() {
+    let proposal =
+        |index: u32| HealingAttempt { is_exempt: true, ..attempt("a", &format!("w{}", index % 100), 10) };
+    let attempts = Vec::from_iter((0..1_000).map(proposal));
+    for workload in ["w1", "unrelated"] {
+        assert_eq!(Caps::default().reached(&group(workload), &attempts, at(20)), None);
+    }
 }
 
 #[test]
@@ -194,23 +205,20 @@ proptest! {
     fn no_window_ever_has_more_healings_than_the_limits_allow(
         asks in vec((0_i64..400, 0_usize..4, 0_usize..3), 1..150)
     ) {
-        let caps = Caps { workload: 2, namespace: 5, cluster: 5, ..Caps::default() };
+        let caps = Caps { workload: 2, namespace: 3, cluster: 3 };
         let mut attempts: Vec<HealingAttempt> = Vec::new();
         let mut now = 0;
         for (later, workload, rule) in asks {
             now += later;
             let (workload, rule) = (format!("w{workload}"), format!("r{rule}"));
-            match caps.reached(&group(&workload), &attempts, at(now)) {
-                None => attempts.push(attempt(&rule, &workload, now)),
-                // At the time `capped.until`, the limit that was reached allows another healing.
-                Some(capped) => prop_assert!(caps.reached(&group(&workload), &attempts, capped.until.unwrap())
-                    .is_none_or(|later| later.scope != capped.scope)),
+            if caps.reached(&group(&workload), &attempts, at(now)).is_none() {
+                attempts.push(attempt(&rule, &workload, now));
             }
         }
         for begin in &attempts {
             let window: Vec<&HealingAttempt> =
                 attempts.iter().filter(|one| (0..3600).contains(&one.at.duration_since(begin.at).as_secs())).collect();
-            prop_assert!(window.len() <= 5);
+            prop_assert!(std::collections::BTreeSet::from_iter(window.iter().map(|one| &one.target)).len() <= 3);
             prop_assert!(window.iter().filter(|one| one.target == begin.target).count() <= 2);
         }
     }

@@ -91,10 +91,6 @@ fn rules_wait_during_a_silence_a_node_failure_a_takeover_a_pause_and_at_a_limit(
     );
     let refusal = Situation { breaker: Err(&BreakerRefusal::UnderWay), ..calm(&scene) };
     assert_eq!(words(refusal), "wait: this rule is already healing this target");
-    let caps = Caps { cluster: 0, ..Caps::default() };
-    let capped = caps.reached(&group("x"), &[], at(0)).unwrap();
-    let capped = Situation { capped: Some(&capped), ..calm(&scene) };
-    assert_eq!(words(capped), "wait: the limit of automatic fixes per cluster is 0");
     let not = Situation { verdict: &RuleVerdict::NoMatch, ..calm(&scene) };
     assert_eq!(words(not), "wait: the rule does not apply");
 }
@@ -117,4 +113,13 @@ fn nobody_is_notified_about_silenced_incidents_or_those_that_somebody_took_over(
     let taken = scene.0.clone().take("bob", at(1)).unwrap();
     let situation = Situation { breaker: Err(&blocked), incident: &taken, ..calm(&scene) };
     assert_eq!(words(situation), "wait: bob has taken over the incident");
+}
+
+#[test]
+fn beyond_a_limit_a_fix_needs_approval() {
+    let scene = scene();
+    let capped = Caps { cluster: 0, ..Caps::default() }.reached(&group("x"), &[], at(0)).unwrap();
+    let reaction = react(Situation { capped: Some(&capped), ..calm(&scene) });
+    let Reaction::Propose { approval_reasons, .. } = reaction else { panic!("{reaction:?}") };
+    assert_eq!(approval_reasons, [Reason::Capped(capped)]);
 }

@@ -31,6 +31,17 @@ fn a_storm_begins_at_once_and_ends_after_ten_quiet_minutes() {
     assert_eq!((storm, turn), (Storm::Calm, StormTransition::Ends));
 }
 
+#[test]
+fn a_storm_lasts_while_twenty_workloads_are_unhealthy() {
+    let look = |storm: Storm, unhealthy, second| {
+        storm.update(StormCounts { unhealthy, ..StormCounts::default() }, at(second)).0
+    };
+    assert_eq!(look(Storm::Calm, 19, 0), Storm::Calm);
+    let storm = look(look(look(Storm::Calm, 20, 0), 20, 1000), 20, 2000);
+    assert!(!storm.allows_acting_alone());
+    assert_eq!(look(look(storm, 19, 2010), 19, 2610), Storm::Calm);
+}
+
 proptest! {
     #[test]
     fn every_storm_lasts_until_the_cluster_was_quiet_for_long_enough(
@@ -39,7 +50,7 @@ proptest! {
         let (mut storm, mut now, mut last_gust) = (Storm::Calm, 0, None::<i64>);
         for (later, opened, arrivals) in looks {
             now += later;
-            let load = StormCounts { opened, arrivals };
+            let load = StormCounts { opened, arrivals, unhealthy: 0 };
             let (next, turn) = storm.update(load, at(now));
             let raged = !storm.allows_acting_alone();
             if opened >= 20 || arrivals >= 100 {

@@ -188,5 +188,5 @@ pub fn cause(object: diagnosis::ObjectRef, fault: diagnosis::Fault, change: Opti
         unsure: false,
         affected: Vec::new(),
     };
-    Cause { finding, subject }
+    Cause { finding, subject, zone: None }
 }

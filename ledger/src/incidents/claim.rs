@@ -58,7 +58,8 @@ impl Incidents<'_> {
     /// `heard` is set, considers only incidents that had a wake-up.
     ///
     /// A critical incident counts as due for five minutes longer than it is. So it comes first in a
-    /// burst, but cannot keep others waiting for ever.
+    /// burst, but cannot keep others waiting for ever. Ten due incidents of a namespace count as ten
+    /// seconds later, up to four minutes, so that a flood does not delay other namespaces.
     ///
     /// Ends incidents without a valid signature, so that they do not block others.
     pub async fn claim_incidents(
@@ -78,10 +79,10 @@ impl Incidents<'_> {
         // and chooses nested loops, which take minutes for thousands of them.
         let query = sqlx::query_scalar!(
             r#"/* incident.claim */ with looked_at as materialized (
-                 (select id, cluster, due_at, request, request_state, severity from incident
+                 (select id, cluster, namespace, due_at, request, request_state, severity from incident
                   where ended_at is null and due_at <= $1 order by due_at)
                  union all
-                 select id, cluster, due_at, request, request_state, severity from incident
+                 select id, cluster, namespace, due_at, request, request_state, severity from incident
                  where num_nulls(ended_at) = 1 and (due_at <= $1) is not true and id = any (
                      array(select id from incident where cardinality($2::uuid[]) > 0 and ended_at is null and request = any ($2))
                      || $3::uuid[]
@@ -89,7 +90,8 @@ impl Incidents<'_> {
                               and (request is not null or due_at > $4::timestamptz + interval '30 days')))
              ), ready as materialized (
                  select id, cluster, due_at, request_state,
-                     due_at - case when severity = 5 then interval '5 minutes' else '0' end as turn
+                     due_at - case when severity = 5 then interval '5 minutes' else '0' end
+                         + least(count(*) over (partition by cluster, namespace) / 10, 24)::int * interval '10 seconds' as turn
                  from looked_at i
                  where id <> all ($5) and (due_at <= $4
                      or (select r.state is distinct from i.request_state from request r where r.id = i.request)

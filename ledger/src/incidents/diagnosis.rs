@@ -14,8 +14,8 @@ const STORING: &str = "store the cause of an incident";
 impl Incidents<'_> {
     /// Stores what `decide` concludes about an open incident, and returns the incident.
     ///
-    /// `source` is the group that has the problem, if that is another one. `decide` then also gets
-    /// its open incident, and the newest open incidents of the cluster.
+    /// `source` is the cause, if other incidents can share it. `decide` then also gets the open
+    /// incidents of that group, those that stand for it, and the present parent, which may have ended.
     pub async fn store_diagnosis(
         self,
         id: IncidentId,
@@ -24,6 +24,7 @@ impl Incidents<'_> {
     ) -> Result<Option<(Incident, Handling)>> {
         let Some(source) = source else { return self.store_own_diagnosis(id, decide).await };
         let db_error = sql(STORING);
+        let parent = self.incident(id).await?.and_then(|(_, handling)| handling.parent());
         let _permit = self.cluster_lock_permits.acquire().await;
         let mut tx = self.begin().await.map_err(db_error)?;
         // Symptoms of one cause arrive together, and each must see the earlier ones.
@@ -34,19 +35,18 @@ impl Incidents<'_> {
         query.execute(&mut *tx).await.map_err(db_error)?;
         let query = sqlx::query_scalar!(
             r#"select i as "incident!: Signed<IncidentRow>" from incident i
-               where id = any (array[$1::uuid] || array(select id from incident where ended_at is null and group_key = $2)
-                   || array(select id from incident where ended_at is null and cluster = $3 order by opened_at desc limit 200))"#,
-            id.0,
-            source.key(),
-            source.cluster()
+               where id = any ($1::uuid[] || array(select id from incident where ended_at is null and group_key = $2)
+                   || array(select id from incident where ended_at is null and cause_key = $2 order by id limit 50))"#,
+            &[Some(id), parent].into_iter().flatten().map(|id| id.0).collect::<Vec<_>>(),
+            source.key()
         );
         let mut related = self.signed_incidents(query.fetch_all(&mut *tx).await.map_err(db_error)?);
-        related.retain(|(incident, _)| incident.end.is_none());
+        related.retain(|(incident, _)| incident.end.is_none() || Some(incident.id) == parent);
         let Some((incident, handling)) = related.iter().find(|(incident, _)| incident.id == id) else {
             return Ok(None);
         };
         let diagnosis = decide(incident, handling, &related);
-        self.write_diagnosis(tx, id, handling.parent(), diagnosis).await
+        self.write_diagnosis(tx, id, handling.parent(), Some(source), diagnosis).await
     }
 
     /// Stores a diagnosis that needs no other incidents. It usually needs no lock either.
@@ -72,7 +72,8 @@ impl Incidents<'_> {
             }
             return Ok(Some((incident, handling)));
         }
-        self.write_diagnosis(self.begin().await.map_err(sql(STORING))?, id, last_parent, diagnosis).await
+        self.write_diagnosis(self.begin().await.map_err(sql(STORING))?, id, last_parent, None, diagnosis)
+            .await
     }
 
     /// Writes the diagnosis, updates the last and the new parent, and commits.
@@ -81,6 +82,7 @@ impl Incidents<'_> {
         mut tx: Transaction,
         id: IncidentId,
         last_parent: Option<IncidentId>,
+        source: Option<&Group>,
         diagnosis: Diagnosis,
     ) -> Result<Option<(Incident, Handling)>> {
         let has_moved = last_parent != diagnosis.parent;
@@ -102,6 +104,15 @@ impl Incidents<'_> {
             } else if handling.add_symptom(id) || has_moved {
                 self.write_handling(&mut *tx, row, &handling, true).await?;
             }
+        }
+        if let Some(source) = source {
+            let query = sqlx::query!(
+                "update incident set cause_key = $2
+                 where id = $1 and num_nulls(ended_at) = 1 and cause_key is distinct from $2",
+                id.0,
+                diagnosis.parent.is_none().then(|| source.key())
+            );
+            query.execute(&mut *tx).await.map_err(sql(STORING))?;
         }
         tx.commit().await.map_err(sql(STORING))?;
         self.wake(Wake::Card);

@@ -10,6 +10,7 @@
 //! them in full if it sees `ended_at is null`. So frequent statements hide this condition as
 //! `num_nulls(ended_at) = 1`, or choose their index with `order by`.
 
+mod attempt;
 mod breaker;
 pub(crate) mod call;
 mod change;

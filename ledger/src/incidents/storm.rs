@@ -100,7 +100,13 @@ impl Incidents<'_> {
                 (select count(*) from (select from incident where cluster = c.cluster and opened_at between $4 and $3
                     and began_at >= $5 limit $6) i) as "opened!",
                 (select count(*) from (select from alert
-                    where cluster = c.cluster and began_at between $2 and $3 limit $6) a) as "arrivals!"
+                    where cluster = c.cluster and began_at between $2 and $3 limit $6) a) as "arrivals!",
+                (select count(*) from (select from (
+                        select distinct incident from alert
+                        where cluster = c.cluster and is_active and (source like 'kubernetes/%' or source like 'verdicts/%')
+                        order by incident desc) h
+                    where (select i.began_at >= $5 and starts_with(i.group_key, '{"workload"') from incident i where i.id = h.incident)
+                    limit $7) w) as "unhealthy!"
                from (select $1::text as cluster
                      union select cluster from incident where $1 is null and ended_at is null
                      union select cluster from storm where $1 is null and is_active) c
@@ -112,11 +118,16 @@ impl Incidents<'_> {
             utc(now + SignedDuration::from_mins(1)),
             utc(now - StormCounts::WINDOW),
             utc(now - StormCounts::STANDING_AFTER),
-            StormCounts::ENOUGH as i64
+            StormCounts::ENOUGH as i64,
+            StormCounts::MANY_UNHEALTHY as i64
         );
         let rows = query.fetch_all(executor).await.map_err(sql("check for an alert storm"))?;
         let states = rows.into_iter().map(|row| {
-            let load = StormCounts { opened: row.opened as usize, arrivals: row.arrivals as usize };
+            let load = StormCounts {
+                opened: row.opened as usize,
+                arrivals: row.arrivals as usize,
+                unhealthy: row.unhealthy as usize,
+            };
             (row.cluster, StormState { storm: self.signed_storm(row.storm), load })
         });
         Ok(states.collect())

@@ -127,7 +127,14 @@ async fn forged_silences_and_storms_are_ignored_and_forged_limits_call_for_a_per
     let matcher = Matcher { name: Some("web".into()), ..Matcher::default() };
     let (since, hour) = (Timestamp::now().max(NOW), SignedDuration::from_hours(1));
     let target = incident.group.clone();
-    let begun = HealingAttempt { rule: "r".into(), target, at: NOW, healed: false, rolled_back: false };
+    let begun = HealingAttempt {
+        rule: "r".into(),
+        target,
+        at: NOW,
+        healed: false,
+        rolled_back: false,
+        is_exempt: false,
+    };
     let change = HealingChange {
         breaker: Some(breaker(&incident, 1)),
         started: Some((id, begun.clone())),

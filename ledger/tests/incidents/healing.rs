@@ -107,7 +107,8 @@ async fn a_fix_that_helped_is_known_for_its_target_and_for_the_same_alert_nearby
     let healed = incident("web", fixes(&[HealingResult::Ineffective, HealingResult::Effective]).await);
     store_batch(&ledger, &[&healed], vec![]).await;
     let (rule, target) = ("r".to_string(), healed.group.clone());
-    let attempt = HealingAttempt { rule, target, at: at(0), healed: true, rolled_back: false };
+    let attempt =
+        HealingAttempt { rule, target, at: at(0), healed: true, rolled_back: false, is_exempt: false };
     let started = Some((healed.healings[0].request, attempt));
     let change = HealingChange { started, ..HealingChange::new(healed.clone(), Handling::default(), at(0)) };
     ledger

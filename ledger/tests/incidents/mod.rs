@@ -5,3 +5,4 @@ pub mod healing;
 pub mod inspection;
 pub mod investigation;
 pub mod objective;
+mod storm;

@@ -5,7 +5,8 @@
 //! `slow` or `unready`. A value such as `crash with shop/cart:2` applies only to pods with that
 //! image. Without the annotation, the image decides: `crash` or `slow` in its name, and `missing`
 //! in its name or the tag `nope`. Pods of Jobs finish, except with the command `sleep infinity`.
-//! They fail if their command or a variable contains `exit 1`.
+//! They fail if their command or a variable contains `exit 1`. A pod also crashes when it starts while
+//! a ConfigMap of its `envFrom` has the value `crash`.
 //!
 //! Other pods become ready, and fail later. With `errors` as behaviour or tag, they fail 35 % of their
 //! requests. A container or a sidecar with the tag `dies` ends after eight seconds, again and again.

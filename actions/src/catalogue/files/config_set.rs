@@ -1,12 +1,12 @@
 //! `config-set` changes values of a ConfigMap and restarts the workloads that read them.
 
-use crate::catalogue::effect::{Diff, Effect, Impact};
-use crate::catalogue::{draft::unblock, prelude::*};
+use super::readers::{for_readers, with_restarts};
+use crate::catalogue::{effect::Impact, prelude::*};
 use cluster::CONFIG_MAPS;
-use cluster::objects::{RESTARTED_AT, listed};
+use cluster::objects::listed;
 use cluster::views::Workload;
 use cluster::views::core::{Container, EnvVar, PodSpec, Volume, VolumeMount};
-use model::{Flow, Kind, UndoWhen, kinds};
+use model::{Kind, UndoWhen, kinds};
 use std::collections::BTreeMap;
 use text::secret::{hide, is_secret_name};
 
@@ -138,16 +138,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     draft.is_written = true;
     let mut impact = Impact::new(context.cluster, context.target, Risk::Medium);
     impact.add_manifests(&[draft.effect(&subject)], context.ledger).await?;
-    let mut plan = draft.plan(context, &subject)?;
-    // The plan also depends on workloads, so the runner must always plan again (G3).
-    plan.resource_version.clear();
-    plan.flow = Flow {
-        undo: UndoWhen::AfterFailure,
-        policy_per_object: true,
-        restarts_readers: true,
-        ..Flow::default()
-    };
-    let at = context.at.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
+    let mut plan = for_readers(draft.plan(context, &subject)?);
+    plan.flow.undo = UndoWhen::AfterFailure;
     let (mut restarted, mut others, mut is_read) = (Vec::new(), Vec::new(), false);
     for workload_kind in [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::Rollout] {
         let kind = workload_kind.name();
@@ -177,7 +169,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                     impact.blast.notes.push(Note::KeepsOldValues { workload: name });
                 }
                 Reads::Always | Reads::AtStart => {
-                    plan = with_restart(plan, &workload, object, &at, &mut impact).await?;
+                    plan = with_restarts(plan, &[(workload, object)], context.at, &mut impact).await?;
                     restarted.push(name);
                 }
             }
@@ -195,36 +187,6 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     let (blast, risk) = impact.finish();
     Ok(Plan { blast, risk, ..plan })
-}
-
-/// Adds the restart of a workload, the check of its rollout, and the restart for undo.
-async fn with_restart(
-    mut plan: Plan,
-    workload: &Workload,
-    before: Value,
-    at: &str,
-    impact: &mut Impact<'_>,
-) -> Result<Plan> {
-    let object = &workload.reference();
-    let restart = |at: Option<&str>| Step::Patch {
-        object: object.clone(),
-        kind: PatchKind::Merge,
-        body: json!({"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: at}}}}}),
-    };
-    let mut effect = Effect { object: object.clone(), after: before.clone(), before };
-    effect.after["spec"]["template"]["metadata"]["annotations"][RESTARTED_AT] = at.into();
-    let Verify { conditions, within_s } = impact.add_pods(&effect).await?;
-    impact.risk = Risk::High;
-    let last = workload.pod_metadata.annotations.as_ref().and_then(|all| all.get(RESTARTED_AT));
-    plan.steps.push(restart(Some(at)));
-    plan.undo.push(restart(last.map(String::as_str)));
-    plan.steps.extend(unblock(&conditions));
-    // Restart no further workload if somebody changes the values again.
-    let conditions = [conditions, plan.verify.conditions.clone()].concat();
-    plan.steps.push(Step::Wait { conditions, within_s });
-    plan.verify.within_s = plan.verify.within_s.max(within_s);
-    let title = format!("then restart {} ({})", effect.name(), pods(impact.pods_of(object)));
-    Ok(Diff::heading(&title).added_to(plan))
 }
 
 #[cfg(test)]

@@ -6,7 +6,9 @@ mod config_set;
 mod edit;
 mod manifest;
 mod merge;
+mod readers;
 mod restore;
+mod restore_readers;
 
 pub use apply::{Apply, restores_settings};
 pub use config_set::ConfigSet;

@@ -1,13 +1,18 @@
 //! `restore` returns an object to a version that the inventory has stored.
 
+use super::restore_readers;
 use crate::catalogue::{change::undo_patch, effect::Impact, prelude::*};
 use crate::watcher;
 use cluster::objects::configured;
 use cluster::{CONFIG_MAPS, CRON_JOBS, RbacResource, SERVICES};
 use ledger::{DriftFilter, Ledger};
-use model::{SECRET_HASH_PREFIX, SplitText, Target, WORKLOADS, split_at_secrets};
+use model::{Kind, SECRET_HASH_PREFIX, SplitText, Target, WORKLOADS, split_at_secrets};
+use std::time::Duration;
 use text::json::any_text;
 use text::secret::find;
+
+/// How long Petrel may take to read the pods of all workloads that it restarts.
+const TIME_FOR_READERS: Duration = Duration::from_mins(2);
 
 pub struct Restore;
 
@@ -44,6 +49,11 @@ const DEFINITION: Definition = Definition {
             ValueKind::Switch,
             "Undo only the change that followed this version, and keep later ones",
         ),
+        Parameter::option(
+            "restart",
+            ValueKind::Text,
+            "After a ConfigMap, restart these workloads in batches: deploy/web,sts/db",
+        ),
     ],
     example: "restore deploy/checkout 14 -n shop -c prod-eu --why \"worked yesterday\"",
     risk: Risk::High,
@@ -75,11 +85,24 @@ struct Parameters {
     version: Option<u32>,
     #[serde(default)]
     only: bool,
+    restart: Option<String>,
 }
 
 impl Action for Restore {
     fn definition(&self) -> &'static Definition {
         &DEFINITION
+    }
+
+    fn check(&self, target: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
+        let Some(list) = parameters["restart"].as_str() else { return Ok(()) };
+        if target.kind != Kind::ConfigMap.name() {
+            return Err(ArgumentError::at(list, "--restart is only for a ConfigMap".to_string()));
+        }
+        restore_readers::parse(list).map(drop)
+    }
+
+    fn planning_needs(&self, target: &Target) -> Duration {
+        if target.kind == Kind::ConfigMap.name() { TIME_FOR_READERS } else { Duration::ZERO }
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
@@ -92,7 +115,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let ledger = context.ledger.ok_or_else(|| {
         PlanError::Invalid("earlier versions are only available with Petrel's database".into())
     })?;
-    let Parameters { version, only } = read_parameters(context.parameters)?;
+    let Parameters { version, only, restart } = read_parameters(context.parameters)?;
     let (name, mut wanted) = match version {
         Some(number) => (format!("version {number}"), signed_version(ledger, &subject, number).await?),
         None if only => return Err(PlanError::Invalid("--only needs a version".into())),
@@ -125,12 +148,15 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let mut impact = Impact::new(context.cluster, context.target, Risk::Medium);
     let Verify { conditions, within_s } =
         impact.add_manifests(&[draft.effect(&subject)], context.ledger).await?;
-    let (mut blast, risk) = impact.finish();
     let note = |field: &String| Note::KeepsSecretField { field: field.clone() };
-    blast.notes.extend(kept.iter().map(note).chain(unknown_autoscalers));
+    impact.blast.notes.extend(kept.iter().map(note).chain(unknown_autoscalers));
     let summary = format!("restore {name} of {}", subject.kind_and_name());
-    Draft { summary, about_replicas: true, blast, risk: Some(risk), conditions, within_s, ..draft }
-        .plan(context, &subject)
+    let draft = Draft { summary, about_replicas: true, conditions, within_s, ..draft };
+    if let Some(list) = restart {
+        return Box::pin(restore_readers::add(draft.plan(context, &subject)?, context, &list, impact)).await;
+    }
+    let (blast, risk) = impact.finish();
+    Draft { blast, risk: Some(risk), ..draft }.plan(context, &subject)
 }
 
 /// Returns `now` with the values from `before` in the fields that differ in `after`. A list is one field.

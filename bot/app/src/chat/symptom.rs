@@ -45,7 +45,7 @@ async fn diagnosed(app: &App, id: IncidentId) -> Result<Option<(Incident, Handli
         let found = app.ledger.incidents().incident(id).await?;
         let waits = found.as_ref().is_some_and(|(incident, handling)| {
             let age = app.now().duration_since(incident.times.detected);
-            let can_be_symptom = matches!(incident.group, Group::Workload { .. });
+            let can_be_symptom = matches!(incident.group, Group::Workload { .. } | Group::Node { .. });
             can_be_symptom && handling.diagnosis.is_none() && incident.end.is_none() && age.abs() < PATIENCE
         });
         if !waits {

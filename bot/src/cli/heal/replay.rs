@@ -216,6 +216,7 @@ async fn replay_reaction(
                         at,
                         healed: matches!(incident.end, Some(End::Healed { .. })),
                         rolled_back: false,
+                        is_exempt: false,
                     });
                 }
                 let action = action(&proposal.then);

@@ -18,7 +18,7 @@ use actions::catalogue::PlanError;
 use cluster::views::Workload;
 use cluster::{Cluster, owner};
 use language::{ADD_NODES, EXPAND_VOLUMES, RAISE_LIMIT, RAISE_MAXIMUM, RESTORE_PREVIOUS, RETRY_JOB};
-use model::{ObjectRef, Target};
+use model::{IncidentId, ObjectRef, Target};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -87,6 +87,7 @@ fn arguments<T: DeserializeOwned>(parameters: &Map<String, Value>) -> Result<T, 
 /// Returns `None` for an ordinary step. Fails with the reason if there is nothing to propose.
 pub(super) async fn compute(
     healer: &Healer,
+    incident: IncidentId,
     step: &str,
     target: Option<&Target>,
     parameters: &Map<String, Value>,
@@ -103,7 +104,9 @@ pub(super) async fn compute(
         EXPAND_VOLUMES => Box::pin(volume::expand(&find().await?, arguments(parameters)?)).await?,
         RETRY_JOB => Box::pin(job::retry(&find().await?)).await?,
         ADD_NODES => Box::pin(nodes::add(healer, &find().await?)).await?,
-        RESTORE_PREVIOUS => Box::pin(version::restore(healer, &find().await?)).await?,
+        RESTORE_PREVIOUS => {
+            Box::pin(version::restore(healer, incident, &find().await?, arguments(parameters)?)).await?
+        }
         _ => return Ok(None),
     }))
 }

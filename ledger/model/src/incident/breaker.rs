@@ -28,6 +28,9 @@ pub struct HealingAttempt {
     pub healed: bool,
     /// Whether one of the requests was rolled back because its verification failed.
     pub rolled_back: bool,
+    /// Whether the healing changes nothing without an approval. The hourly limits then leave it out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_exempt: bool,
 }
 
 /// The circuit breaker for one rule and one target.

@@ -2,7 +2,7 @@
 
 use super::group::Group;
 use crate::IncidentId;
-use crate::event::{Fingerprint, Workload};
+use crate::event::{Fingerprint, NamedObject, Workload};
 use diagnosis::{Change, ChangeKind, Fault, Finding, Fix, ObjectRef};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,9 @@ pub struct Cause {
     pub finding: Finding,
     /// The workload or the node of the incident.
     pub subject: ObjectRef,
+    /// The zone of the node at fault, if most of its nodes are down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
 }
 
 /// The kinds whose last change a rule may undo. A quota is somebody's decision, and stays.
@@ -59,7 +62,7 @@ impl Cause {
     /// Returns `None` if the finding only repeats the problem of `subject`, such as its crashes.
     pub fn of(finding: Finding, subject: &ObjectRef) -> Option<Cause> {
         let finding = Finding { evidence: Vec::new(), affected: Vec::new(), ..finding };
-        let cause = Cause { finding, subject: subject.clone() };
+        let cause = Cause { finding, subject: subject.clone(), zone: None };
         (!cause.finding.fault.is_symptom() || !cause.word().is_empty()).then_some(cause)
     }
 
@@ -110,6 +113,11 @@ impl Cause {
         self.finding.change.as_ref().filter(|_| matches!(self.word(), "release" | "configuration"))
     }
 
+    /// Returns the ConfigMap whose change is the cause.
+    pub fn config_map(&self) -> Option<&ObjectRef> {
+        self.finding.change.as_ref().filter(|_| self.word() == "configuration").map(|change| &change.object)
+    }
+
     pub fn container(&self) -> Option<&str> {
         match &self.finding.fault {
             Fault::MemoryLimit { container, .. } | Fault::CpuLimit { container, .. } => Some(container),
@@ -122,16 +130,35 @@ impl Cause {
         if let Some(Fix::Scale { replicas, .. }) = self.finding.fix { Some(replicas) } else { None }
     }
 
-    /// Returns the node or the workload that has the problem, if that is not the one of `own`.
+    /// Returns the zone, the node or the workload that has the problem, if that is not the one of `own`.
     pub fn elsewhere(&self, own: &Group) -> Option<Group> {
         let cluster = own.cluster().map(String::from);
-        let group = match self.finding.fault {
-            Fault::Node { .. } => Group::Node { cluster, node: self.finding.object.name.clone() },
+        let group = match (&self.finding.fault, &self.zone) {
+            (_, Some(zone)) => Group::Name { cluster, namespace: None, name: format!("zone {zone}") },
+            (Fault::Node { .. }, None) => Group::Node { cluster, node: self.finding.object.name.clone() },
             _ => {
                 let ObjectRef { kind, namespace, name } = self.callee()?.clone();
                 Group::Workload { cluster, namespace: Some(namespace), workload: Workload { kind, name } }
             }
         };
         (group != *own).then_some(group)
+    }
+
+    /// Returns what other incidents can have as their cause too: a zone, a node, a callee, or an
+    /// object that several workloads use.
+    pub fn source(&self, own: &Group) -> Option<Group> {
+        self.elsewhere(own).or_else(|| {
+            let object = match self.word() {
+                "configuration" => self.config_map()?,
+                "change" => self.restorable()?,
+                "missing" | "quota" => &self.finding.object,
+                _ => return None,
+            };
+            Some(Group::Object {
+                cluster: own.cluster().map(String::from),
+                namespace: own.namespace().map(String::from),
+                object: NamedObject::new(&object.kind, object.name.as_str()),
+            })
+        })
     }
 }

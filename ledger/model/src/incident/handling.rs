@@ -92,11 +92,11 @@ impl Handling {
         Some(&self.diagnosis.as_ref()?.last_found.as_ref()?.1)
     }
 
-    /// Whether a node or another service has the problem, so that no fix of `own` can help.
+    /// Whether another incident stands for the cause, or no fix of `own` can help against it.
     /// A change that Petrel can undo is the job of the one incident that stands for it.
     pub fn is_symptom(&self, own: &Group) -> bool {
         self.cause().is_some_and(|cause| {
-            cause.elsewhere(own).is_some() && (self.parent().is_some() || cause.restorable().is_none())
+            self.parent().is_some() || cause.elsewhere(own).is_some() && cause.restorable().is_none()
         })
     }
 

@@ -1,6 +1,6 @@
-//! Alert storms (G9): while new problems arrive quickly in a cluster, every change by Petrel needs
-//! an approval. The number of open incidents does not matter, because most clusters have alerts
-//! that always fire.
+//! Alert storms (G9): while new problems arrive quickly in a cluster, or many workloads have
+//! recently become unhealthy, every change by Petrel needs an approval. The number of open incidents
+//! does not matter, because most clusters have alerts that always fire.
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ pub const STORM_INCIDENTS: usize = 20;
 /// Number of new alerts within a minute at which an alert storm begins.
 const STORM_ALERTS: usize = 100;
 /// A storm ends when new incidents and new alerts have stayed below half of their thresholds for
-/// this long.
+/// this long, and unhealthy workloads below theirs.
 const CALM: SignedDuration = SignedDuration::from_mins(10);
 
 /// The rates that determine whether a cluster is in an alert storm.
@@ -20,6 +20,8 @@ pub struct StormCounts {
     pub opened: usize,
     /// Number of alerts that began within the last minute.
     pub arrivals: usize,
+    /// Number of workloads with bad health that began within [`StormCounts::STANDING_AFTER`].
+    pub unhealthy: usize,
 }
 
 impl StormCounts {
@@ -27,14 +29,16 @@ impl StormCounts {
     /// A problem that began longer ago is not new, even if Petrel has only just heard of it, for
     /// example after its installation.
     pub const STANDING_AFTER: SignedDuration = SignedDuration::from_hours(1);
+    /// Number of unhealthy workloads at which an alert storm begins.
+    pub const MANY_UNHEALTHY: usize = 20;
     /// Higher counts change no decision.
     pub const ENOUGH: usize = STORM_ALERTS;
 
     pub fn is_storm(self) -> bool {
-        self.reaches_part(1)
+        self.reaches_part(1) || self.unhealthy >= Self::MANY_UNHEALTHY
     }
 
-    /// Whether a count has reached its threshold divided by `part`.
+    /// Whether a rate has reached its threshold divided by `part`.
     fn reaches_part(self, part: usize) -> bool {
         self.opened * part >= STORM_INCIDENTS || self.arrivals * part >= STORM_ALERTS
     }
@@ -75,7 +79,7 @@ impl Storm {
                 (Storm::Rages { since: now, quiet: None }, StormTransition::Begins)
             }
             Storm::Calm => (Storm::Calm, StormTransition::None),
-            Storm::Rages { since, .. } if load.reaches_part(2) => {
+            Storm::Rages { since, .. } if load.reaches_part(2) || load.is_storm() => {
                 (Storm::Rages { since, quiet: None }, StormTransition::None)
             }
             Storm::Rages { since, quiet } => {

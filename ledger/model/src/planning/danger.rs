@@ -138,6 +138,7 @@ pub enum Danger {
     },
 
     ExternalChange,
+    SeveralWorkloads,
     /// The danger concerns one of several workloads.
     In {
         workload: String,

@@ -135,6 +135,8 @@ pub enum Note {
     SeeNewValues { workloads: String },
     #[error("no Deployment, StatefulSet or DaemonSet reads these keys")]
     NoReader,
+    #[error("{workload} does not exist, so Petrel does not restart it")]
+    AbsentReader { workload: String },
 
     // A change goes back.
     #[error(

@@ -85,6 +85,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     match stage {
         Stage::Starting if due => started(control, place, &pod),
         Stage::Finishing if due => finished(control, place, &pod),
+        Stage::Crashed if due && has_crashed_by_config(&pod) => started(control, place, &pod),
         Stage::Crashed if due => crash(control, place, &pod),
         Stage::Dying if due => {
             let (report, wait) = container::died(&pod, control.now);
@@ -147,7 +148,8 @@ fn start(control: &mut Control<'_>, place: &Place, pod: &Arc<Value>) {
 
 /// Ends the start-up of a pod: the pod runs, or reports its error.
 fn started(control: &mut Control<'_>, place: &Place, pod: &Arc<Value>) {
-    match Behaviour::of(pod) {
+    let behaviour = if reads_bad_config(control, pod) { Behaviour::Crash } else { Behaviour::of(pod) };
+    match behaviour {
         Behaviour::Missing => {
             enter(control, place, pod, Stage::Stuck, Duration::ZERO);
             write(control, pod, container::missing(pod, control.now));
@@ -170,6 +172,22 @@ fn started(control: &mut Control<'_>, place: &Place, pod: &Arc<Value>) {
             }
         }
     }
+}
+
+fn config_maps(pod: &Value) -> impl Iterator<Item = &str> {
+    let sources = list(pod, &["spec", "containers"]).iter().flat_map(|one| list(one, &["envFrom"]));
+    sources.filter_map(|source| source["configMapRef"]["name"].as_str())
+}
+
+fn reads_bad_config(control: &Control<'_>, pod: &Value) -> bool {
+    let mut maps =
+        config_maps(pod).filter_map(|name| control.store.get("configmaps", object::namespace(pod), name));
+    maps.any(|map| map["data"].as_object().is_some_and(|data| data.values().any(|value| value == "crash")))
+}
+
+/// Such a pod reads its ConfigMaps again with each restart.
+fn has_crashed_by_config(pod: &Value) -> bool {
+    config_maps(pod).next().is_some() && Behaviour::of(pod) == Behaviour::Good && !container::ends(pod)
 }
 
 fn finished(control: &mut Control<'_>, place: &Place, pod: &Arc<Value>) {

@@ -21,6 +21,7 @@ pub fn cause(cause: &Cause, began: Timestamp) -> String {
         true => format!("This workload depends on {callee}."),
         false => format!("This workload depends on {callee} in {}.", callee.namespace),
     }));
+    sentences.extend(cause.zone.as_ref().map(|zone| format!("Most nodes of zone {zone} are down.")));
     sentences.push(finding.explain(began).what);
     sentences.extend(match &finding.change {
         Some(change) => Some(history(change, began)),

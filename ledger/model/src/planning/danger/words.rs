@@ -119,6 +119,7 @@ impl Display for Danger {
                 let later = fields.as_deref().unwrap_or("it was deleted");
                 write!(f, "{object} has changed again since, and the undo overwrites that: {later}")
             }
+            SeveralWorkloads => f.write_str("the request restarts several workloads"),
             ExternalChange => f.write_str("Petrel cannot assess an external change"),
             In { workload, danger } => match danger.to_string() {
                 text if text.starts_with(workload) => f.write_str(&text),
