@@ -1,6 +1,6 @@
 //! The alerts about a service that is worse than before.
 
-use super::course::is_outage;
+use super::course::{is_outage, no_requests};
 use crate::intake::kubernetes::watcher_event;
 use jiff::Timestamp;
 use ledger::NewEvent;
@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 pub const SOURCE: &str = "verdicts/";
 const AFTER_CHANGE: &str = "WorseAfterChange";
 const SUDDEN: &str = "FailingRequests";
-pub const EVENTS: [&str; 2] = [AFTER_CHANGE, SUDDEN];
+const NO_REQUESTS: &str = "RequestsEnded";
+pub const EVENTS: [&str; 3] = [AFTER_CHANGE, SUDDEN, NO_REQUESTS];
 
 pub(super) fn source(cluster: &str) -> String {
     format!("{SOURCE}{cluster}")
@@ -38,6 +39,7 @@ pub(super) fn event(before: &WorkloadWatch, after: &WorkloadWatch, now: Timestam
 fn firing(watch: &WorkloadWatch, alarm: &WatchAlarm) -> Event {
     let (target, found) = (&watch.workload, &alarm.found);
     let (name, text) = match alarm.occasion {
+        _ if *found == no_requests() => (NO_REQUESTS, "Steady requests have ended with the last change.".to_string()),
         Occasion::Release => (AFTER_CHANGE, format!("Worse since the last release: {found}.")),
         Occasion::Restart => (AFTER_CHANGE, format!("Worse since the last restart: {found}.")),
         Occasion::Configuration => (AFTER_CHANGE, format!("Worse since a ConfigMap has changed: {found}.")),

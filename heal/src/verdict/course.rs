@@ -145,6 +145,10 @@ fn conclude(
     watch.progress.alarm = match (&health, alarm) {
         _ if !may_alarm => None,
         (Health::Worse { .. }, Some(alarm)) => Some(alarm),
+        (Health::RequestsEnded, Some(alarm)) if alarm.found == no_requests() => Some(alarm),
+        (Health::RequestsEnded, None) if !is_sudden => {
+            Some(WatchAlarm { since: round.ready.min(now), occasion: watch.occasion, found: no_requests() })
+        }
         (unknown, Some(alarm)) if unknown.is_unknown() => Some(alarm),
         (Health::Worse { found, .. }, None) if is_alarming => {
             Some(WatchAlarm { since: round.ready.min(now), occasion: watch.occasion, found: found.clone() })
@@ -162,6 +166,12 @@ fn conclude(
         verdicts.drain(..verdicts.len().saturating_sub(MAX_VERDICTS));
     }
     WorkloadWatch { due_at: watch.progress.alarm.is_some().then_some(now), ..watch }
+}
+
+/// The harm of a change after which a steady stream of requests has ended.
+pub(super) fn no_requests() -> SignalFigures {
+    let figure = SignalFigure { signal: ServiceSignal::Requests, before: 1_000_000, after: 0 };
+    SignalFigures { workload: None, figures: vec![figure] }
 }
 
 /// Returns true if a large share of the requests fails.
@@ -259,6 +269,9 @@ mod tests {
             (Release, vec![worse(None), Health::Unreadable], true, 2),
             (Release, vec![worse(None), good(1)], false, 2),
             (Release, vec![worse(None), Health::TooLittleTraffic], false, 2),
+            (Release, vec![worse(None), Health::RequestsEnded], false, 2),
+            (Release, vec![Health::RequestsEnded, Health::RequestsEnded], true, 1),
+            (Release, vec![Health::RequestsEnded, good(1)], false, 2),
             (Errors, vec![good(1)], false, 0),
             (Errors, vec![shared()], true, 1),
         ] {

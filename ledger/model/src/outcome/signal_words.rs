@@ -87,7 +87,7 @@ impl Display for SignalFigure {
 impl ServiceSignal {
     pub fn unit(&self) -> &'static str {
         match self {
-            ServiceSignal::Errors | ServiceSignal::Objective(_) => "%",
+            ServiceSignal::Errors | ServiceSignal::Objective(_) | ServiceSignal::Requests => "%",
             ServiceSignal::Latency => "ms",
             ServiceSignal::Restarts
             | ServiceSignal::OomKills
@@ -101,7 +101,7 @@ impl ServiceSignal {
     pub fn in_unit(&self, millionths: u64) -> f64 {
         millionths as f64
             / match self {
-                ServiceSignal::Errors | ServiceSignal::Objective(_) => 1e4,
+                ServiceSignal::Errors | ServiceSignal::Objective(_) | ServiceSignal::Requests => 1e4,
                 ServiceSignal::Latency => 1e3,
                 ServiceSignal::Restarts
                 | ServiceSignal::OomKills
@@ -118,6 +118,7 @@ impl Display for ServiceSignal {
             ServiceSignal::Errors => "errors",
             ServiceSignal::Objective(name) => return write!(f, "misses of \"{}\"", plain(name)),
             ServiceSignal::Latency => "latency",
+            ServiceSignal::Requests => "requests",
             ServiceSignal::Restarts => "restarts",
             ServiceSignal::OomKills => "OOM kills",
             ServiceSignal::Crashes(container) => {

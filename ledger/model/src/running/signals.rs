@@ -150,6 +150,8 @@ pub enum ServiceSignal {
     ReadyPods,
     /// The pods of a new release that have not become ready within its deadline.
     StuckPods,
+    /// The requests, as a share of those before the change.
+    Requests,
 }
 
 /// Why a change stays although its service got worse.
