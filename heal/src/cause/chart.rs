@@ -8,7 +8,7 @@ use diagnosis::Measure;
 use forecast::verdict::Step;
 use jiff::Timestamp;
 use model::event::Event;
-use model::incident::MetricEvidence;
+use model::incident::{Harm, MetricEvidence};
 use std::time::Duration;
 
 pub const PERIOD: Duration = Duration::from_secs(3600);
@@ -18,6 +18,8 @@ const MIN_POINTS: usize = 5;
 /// The usual alerts fire after at most this many steps of a problem.
 const PROBLEM_STEPS: usize = 20;
 const RECENT_STEPS: usize = 5;
+/// Fewer failed requests than this share explain no alert.
+const FEW_ERRORS: f64 = 0.01;
 const CLAIM_FULL: &str = r#"100 * max(1 - kubelet_volume_stats_available_bytes{$labels namespace="$namespace",persistentvolumeclaim="$name"} / kubelet_volume_stats_capacity_bytes{$labels namespace="$namespace",persistentvolumeclaim="$name"})"#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,27 +35,34 @@ enum Plotted {
     Cpu,
 }
 
-/// Returns what the alert reports, else the first signal that is unusual, else the CPU usage.
-fn choose(alert: &str, steps: &[Step], lacks_pods: bool) -> Plotted {
+/// Returns the signal that shows the harm, else the first unusual one. Only a mere warning gets the
+/// CPU usage. An outage has no chart while Prometheus does not show it.
+fn choose(alert: &str, harm: Option<Harm>, steps: &[Step], lacks_pods: bool) -> Option<Plotted> {
     let (normal, problem) = steps.split_at(steps.len().saturating_sub(PROBLEM_STEPS));
     let recent = problem[problem.len().saturating_sub(RECENT_STEPS)..].to_vec();
+    let has_errors = recent.iter().any(|step| step.failed > FEW_ERRORS * step.requests);
+    let is_timed = recent.iter().any(|step| step.timed > 0.0);
     let signals = of_traffic(&Traffic { normal: normal.to_vec(), recent, ..Traffic::default() });
-    match (alert, signals.risen()) {
-        ("CPUThrottlingHigh" | crate::checks::CPU_AT_LIMIT, _) => Plotted::Throttling,
-        ("KubeHpaMaxedOut", _) => Plotted::Replicas,
-        _ if alert == "OOMKilled" || problem.iter().any(|step| step.oom_kills > 0.0) => Plotted::Memory,
-        ("CrashLoopBackOff" | "KubePodCrashLooping", _) => Plotted::Restarts,
+    Some(match (harm, signals.risen()) {
+        (None, _) if ["CPUThrottlingHigh", crate::checks::CPU_AT_LIMIT].contains(&alert) => Plotted::Throttling,
+        (None, _) if alert == "KubeHpaMaxedOut" => Plotted::Replicas,
+        _ if harm == Some(Harm::OutOfMemory) || problem.iter().any(|step| step.oom_kills > 0.0) => Plotted::Memory,
+        (Some(Harm::Errors), _) if has_errors => Plotted::Errors,
+        (Some(Harm::NoRequests), _) => Plotted::Requests,
         _ if problem.iter().any(|step| step.restarts > 0.0) => Plotted::Restarts,
         (_, Some(Measure::Errors)) => Plotted::Errors,
         (_, Some(Measure::Latency)) => Plotted::Latency,
         _ if lacks_pods => Plotted::ReadyPods,
         _ if signals.load().is_some() => Plotted::Requests,
-        _ => Plotted::Cpu,
-    }
+        (Some(Harm::Worse | Harm::BudgetBurn), _) if has_errors => Plotted::Errors,
+        (Some(Harm::Worse | Harm::Latency), _) if is_timed => Plotted::Latency,
+        (Some(_), _) => return None,
+        (None, _) => Plotted::Cpu,
+    })
 }
 
-/// Returns the chart for an event about a workload or a volume claim.
-pub async fn of_event(prometheus: &Prometheus, event: &Event, now: Timestamp) -> Option<MetricEvidence> {
+/// Returns the chart for an event about a workload or a volume claim. `harm` is that of its incident.
+pub async fn of_event(prometheus: &Prometheus, event: &Event, harm: Option<Harm>, now: Timestamp) -> Option<MetricEvidence> {
     let namespace = event.subject.namespace.as_deref()?;
     if let Some(claim) = event.subject.object.as_ref().filter(|object| object.kind == CLAIM) {
         let query =
@@ -77,7 +86,7 @@ pub async fn of_event(prometheus: &Prometheus, event: &Event, now: Timestamp) ->
         let ends = (range.start()..).step_by(STEP.as_secs() as usize);
         chart(title(what), ends.zip(steps.iter().map(value)).collect())
     };
-    let (what, query) = match choose(&event.name, &steps, missing_pods.is_some_and(|pods| pods > 0.0)) {
+    let (what, query) = match choose(&event.name, harm, &steps, missing_pods.is_some_and(|pods| pods > 0.0))? {
         Plotted::Restarts => return of_steps("restarts per minute", |step| step.restarts),
         Plotted::Errors => {
             return of_steps("% of requests that fail", |step| 100.0 * step.failed / step.requests);
@@ -127,12 +136,27 @@ mod tests {
             ("Sick", Step { requests: 300.0, ..calm }, false, Plotted::Requests),
             ("Sick", calm, true, Plotted::ReadyPods),
             ("Sick", calm, false, Plotted::Cpu),
-            ("KubePodCrashLooping", calm, false, Plotted::Restarts),
+            ("KubePodCrashLooping", Step { restarts: 1.0, ..calm }, true, Plotted::Restarts),
             ("CPUThrottlingHigh", Step { seconds: 90.0, ..calm }, false, Plotted::Throttling),
         ] {
             let steps = [vec![calm; 50], vec![problem; 11]].concat();
-            assert_eq!(choose(alert, &steps, lacks_pods), expected, "{problem:?}");
+            assert_eq!(choose(alert, Harm::of(alert), &steps, lacks_pods), Some(expected), "{problem:?}");
         }
-        assert_eq!(choose("Sick", &[], false), Plotted::Cpu);
+        assert_eq!(choose("Sick", None, &[], false), Some(Plotted::Cpu));
+    }
+
+    #[test]
+    fn a_young_outage_gets_its_own_signal_or_no_chart() {
+        let calm = Step { requests: 100.0, timed: 100.0, seconds: 10.0, ..Step::default() };
+        for (alert, last, expected) in [
+            ("FailingRequests", Step { failed: 35.0, ..calm }, Some(Plotted::Errors)),
+            ("WorseAfterChange", Step { failed: 35.0, ..calm }, Some(Plotted::Errors)),
+            ("WorseAfterChange", Step { seconds: 90.0, ..calm }, Some(Plotted::Latency)),
+            ("FailingRequests", calm, None),
+            ("CrashLoopBackOff", calm, None),
+        ] {
+            let steps = [vec![calm; 60], vec![last]].concat();
+            assert_eq!(choose(alert, Harm::of(alert), &steps, false), expected, "{alert}");
+        }
     }
 }

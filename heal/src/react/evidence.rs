@@ -1,5 +1,6 @@
 //! Collects evidence for the card of an incident: the last log lines, Kubernetes warnings,
-//! and one hour of a metric. This happens once per problem, and never delays the healing.
+//! and one hour of a metric. This never delays the healing. The chart of an outage is read again,
+//! because Petrel often notices the harm before Prometheus has samples of it.
 
 use crate::cause::chart;
 use crate::healer::Healer;
@@ -9,11 +10,11 @@ use crate::rules::fill_query;
 use crate::turns::Work;
 use cluster::Cluster;
 use cluster::evidence::{gather, reasons};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use language::ast::{Part, Probe};
 use model::IncidentId;
 use model::event::Event;
-use model::incident::{Handling, Incident, IncidentEvidence, MetricEvidence};
+use model::incident::{Handling, Harm, Incident, IncidentEvidence, MetricEvidence};
 use std::time::Duration;
 
 /// The pause of a task after it has collected the evidence of an incident.
@@ -21,17 +22,20 @@ const PAUSE: Duration = Duration::from_millis(150);
 const TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum number of new log messages to show.
 const MESSAGES: usize = 3;
+/// The ages of an outage at which Petrel reads its chart again.
+const NEW_CHARTS: [SignedDuration; 2] = [SignedDuration::from_mins(2), SignedDuration::from_mins(10)];
 
 /// Starts a task that collects evidence.
-/// Does nothing if the incident already has evidence, or if too many incidents wait.
+/// Does nothing if the incident has current evidence, or if too many incidents wait.
 pub fn collect(healer: &Healer, incident: &Incident, handling: &Handling, now: Timestamp) {
-    if !lacks_evidence(incident, handling) {
+    if !lacks_evidence(incident, handling, now) {
         return;
     }
     let Some(event) = handling.leading_event().cloned() else { return };
     let Ok(place) = healer.turns.of(Work::EvidenceQueue).try_acquire_owned() else { return };
     let turns = healer.turns.of(Work::Evidence);
     let (healer, id, turn) = (healer.clone(), incident.id, turns.clone().try_acquire_owned().ok());
+    let harm = incident.harm();
     tokio::spawn(async move {
         let _place = place;
         let _turn = match turn {
@@ -40,14 +44,14 @@ pub fn collect(healer: &Healer, incident: &Incident, handling: &Handling, now: T
                 let Ok(turn) = turns.acquire_owned().await else { return };
                 // While this task waited, the incident may have ended,
                 // or another task may have collected its evidence.
-                if !is_wanted(&healer, id).await {
+                if !is_wanted(&healer, id, now).await {
                     return;
                 }
                 turn
             }
         };
         // Store even an empty result, so that Petrel does not ask the cluster again.
-        let seen = gather_evidence(&healer, &event, now).await;
+        let seen = gather_evidence(&healer, &event, harm, now).await;
         if let Err(error) = healer.ledger.incidents().store_incident_evidence(id, seen).await {
             tracing::warn!(incident.id = %id, %error, "cannot store the evidence of an incident");
         }
@@ -55,16 +59,20 @@ pub fn collect(healer: &Healer, incident: &Incident, handling: &Handling, now: T
     });
 }
 
-fn lacks_evidence(incident: &Incident, handling: &Handling) -> bool {
-    incident.end.is_none() && handling.seen.is_none()
+fn lacks_evidence(incident: &Incident, handling: &Handling, now: Timestamp) -> bool {
+    let is_outdated = |seen: &IncidentEvidence| {
+        let mut times = NEW_CHARTS.iter().map(|age| incident.times.detected + *age);
+        incident.harm().is_some() && times.any(|due| seen.at < due && due <= now)
+    };
+    incident.end.is_none() && handling.seen.as_ref().is_none_or(is_outdated)
 }
 
-async fn is_wanted(healer: &Healer, id: IncidentId) -> bool {
+async fn is_wanted(healer: &Healer, id: IncidentId, now: Timestamp) -> bool {
     let found = healer.ledger.incidents().incident(id).await.ok().flatten();
-    found.is_some_and(|(incident, handling)| lacks_evidence(&incident, &handling))
+    found.is_some_and(|(incident, handling)| lacks_evidence(&incident, &handling, now))
 }
 
-async fn gather_evidence(healer: &Healer, event: &Event, now: Timestamp) -> IncidentEvidence {
+async fn gather_evidence(healer: &Healer, event: &Event, harm: Option<Harm>, now: Timestamp) -> IncidentEvidence {
     let subject = &event.subject;
     let cluster = subject.cluster.as_deref().and_then(|name| healer.clusters.get(name).ok());
     let Some(cluster) = cluster else { return IncidentEvidence::none(now) };
@@ -73,7 +81,7 @@ async fn gather_evidence(healer: &Healer, event: &Event, now: Timestamp) -> Inci
     if let (Some(object), None) = (&subject.object, &subject.pod) {
         let reasons = reasons(&cluster, subject.namespace.as_deref(), &object.kind, &object.name);
         let (reasons, metric) =
-            tokio::join!(or_nothing(reasons), or_nothing(metric(healer, &cluster, event, now)));
+            tokio::join!(or_nothing(reasons), or_nothing(metric(healer, &cluster, event, harm, now)));
         return IncidentEvidence { reasons, metric, ..IncidentEvidence::none(now) };
     }
     if let (None, Some(node)) = (&subject.namespace, &subject.node) {
@@ -93,7 +101,7 @@ async fn gather_evidence(healer: &Healer, event: &Event, now: Timestamp) -> Inci
     };
     let (found, metric, new) = tokio::join!(
         or_nothing(gather(&cluster, namespace, kind, name, subject.pod.as_deref())),
-        or_nothing(metric(healer, &cluster, event, now)),
+        or_nothing(metric(healer, &cluster, event, harm, now)),
         or_nothing(new_messages(healer, place_of(cluster.name(), namespace, name), now))
     );
     // Prefer the log lines that log patrol found. They are more relevant than the latest lines.
@@ -118,7 +126,7 @@ async fn new_messages(healer: &Healer, place: String, now: Timestamp) -> Vec<Str
 }
 
 /// Returns the metric in the condition of one of people's own rules, or else the signal that is wrong.
-async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, now: Timestamp) -> Option<MetricEvidence> {
+async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, harm: Option<Harm>, now: Timestamp) -> Option<MetricEvidence> {
     let prometheus = cluster.prometheus().ok()?;
     let rules = healer.rules.current();
     let own = rules.matching(event).into_iter().filter(|rule| !rule.is_shipped());
@@ -130,7 +138,7 @@ async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, now: Timestam
             _ => None,
         });
     let Some((query, bound)) = compared else {
-        return Box::pin(chart::of_event(prometheus, event, now)).await;
+        return Box::pin(chart::of_event(prometheus, event, harm, now)).await;
     };
     let measured = chart::of_query(prometheus, query.chars().take(80).collect(), &query, now).await?;
     Some(MetricEvidence { bound: Some(bound), ..measured })

@@ -70,7 +70,7 @@ pub async fn ensure_for_request(app: &App, request: &Request) -> Option<Picture>
 pub async fn ensure_for_incident(app: &App, incident: &Incident, handling: &Handling) -> Option<Picture> {
     let seen = handling.seen.as_ref()?;
     let metric = seen.metric.as_ref()?;
-    // A later problem of the incident has its own evidence, and so its own picture.
+    // Newer evidence gets its own picture.
     let id = PictureId(uuid::Uuid::from_u128(
         incident.id.0.as_u128() ^ u128::from(seen.at.as_second().unsigned_abs()),
     ));
