@@ -35,7 +35,7 @@ pub(super) const SHOWN_STATES: &[RequestState] = &[
     RequestState::Unknown,
 ];
 
-/// Returns requests, configuration changes by other tools, and changes of nodes. Includes the
+/// Returns requests, configuration changes by other tools, and events of nodes. Includes the
 /// subject's ConfigMaps and nodes only if `with_dependencies` is true.
 pub(super) async fn read_changes(
     ledger: &Ledger,

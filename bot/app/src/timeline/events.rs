@@ -14,6 +14,8 @@ use text::shorten::truncate_chars;
 
 /// Maximum length of an event's message in characters.
 const MAX_MESSAGE_CHARS: usize = 160;
+/// The events that say that somebody or something has changed a node.
+const CHANGES: [&str; 4] = ["NodeNotSchedulable", "NodeSchedulable", "Rebooted", "RemovingNode"];
 
 /// Returns one line for each reason and workload, with the newest event. `events` must begin with
 /// the newest event.
@@ -32,6 +34,7 @@ pub(super) fn event_lines(events: Vec<ClusterEvent>) -> Vec<TimelineLine> {
         let access = Access::events(&cluster, scope);
         TimelineLine {
             tone: if event.warning { Tone::Bad } else { Tone::Neutral },
+            is_report: !CHANGES.contains(&reason.as_str()),
             link: address::object(&cluster, namespace.as_deref(), &kind, &name),
             object: Some(Target { cluster, namespace, kind: "Event".into(), name: String::new(), uid: None }),
             ..TimelineLine::new(event.last, text, access.into())

@@ -32,6 +32,8 @@ pub struct TimelineLine {
     pub is_release: bool,
     /// Whether this is a request that has not started, and so has changed nothing yet.
     pub is_pending: bool,
+    /// Whether this is a Kubernetes event that only reports a state, such as a kubelet's warning.
+    pub is_report: bool,
     /// For a running request, the text without its progress.
     pub without_progress: Option<String>,
 }
@@ -50,6 +52,7 @@ impl TimelineLine {
             object: None,
             is_release: false,
             is_pending: false,
+            is_report: false,
             without_progress: None,
         }
     }

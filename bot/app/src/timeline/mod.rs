@@ -117,7 +117,7 @@ pub async fn changes_around_incident(
     let (began, ended) = (incident.times.began, incident.ended_at().unwrap_or(Timestamp::MAX));
     let mut found = read_changes(ledger, &subject, true, began - CARD_LOOKBACK, now).await?;
     let is_fix = |line: &TimelineLine| incident.healings.iter().any(|one| Some(one.request) == line.request);
-    found.retain(|line| line.at <= ended && !line.is_pending && !is_fix(line));
+    found.retain(|line| line.at <= ended && !line.is_pending && !line.is_report && !is_fix(line));
     found.sort_by_key(|line| std::cmp::Reverse(line.at));
     let (mut before, mut since): (Vec<_>, Vec<_>) = found.into_iter().partition(|line| line.at <= began);
     before.truncate(MAX_ON_CARD);
