@@ -48,6 +48,7 @@ const CUT: &str = "Output shortened. Narrow the query, or open the console.";
 
 /// Returns the body of a message. `address` returns the absolute URL of a console path.
 pub fn message(card: &Card, address: &dyn Fn(&str) -> String) -> Value {
+    let card = &card.folded();
     let drawn = |card: &Card, room| strip_defaults(json!(embed(card, address, room)));
     let (embeds, rows) = match card.short_incident() {
         Some(incident) => (

@@ -64,6 +64,17 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
     assert!(card.link.as_ref().unwrap().starts_with("/requests/"));
     assert!(incident.link.as_ref().unwrap().starts_with("/incidents/"));
 
+    let labels = |card: &Card| Vec::from_iter(card.buttons.iter().map(|button| button.label.clone()));
+    let (id, now) = (incident.subject.unwrap().as_incident(), Timestamp::now());
+    let on_phone = app::cards::incident::incident(&env.app, id, false, now).await.unwrap().unwrap().folded();
+    assert!(on_phone.text.as_deref().unwrap().starts_with("Problem: Sick at "), "{on_phone:?}");
+    assert_eq!(labels(&on_phone), ["Approve", "Deny", "Details"]);
+    assert_eq!(labels(on_phone.incident.as_deref().unwrap()), ["Show incident"]);
+    let below = on_phone.fields[on_phone.key_field_count()..].iter().map(|field| field.label.as_str());
+    assert_eq!(Vec::from_iter(below), ["Why", "Requested by"]);
+    let rest = labels(&app::cards::incident::unfolded(&env.app, id, now).await.unwrap().unwrap());
+    assert!(["Take over", "Show logs"].iter().all(|label| rest.iter().any(|one| one == label)), "{rest:?}");
+
     let eve = shown_to(&env, "eve", &card).await;
     assert_eq!((&eve.title, eve.incident), (&incident.title, None), "she may only read the incident");
     let cat = shown_to(&env, "cat", &card).await;
@@ -80,7 +91,6 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
     env.click("ann", "take", incident).await;
     let warning = "ann has taken over this incident. Ask them before you approve.";
     let warns = |card: &Card| card.fields.iter().any(|field| field.value == warning);
-    let id = incident.subject.unwrap().as_incident();
     let taken = app::cards::incident::incident(&env.app, id, false, Timestamp::now()).await.unwrap().unwrap();
     assert!(!warns(&card) && warns(&shown_to(&env, "bob", &taken).await), "{taken:?}");
     assert!(!warns(&shown_to(&env, "cat", &taken).await), "she may not read the incident");

@@ -52,6 +52,8 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
         "Details",
     ];
     assert_eq!(labels, usual);
+    let on_phone = Vec::from_iter(card.folded().buttons.into_iter().map(|button| button.label));
+    assert_eq!(on_phone, [usual[0], "Take over", "Silence for 1 h", "Details"]);
     assert_eq!(card.buttons[3].link.as_deref(), Some("/clusters/prod-eu/shop/deployment/checkout"));
 
     let ann = Browser::sign_in(bot::serve::router(env.app.clone()), "ann").await;
@@ -217,6 +219,17 @@ async fn a_timeline_contains_what_happened_to_a_node_that_is_gone() {
     let node = fail_node_of_checkout(&env).await;
     env.delete("v1", "Node", None, &node);
     env.answer("ann", "timeline deploy/checkout", &["the kubelet has stopped"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_card_of_an_incident_lists_no_report_of_a_kubelet_as_a_change() {
+    let env = Environment::with("timeline_no_change", ROOM).await;
+    fail_node_of_checkout(&env).await;
+    env.answer("ann", "timeline deploy/checkout", &["the kubelet has stopped"]).await;
+    let id = env.incident().await;
+    let card = incident::incident(&env.app, id, false, Timestamp::now()).await.unwrap().unwrap();
+    let mut changes = card.fields.iter().filter(|field| field.label.starts_with("Changed"));
+    assert!(changes.all(|field| !field.value.contains("kubelet")), "{card:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,6 +3,7 @@
 use super::button::{Button, ButtonAction, ButtonStyle};
 use super::card::Card;
 use super::field::GuardedField;
+use super::visible::without_backticks;
 use super::{cause, draw, objective, picture, request};
 use crate::access::{Guard, GuardedPart, guard, permission};
 use crate::shown::Shown;
@@ -75,6 +76,15 @@ pub async fn incident(
         Some(view) => with_attached_incident(card, request::with_picture(app, &view, now).await),
         None => card,
     }))
+}
+
+/// Returns what the button "Details" shows: the snapshot, with the buttons that chats leave out.
+pub async fn unfolded(app: &App, id: IncidentId, now: Timestamp) -> Result<Option<Card>, LedgerError> {
+    let Some(details) = Box::pin(incident(app, id, true, now)).await? else { return Ok(None) };
+    let Some(mut live) = Box::pin(incident(app, id, false, now)).await? else { return Ok(None) };
+    let Card { mut buttons, subject, digest, .. } = live.incident.take().map_or(live, |own| *own);
+    buttons.retain(|button| !button.is(ButtonAction::Details));
+    Ok(Some(Card { buttons, subject, digest, ..details }))
 }
 
 /// Returns the last manual fix of an incident that has ended, unless a rule healed the incident.
@@ -231,10 +241,9 @@ fn with_attached_incident(incident: Card, mut request: Card) -> Card {
     if request.finished {
         return incident;
     }
-    if let Some(cause) = &incident.cause {
-        request
-            .begin_with_cause(cause.clone(), [&incident.guard.needs[..], &incident.guard.cause[..]].concat());
-    }
+    let cause = incident.cause.as_ref().map(|cause| format!("\n{cause}")).unwrap_or_default();
+    let needs = [&incident.guard.needs[..], &incident.guard.cause[..]].concat();
+    request.begin_with_cause(format!("Problem: {}.{cause}", without_backticks(&incident.title)), needs);
     let mut incident = incident.without(GuardedPart::Fix).without(GuardedPart::Cause);
     incident.fields.retain(|field| !request.fields.contains(field));
     Card { incident: Some(Box::new(incident)), ..request }

@@ -8,6 +8,7 @@ pub mod chart;
 pub mod chart_data;
 pub mod draw;
 mod field;
+mod folded;
 pub mod incident;
 pub mod inspection;
 mod listed;

@@ -468,7 +468,7 @@ async fn details(app: &App, actor: &Actor, subject: SubjectId, now: Timestamp) -
     Ok(match app.view_for(&who, subject.as_request(), now).await? {
         Some(view) => Reply::private(cards::request::details(app, &view, now).await?),
         None => {
-            let card = incident::incident(app, subject.as_incident(), true, now).await?;
+            let card = Box::pin(incident::unfolded(app, subject.as_incident(), now)).await?;
             let card = card.and_then(|card| app.card_for_person(&who, card, now));
             card.map_or(Reply::Refused(Refusal::NoSuchRequest), Reply::private)
         }

@@ -70,7 +70,7 @@ pub async fn post_answer(app: &App, kept: KeptAnswer<'_>, now: Timestamp) -> Res
     Ok(Reply::public(Card { footer, ..released(card) }))
 }
 
-/// Handles "Show text" and "Review", which show a whole request or incident to one person.
+/// Handles "Show hidden text" and "Review", which show a whole request or incident to one person.
 pub async fn show(
     app: &App,
     actor: &Actor,

@@ -85,7 +85,7 @@ fn closed(card: Card, why: &str) -> Card {
 fn show_button(card: &Card, leads_to_decision: bool) -> Option<Button> {
     let button = match leads_to_decision {
         true => Button::action(ButtonAction::Show, "Review", ButtonStyle::Primary),
-        false => Button::action(ButtonAction::Show, "Show text", ButtonStyle::Plain),
+        false => Button::action(ButtonAction::Show, "Show hidden text", ButtonStyle::Plain),
     };
     match card.subject {
         Some(_) => Some(button),

@@ -56,6 +56,7 @@ const LINKS_ROOM: usize = 2_000;
 /// Draws a card. `address` turns a console path into an absolute URL. `picture` is the file id of
 /// the card's uploaded picture; without it, the message contains a description of the picture.
 pub fn message(card: &Card, address: impl Fn(&str) -> String, picture: Option<&SlackFileId>) -> Message {
+    let card = &card.folded();
     if card.is_line() {
         let link = card.link.as_deref().and_then(local).map(|path| address(&path));
         let line = line::line(card, link, |details| button(card, details, &address));

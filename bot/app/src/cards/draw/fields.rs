@@ -88,12 +88,16 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     all.extend(
         starts.map(|at| CardField::key("Starts", Shown::own(time(at))).with_role(FieldRole::PlannedTime)),
     );
-    all.extend(ask.why.as_deref().map(|why| CardField::key("Why", Shown::own(without_markup(why)))));
+    let origin = |label: &str, text: String| {
+        let field = CardField::key(label, Shown::own(text));
+        if ask.healing_rule.is_some() { field.with_role(FieldRole::Origin) } else { field }
+    };
+    all.extend(ask.why.as_deref().map(|why| origin("Why", without_markup(why))));
     // The requester writes the title of an external change, so it may not name the target.
     if plan.action == model::action_name::EXTERNAL {
         all.push(CardField::key("Namespace", Shown::own(plan.target.name.clone())));
     }
-    all.push(CardField::key("Requested by", Shown::own(requester(request))));
+    all.push(origin("Requested by", requester(request)));
     all.extend(image_change(plan).map(|_| CardField::new("Change", Shown::own(upper(&plan.summary)))));
     if !blast.budgets.is_empty() {
         all.push(CardField::new("Disruption budgets", Shown::own(blast.budgets.join(", "))));
