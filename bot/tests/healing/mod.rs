@@ -5,6 +5,7 @@ mod autoscaled;
 mod causes;
 mod checks;
 mod conditions;
+mod episodes;
 mod inspect;
 mod interventions;
 mod investigate;

@@ -313,3 +313,30 @@ async fn a_decision_in_a_thread_gets_the_whole_command_as_its_answer() {
     }
     assert_eq!(scene.proposal("checkout", "scale").await.id.short(), id);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outage_beside_a_standing_warning_keeps_its_own_severity_cause_and_times() {
+    let scene = Scene::new("proposals_episode", "").await;
+    let long_ago = scene.advance(0) - SignedDuration::from_hours(72);
+    scene.report(("CertificateExpiresSoon", "warning"), "checkout", "firing", long_ago).await;
+    let warning = scene.reconciled("checkout").await.0.id;
+    scene.release("checkout", CRASHING).await;
+    let (crash, began) = (("KubePodCrashLooping", "critical"), scene.advance(1));
+    scene.report(crash, "checkout", "firing", began).await;
+    let rollback = scene.proposal("checkout", "rollback").await;
+    scene.approve(&rollback).await;
+    scene.release("checkout", HEALTHY).await;
+    scene.report(crash, "checkout", "resolved", began).await;
+    scene.card_with("checkout", "Healed").await;
+
+    let (app, outage) = (&scene.env.app, scene.reconciled("checkout").await);
+    assert!(outage.0.times.began.duration_since(began).abs() < SignedDuration::from_secs(1));
+    let bob = app.gate.who(&actor("bob")).await.unwrap().unwrap();
+    let summary = app.story_for(&bob, outage, scene.now.get()).await.unwrap().markdown();
+    for part in ["checkout keeps crashing", "severity critical", "Release 2 with the image", "Result: Healed"]
+    {
+        assert!(summary.contains(part), "{part}: {summary}");
+    }
+    let (warning, _) = app.ledger.incidents().incident(warning).await.unwrap().unwrap();
+    assert_eq!((warning.end, warning.severity.number(), warning.healings.len()), (None, 3, 0));
+}

@@ -44,9 +44,13 @@ fn choose(alert: &str, harm: Option<Harm>, steps: &[Step], lacks_pods: bool) -> 
     let is_timed = recent.iter().any(|step| step.timed > 0.0);
     let signals = of_traffic(&Traffic { normal: normal.to_vec(), recent, ..Traffic::default() });
     Some(match (harm, signals.risen()) {
-        (None, _) if ["CPUThrottlingHigh", crate::checks::CPU_AT_LIMIT].contains(&alert) => Plotted::Throttling,
+        (None, _) if ["CPUThrottlingHigh", crate::checks::CPU_AT_LIMIT].contains(&alert) => {
+            Plotted::Throttling
+        }
         (None, _) if alert == "KubeHpaMaxedOut" => Plotted::Replicas,
-        _ if harm == Some(Harm::OutOfMemory) || problem.iter().any(|step| step.oom_kills > 0.0) => Plotted::Memory,
+        _ if harm == Some(Harm::OutOfMemory) || problem.iter().any(|step| step.oom_kills > 0.0) => {
+            Plotted::Memory
+        }
         (Some(Harm::Errors), _) if has_errors => Plotted::Errors,
         (Some(Harm::NoRequests), _) => Plotted::Requests,
         _ if problem.iter().any(|step| step.restarts > 0.0) => Plotted::Restarts,
@@ -62,7 +66,12 @@ fn choose(alert: &str, harm: Option<Harm>, steps: &[Step], lacks_pods: bool) -> 
 }
 
 /// Returns the chart for an event about a workload or a volume claim. `harm` is that of its incident.
-pub async fn of_event(prometheus: &Prometheus, event: &Event, harm: Option<Harm>, now: Timestamp) -> Option<MetricEvidence> {
+pub async fn of_event(
+    prometheus: &Prometheus,
+    event: &Event,
+    harm: Option<Harm>,
+    now: Timestamp,
+) -> Option<MetricEvidence> {
     let namespace = event.subject.namespace.as_deref()?;
     if let Some(claim) = event.subject.object.as_ref().filter(|object| object.kind == CLAIM) {
         let query =
@@ -86,7 +95,8 @@ pub async fn of_event(prometheus: &Prometheus, event: &Event, harm: Option<Harm>
         let ends = (range.start()..).step_by(STEP.as_secs() as usize);
         chart(title(what), ends.zip(steps.iter().map(value)).collect())
     };
-    let (what, query) = match choose(&event.name, harm, &steps, missing_pods.is_some_and(|pods| pods > 0.0))? {
+    let (what, query) = match choose(&event.name, harm, &steps, missing_pods.is_some_and(|pods| pods > 0.0))?
+    {
         Plotted::Restarts => return of_steps("restarts per minute", |step| step.restarts),
         Plotted::Errors => {
             return of_steps("% of requests that fail", |step| 100.0 * step.failed / step.requests);

@@ -72,7 +72,12 @@ async fn is_wanted(healer: &Healer, id: IncidentId, now: Timestamp) -> bool {
     found.is_some_and(|(incident, handling)| lacks_evidence(&incident, &handling, now))
 }
 
-async fn gather_evidence(healer: &Healer, event: &Event, harm: Option<Harm>, now: Timestamp) -> IncidentEvidence {
+async fn gather_evidence(
+    healer: &Healer,
+    event: &Event,
+    harm: Option<Harm>,
+    now: Timestamp,
+) -> IncidentEvidence {
     let subject = &event.subject;
     let cluster = subject.cluster.as_deref().and_then(|name| healer.clusters.get(name).ok());
     let Some(cluster) = cluster else { return IncidentEvidence::none(now) };
@@ -126,7 +131,13 @@ async fn new_messages(healer: &Healer, place: String, now: Timestamp) -> Vec<Str
 }
 
 /// Returns the metric in the condition of one of people's own rules, or else the signal that is wrong.
-async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, harm: Option<Harm>, now: Timestamp) -> Option<MetricEvidence> {
+async fn metric(
+    healer: &Healer,
+    cluster: &Cluster,
+    event: &Event,
+    harm: Option<Harm>,
+    now: Timestamp,
+) -> Option<MetricEvidence> {
     let prometheus = cluster.prometheus().ok()?;
     let rules = healer.rules.current();
     let own = rules.matching(event).into_iter().filter(|rule| !rule.is_shipped());

@@ -39,7 +39,9 @@ pub(super) fn event(before: &WorkloadWatch, after: &WorkloadWatch, now: Timestam
 fn firing(watch: &WorkloadWatch, alarm: &WatchAlarm) -> Event {
     let (target, found) = (&watch.workload, &alarm.found);
     let (name, text) = match alarm.occasion {
-        _ if *found == no_requests() => (NO_REQUESTS, "Steady requests have ended with the last change.".to_string()),
+        _ if *found == no_requests() => {
+            (NO_REQUESTS, "Steady requests have ended with the last change.".to_string())
+        }
         Occasion::Release => (AFTER_CHANGE, format!("Worse since the last release: {found}.")),
         Occasion::Restart => (AFTER_CHANGE, format!("Worse since the last restart: {found}.")),
         Occasion::Configuration => (AFTER_CHANGE, format!("Worse since a ConfigMap has changed: {found}.")),

@@ -2,6 +2,7 @@
 
 mod alert;
 mod breaker;
+mod episode;
 mod life;
 mod quiet;
 mod react;

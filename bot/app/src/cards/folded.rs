@@ -29,7 +29,8 @@ fn has(card: &Card, action: ButtonAction) -> bool {
 /// Keeps the ways to stop the rules and to see everything, and then the first of the other buttons.
 fn with_few_buttons(mut card: Card) -> Card {
     let stays = |button: &Button| {
-        ButtonAction::named(&button.id).is_some_and(|one| one.is_about_incident() || one == ButtonAction::Details)
+        ButtonAction::named(&button.id)
+            .is_some_and(|one| one.is_about_incident() || one == ButtonAction::Details)
     };
     // "Details" shows the hidden text too.
     card.buttons.retain(|button| !button.is(ButtonAction::Show));
