@@ -17,6 +17,7 @@ mod replay;
 mod resting;
 mod rules;
 pub mod script;
+mod shared;
 mod verify;
 mod watchers;
 mod why;

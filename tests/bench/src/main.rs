@@ -16,6 +16,7 @@ mod runbook;
 mod sandbox;
 mod search;
 mod spine;
+mod storm;
 mod wide;
 
 use ::ledger::private::{PrivatePostgres, test_dir};
@@ -43,6 +44,7 @@ async fn main() -> Result<()> {
         "sandbox" => sandbox::measure().await,
         "search" => search::measure(more.first()).await,
         "spine" => spine::measure(more.first()).await,
+        "storm" => storm::measure(more).await,
         "wide" => wide::measure(more.first()).await,
         _ => bail!("there is no benchmark {name}"),
     }
