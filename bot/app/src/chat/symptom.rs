@@ -4,8 +4,7 @@ use crate::App;
 use crate::cards::cause::{readers, symptoms};
 use jiff::SignedDuration;
 use ledger::{CardSubject, Delivery, LedgerError};
-use model::IncidentId;
-use model::incident::{Group, Handling, Incident};
+use model::incident::{Group, Handling, Incident, Storm};
 use std::time::Duration;
 
 /// How long the card of a new incident waits for its cause. Usually that takes milliseconds, and
@@ -21,7 +20,20 @@ pub(super) async fn is_covered(app: &App, delivery: &Delivery) -> Result<bool, L
     else {
         return Ok(false);
     };
-    let Some((own, handling)) = diagnosed(app, *id).await? else { return Ok(false) };
+    let (own, handling) = loop {
+        let Some((own, handling)) = app.ledger.incidents().incident(*id).await? else { return Ok(false) };
+        if !awaits_cause(&own, &handling) {
+            break (own, handling);
+        }
+        // In a storm, the cause takes longer, and waiting here would hold up the whole room.
+        if app.ledger.incidents().storm(own.group.cluster().unwrap_or_default()).await? != Storm::Calm {
+            return Ok(true);
+        }
+        if app.now().duration_since(own.times.detected).abs() >= PATIENCE {
+            return Ok(false);
+        }
+        tokio::time::sleep(POLL).await;
+    };
     let Some(parent) = handling.parent() else { return Ok(false) };
     let Some((parent, handling)) = app.ledger.incidents().incident(parent).await? else { return Ok(false) };
     let named = symptoms(app, &parent, &handling).await?;
@@ -40,17 +52,8 @@ pub(super) async fn is_covered(app: &App, delivery: &Delivery) -> Result<bool, L
         && app.room_may_read(&delivery.room, &guard, now))
 }
 
-async fn diagnosed(app: &App, id: IncidentId) -> Result<Option<(Incident, Handling)>, LedgerError> {
-    loop {
-        let found = app.ledger.incidents().incident(id).await?;
-        let waits = found.as_ref().is_some_and(|(incident, handling)| {
-            let age = app.now().duration_since(incident.times.detected);
-            let can_be_symptom = matches!(incident.group, Group::Workload { .. } | Group::Node { .. });
-            can_be_symptom && handling.diagnosis.is_none() && incident.end.is_none() && age.abs() < PATIENCE
-        });
-        if !waits {
-            return Ok(found);
-        }
-        tokio::time::sleep(POLL).await;
-    }
+/// Whether the reconciler has not looked at an incident that can turn out to be a symptom.
+fn awaits_cause(incident: &Incident, handling: &Handling) -> bool {
+    let is_untouched = handling.diagnosis.is_none() && handling.note.is_none() && handling.execution.is_none();
+    is_untouched && incident.end.is_none() && matches!(incident.group, Group::Workload { .. } | Group::Node { .. })
 }
