@@ -175,7 +175,8 @@ async fn a_request_for_several_workloads_needs_the_approvals_of_each_and_repairs
     let first = r#"rule = [
     { name = "b needs two", action = "*", when = 'target.name == "b"', decide = "approve", votes = 2, from = ["sre"] },
     { name = "alone", action = "*", when = 'healing_rule == "petrel/restore-configuration"', decide = "allow" },"#;
-    let env = Environment::under(&POLICY.replace("rule = [", first), "shared_repair", &config("[heal]\n")).await;
+    let env =
+        Environment::under(&POLICY.replace("rule = [", first), "shared_repair", &config("[heal]\n")).await;
     env.is_known().await;
     break_config_map(&env, "one", &["a", "b", "c", "unharmed"]).await;
     crash(&env, &["a", "b", "c"]).await;
@@ -205,7 +206,8 @@ async fn a_request_for_several_workloads_needs_the_approvals_of_each_and_repairs
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn several_restarts_need_approval_and_stop_if_the_first_workload_does_not_recover() {
     let first = "rule = [\n{ name = \"at once\", action = \"restore\", decide = \"allow\" },";
-    let env = Environment::under(&POLICY.replace("rule = [", first), "shared_stop", &config("[heal]\n")).await;
+    let env =
+        Environment::under(&POLICY.replace("rule = [", first), "shared_stop", &config("[heal]\n")).await;
     env.is_known().await;
     break_config_map(&env, "one", &["b"]).await;
     env.apply(reader("a", "one", "registry.example/shop/app:crash"));

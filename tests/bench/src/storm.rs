@@ -108,7 +108,8 @@ impl Storm {
         let pool = PgPool::connect(&env.owner_url).await?;
         let mut storm = Storm { env, pool, size };
         for number in 0..NAMESPACES {
-            let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace(number)}});
+            let object =
+                json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace(number)}});
             storm.env.cluster.apply(&object, false).await?;
         }
         storm.configure("good").await?;
@@ -160,7 +161,8 @@ impl Storm {
             let (status, answer) = hook.tell(message).await?;
             ensure!(status.is_success(), "{status}: {answer}");
         }
-        let (unrelated, proposed) = tokio::try_join!(self.until(UNRELATED, 1), self.until(PROPOSED, self.size))?;
+        let (unrelated, proposed) =
+            tokio::try_join!(self.until(UNRELATED, 1), self.until(PROPOSED, self.size))?;
         tokio::time::sleep(LATER).await;
         row(&format!("{title}: first fault to a proposal for all"), seconds(began, proposed), "");
         row("  unrelated critical release to its proposal", seconds(released, unrelated), "");

@@ -54,6 +54,9 @@ pub(super) async fn is_covered(app: &App, delivery: &Delivery) -> Result<bool, L
 
 /// Whether the reconciler has not looked at an incident that can turn out to be a symptom.
 fn awaits_cause(incident: &Incident, handling: &Handling) -> bool {
-    let is_untouched = handling.diagnosis.is_none() && handling.note.is_none() && handling.execution.is_none();
-    is_untouched && incident.end.is_none() && matches!(incident.group, Group::Workload { .. } | Group::Node { .. })
+    let is_untouched =
+        handling.diagnosis.is_none() && handling.note.is_none() && handling.execution.is_none();
+    is_untouched
+        && incident.end.is_none()
+        && matches!(incident.group, Group::Workload { .. } | Group::Node { .. })
 }
