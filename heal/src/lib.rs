@@ -30,7 +30,7 @@ mod turns;
 pub mod verdict;
 pub mod why;
 
-pub use cause::{alert_about, cause_last_seen, subject_of};
+pub use cause::{acquit_release, alert_about, cause_last_seen, subject_of};
 pub use healer::{Healer, Rooms};
 pub use turns::{Turns, Work};
 

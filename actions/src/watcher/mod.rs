@@ -46,7 +46,7 @@ use list_turn::{LONGEST_TURN, ListQueue, list_in_turns};
 use model::{ClusterEvent, Keys, Kind, Kinds, SeenObject, SeenObjects, Target, WORKLOADS, kinds};
 use problem::{ObjectKey, ObjectKind};
 use releases::Releases;
-pub(crate) use releases::release_digest;
+pub use releases::release_digest;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, Instant};

@@ -50,6 +50,7 @@ fn incident_with_fix(request: Request, stop_reason: Option<&str>) -> Card {
         rolled_back: false,
         retrying_since: None,
         known_takeover: None,
+        release: None,
     };
     let execution = stop_reason.is_none().then_some(execution);
     let stop_reason = stop_reason.map(String::from);

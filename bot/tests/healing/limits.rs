@@ -1,6 +1,6 @@
 //! Tests that blocks, limits and conditions apply to every start of a rule.
 
-use super::rules::{escalations, report_in_shop, report_with_labels};
+use super::rules::{escalations, release_in, report_in_shop, report_with_labels};
 use super::{Simulation, folder_with_rule};
 use crate::environment::{Shop, actor};
 use heal::react::people::Intervention;
@@ -131,7 +131,8 @@ async fn a_rule_does_not_repeat_its_first_step_if_the_policy_refuses_the_second(
       then [ restart(workload), rollback(workload) ]
       verify within 5m { alert resolved }
     }"#;
-    let (mut sim, _shop) = in_shop("healing_second_refused", rule).await;
+    let (mut sim, shop) = in_shop("healing_second_refused", rule).await;
+    release_in(&shop).await;
     // The alert is older than the release.
     sim.now -= SignedDuration::from_mins(1);
     report_in_shop(&sim, "firing").await;

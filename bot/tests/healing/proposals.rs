@@ -1,5 +1,7 @@
 //! Tests which alert gets the proposal of a shipped rule, and what keeps a proposal away.
 
+mod harm;
+
 use super::{folder_with_rule, heal_config};
 use crate::environment::{self, Environment, POLICY, Shop, actor, report};
 use app::cards::{Card, draw, incident};
@@ -239,7 +241,8 @@ async fn proposals_that_wait_use_up_no_hourly_limit() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_symptom_leads_to_the_incident_of_its_cause_and_says_when_that_has_gone() {
-    let scene = Scene::new("proposals_symptom", "").await;
+    let own = r#"rule "reconnect" { on any where cause == "service" then [ restart(workload) ] }"#;
+    let scene = Scene::new("proposals_symptom", own).await;
     let scale = async |replicas: u32, behaviour: &str| {
         let mut ledger = scene.env.object("apps/v1", "Deployment", "ledger");
         ledger["spec"]["replicas"] = replicas.into();
@@ -269,6 +272,7 @@ async fn a_symptom_leads_to_the_incident_of_its_cause_and_says_when_that_has_gon
     let cause = scene.reconciled("ledger").await.0.id;
     let (card, text) = scene.card_with("checkout", "has 0 of 2 pods ready").await;
     assert!(text.contains(&format!("`incident {}`", cause.short())), "{text}");
+    assert!(text.contains("rule \"reconnect\" waits: this is probably a symptom"), "{text}");
     assert!(card.buttons.iter().any(|button| button.link == Some(format!("/incidents/{cause}"))));
 
     scale(2, "").await;

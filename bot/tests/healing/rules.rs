@@ -43,6 +43,14 @@ pub async fn report_beside(sim: &Simulation, name: &str, severity: &str) {
     environment::report(&sim.app, json!([alert]), sim.now).await;
 }
 
+/// Gives `checkout` a healthy second release, so that a rollback has a target.
+pub async fn release_in(shop: &Shop) {
+    let mut checkout = shop.practice.get("apps/v1", "Deployment", Some("shop"), "checkout").unwrap();
+    checkout["spec"]["template"]["spec"]["containers"][0]["image"] = "registry.example/shop/app:2.0".into();
+    shop.practice.apply(checkout);
+    shop.practice.settled().await;
+}
+
 /// Returns the number of messages that ask people to act.
 pub async fn escalations(sim: &Simulation) -> usize {
     let room = RoomId("console:alerts".into());
@@ -485,6 +493,7 @@ async fn healing_goes_on_for_other_alerts_if_another_change_has_resolved_the_ale
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rollback_of_a_release_that_is_newer_than_the_incident_needs_approval() {
     let (mut sim, shop) = (Simulation::new("healing_newer_release").await, Shop::start().await);
+    release_in(&shop).await;
     std::fs::write(sim.rules.path().join("a.heal"), ROLLBACK_RULE).unwrap();
     sim.use_cluster(shop.config());
     report_in_shop(&sim, "firing").await;
@@ -496,6 +505,7 @@ async fn a_rollback_of_a_release_that_is_newer_than_the_incident_needs_approval(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rollback_of_a_release_that_has_run_for_days_needs_approval() {
     let (mut sim, shop) = (Simulation::new("healing_old_release").await, Shop::start().await);
+    release_in(&shop).await;
     std::fs::write(sim.rules.path().join("a.heal"), ROLLBACK_RULE).unwrap();
     sim.now = Timestamp::now() + SignedDuration::from_hours(25);
     sim.use_cluster(shop.config());
@@ -508,6 +518,7 @@ async fn a_rollback_of_a_release_that_has_run_for_days_needs_approval() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rollback_after_a_failed_pull_needs_approval_if_other_pods_run_the_image() {
     let (mut sim, shop) = (Simulation::new("healing_one_pull").await, Shop::start().await);
+    release_in(&shop).await;
     sim.rules = folder_with_rule(&ROLLBACK_RULE.replace("Sick", "ImagePullBackOff"));
     sim.now = Timestamp::now();
     sim.use_cluster(shop.config());
@@ -526,6 +537,7 @@ async fn a_rollback_after_a_failed_pull_needs_approval_if_other_pods_run_the_ima
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rollback_after_a_crash_needs_approval_if_other_pods_of_the_release_are_ready() {
     let (mut sim, shop) = (Simulation::new("healing_one_crash").await, Shop::start().await);
+    release_in(&shop).await;
     sim.rules = folder_with_rule(&ROLLBACK_RULE.replace("Sick", "KubePodCrashLooping"));
     sim.now = Timestamp::now();
     sim.use_cluster(shop.config());

@@ -1,6 +1,6 @@
 //! Asks for the cause of an incident, for a few seconds only, because rules wait.
 
-use super::reports_harm;
+use super::{acquit_release, reports_harm};
 use crate::Healer;
 use crate::checks::CPU_AT_LIMIT;
 use crate::turns::Work;
@@ -36,23 +36,15 @@ pub(super) async fn find_cause(
         return Err(Unreadable);
     }
     let began = Instant::now();
-    let (ledger, scope) = (healer.ledger.clone(), Scope::Workload(subject.clone()));
+    let (asked, ledger, scope) = (cluster.clone(), healer.ledger.clone(), Scope::Workload(subject.clone()));
     let alert = Some(alert_about(&ledger, &subject, event).await);
     // A task of its own has a whole stack, and a panic in one kind of fault stops no healing.
     let task = tokio::spawn(async move {
         let (limits, rights) = (Limits::INCIDENT, &|_: &str| ReadRight::Logs);
-        Box::pin(ask(Question {
-            cluster: &cluster,
-            ledger: Some(&ledger),
-            scope,
-            alert,
-            now,
-            limits,
-            rights,
-        }))
-        .await
+        Box::pin(ask(Question { cluster: &asked, ledger: Some(&ledger), scope, alert, now, limits, rights }))
+            .await
     });
-    let report = match AbortOnDropHandle::new(task).await.map_err(|_| Unreadable)? {
+    let mut report = match AbortOnDropHandle::new(task).await.map_err(|_| Unreadable)? {
         Ok(report) => report,
         // "Not found" and "forbidden" are answers.
         Err(error) if !error.is_unavailable() => return Ok(None),
@@ -68,6 +60,7 @@ pub(super) async fn find_cause(
             return Err(Unreadable);
         }
     };
+    Box::pin(acquit_release(&cluster, &healer.ledger, event, &mut report)).await.map_err(|_| Unreadable)?;
     let cause = report.findings.into_iter().find_map(|finding| Cause::of(finding, &subject));
     // A callee that Petrel could not read would leave the blame to a harmless release. A failing
     // callee counts despite gaps, because a symptom gets no proposal.

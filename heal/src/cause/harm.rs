@@ -42,5 +42,6 @@ pub fn symptom<'a>(event: &'a Event, handling: &'a Handling) -> Symptom<'a> {
         }
         _ => true,
     };
-    Symptom { event, cause: handling.cause().filter(explains) }
+    let is_outdated = handling.diagnosis.as_ref().is_some_and(|one| one.is_outdated);
+    Symptom { event, cause: handling.cause().filter(explains).filter(|_| !is_outdated) }
 }

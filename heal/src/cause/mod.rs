@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `find` | asks [`crate::why`] about the workload or the node of an incident |
 //! | `harm` | decides which alerts a change can explain |
+//! | `neighbours` | takes the blame from a release if other workloads have the same trouble |
 //! | `link` | joins the incidents that have one cause |
 //! | `zone` | widens a node that is down to its zone |
 //! | `chart` | finds the signal that is wrong, for the incident's card |
@@ -12,15 +13,17 @@ pub mod chart;
 mod find;
 mod harm;
 mod link;
+mod neighbours;
 mod zone;
 
 pub use find::{alert_about, subject_of};
 pub use harm::{names_harm, reports_harm, symptom};
+pub use neighbours::acquit_release;
 
 use crate::Healer;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{IncidentFilter, Result};
-use model::incident::{Handling, Incident};
+use model::incident::{Diagnosis, Handling, Incident};
 
 /// Petrel looks at a new problem and at a symptom this often, and at an old problem less often.
 const SHORTEST_PAUSE: SignedDuration = SignedDuration::from_secs(50);
@@ -45,12 +48,13 @@ pub async fn diagnose(
     let found = found.unwrap_or_else(|find::Unreadable| {
         let last =
             handling.diagnosis.as_ref().filter(|last| last.alert == event.map(|one| one.fingerprint))?;
-        last.cause.clone().filter(|_| !handling.is_symptom(&incident.group))
+        last.cause.clone().filter(|_| !last.is_outdated && !handling.is_symptom(&incident.group))
     });
     let found = Box::pin(zone::add(healer, &incident.group, found)).await?;
     let source = found.as_ref().and_then(|cause| cause.source(&incident.group));
-    let decide = |own: &Incident, handling: &Handling, related: &[(Incident, Handling)]| {
-        link::conclude(own, handling, found, related, now)
+    let decide = |own: &Incident, handling: &Handling, related: &[(Incident, Handling)]| Diagnosis {
+        is_outdated: false,
+        ..link::conclude(own, handling, found, related, now)
     };
     healer.ledger.incidents().store_diagnosis(incident.id, source.as_ref(), decide).await
 }
@@ -75,7 +79,8 @@ fn is_due(incident: &Incident, handling: &Handling, now: Timestamp) -> bool {
         return false;
     }
     let Some(last) = &handling.diagnosis else { return true };
-    now >= next_look(incident, handling)
+    last.is_outdated
+        || now >= next_look(incident, handling)
         || last.alert != handling.leading_event().map(|event| event.fingerprint)
 }
 

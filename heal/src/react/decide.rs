@@ -5,9 +5,9 @@
 
 use super::audit::{actor, matched_name};
 use super::candidates::{self, Candidate, Candidates};
-use super::escalation;
-use super::shared;
+use super::site::Site;
 use super::update::{await_next_request, escalate, escalate_block};
+use super::{escalation, relapse, shared};
 use crate::healer::Rooms;
 use crate::incident::{Caps, Reaction, Reason, Situation, hides, react, rule_history};
 use crate::rules::{
@@ -34,6 +34,8 @@ const MAY_BE_REPORTER: &str =
 
 /// When to check an incident again if no rule can act now. Its conditions may have changed by then.
 const RETRY: SignedDuration = SignedDuration::from_secs(60);
+/// When to check again whether a request or an analysis still holds back the rules.
+const HELD: SignedDuration = SignedDuration::from_secs(15);
 /// When to check an incident again if only a person can change the situation.
 const IDLE: SignedDuration = SignedDuration::from_mins(10);
 
@@ -52,6 +54,7 @@ pub struct HealingFacts {
     pub installed: Timestamp,
     /// Whether more incidents with the same cause are arriving.
     pub is_gathering: bool,
+    pub site: Site,
 }
 
 pub enum HealingDecision {
@@ -114,6 +117,9 @@ impl Decider<'_> {
         if incident.end.is_some() || handling.execution.is_some() {
             return HealingDecision::Nothing;
         }
+        if let Some(change) = relapse::revoke_success(self.state, self.rules, self.now) {
+            return HealingDecision::Wait(change);
+        }
         if candidates::is_stopped(incident, handling) || incident.active == 0 {
             return HealingDecision::Wait(self.change(handling.clone(), IDLE));
         }
@@ -150,7 +156,11 @@ impl Decider<'_> {
             }
             _ => "no healing rule matches the alerts so far".into(),
         });
-        HealingDecision::Wait(self.change(Handling { note: Some(note), ..handling.clone() }, wait))
+        let change = self.change(Handling { note: Some(note), ..handling.clone() }, wait);
+        HealingDecision::Wait(match unjudged.is_empty() && !self.is_silenced() {
+            true => escalation::after_relapse(change, self.rooms),
+            false => change,
+        })
     }
 
     /// Says where the fix for a symptom is. Returns `None` for other incidents.
@@ -221,7 +231,7 @@ impl Decider<'_> {
         };
         let changed_breaker = (breaker != stored).then(|| breaker.clone());
         let is_skipped = self.facts.skipped.contains(&(event.fingerprint, rule.clone()));
-        let inherited = self.inherited(event);
+        let (inherited, hold) = (self.inherited(event), self.facts.site.hold);
         match react(situation) {
             Reaction::Wait(reason) => {
                 let note = Some(format!("rule \"{rule}\" waits: {reason}"));
@@ -255,8 +265,14 @@ impl Decider<'_> {
                 let must_wait = |execution: &RuleExecution| is_skipped || execution.heals();
                 match self.execution(rule, alert, proposal, approval_reason).begin(now) {
                     Next::Go(execution) if execution.heals() && handling.is_symptom(&incident.group) => {
-                        let note = self.symptom_note();
+                        let note = self.symptom_note().map(|why| format!("rule \"{rule}\" waits: {why}"));
                         HealingDecision::Wait(self.change(Handling { note, ..handling }, RETRY))
+                    }
+                    Next::Go(execution) if execution.heals() && hold.is_some() => {
+                        let note = hold.map(|why| format!("rule \"{rule}\" waits: {why}"));
+                        let mut change = self.change(Handling { note, ..handling }, HELD);
+                        change.handling.outdate_cause();
+                        HealingDecision::Wait(change)
                     }
                     Next::Go(execution) if self.facts.is_gathering && shared::restores(&execution) => {
                         let note = Some(shared::GATHERING.into());
@@ -333,6 +349,7 @@ impl Decider<'_> {
             rolled_back: false,
             retrying_since: None,
             known_takeover: self.state.incident.taken.as_ref().map(|(_, at)| *at),
+            release: self.facts.site.release.clone(),
         }
     }
 

@@ -90,6 +90,16 @@ pub(super) fn after_healing(
     EscalationCall { key: &key, why: &why, room: None, always_pages: false }.add_to(change, rooms)
 }
 
+/// Escalates a problem that has returned, if no rule is left to try and no person knows that.
+pub(super) fn after_relapse(change: HealingChange, rooms: &Rooms) -> HealingChange {
+    let (incident, handling) = (&change.incident, &change.handling);
+    let is_unknown =
+        incident.healings.is_empty() && incident.attended_by().is_none() && !is_escalated(incident, handling);
+    let Some(relapse) = handling.relapse.as_ref().filter(|_| is_unknown) else { return change };
+    let why = format!("{relapse} Someone needs to look.");
+    EscalationCall { key: "relapse", why: &why, room: None, always_pages: false }.add_to(change, rooms)
+}
+
 /// Escalates an open incident whose fix has left the cluster in an unknown state. That cannot wait
 /// until the rule has ended.
 pub async fn after_unknown_result(healer: &Healer, id: IncidentId, now: Timestamp) -> Result<()> {

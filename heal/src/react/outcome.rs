@@ -282,6 +282,7 @@ fn follow_up(
     };
     if allows_more_rules {
         change.handling.stop_reason = None;
+        change.handling.outdate_cause();
         change.handling.notified.remove(matched_name(&change.incident, execution));
     }
     match event {
@@ -303,8 +304,11 @@ fn allows_more_rules(event: &StepEvent, execution: &RuleExecution, state: &Heali
         | StepEvent::RequestEnded { end: StepEnd::Nothing, .. } => {
             state.alerts.iter().all(|(_, event)| event.fingerprint != execution.fingerprint)
         }
-        // The rule has withdrawn its own request, and the alert may be back.
-        StepEvent::RequestEnded { view, .. } => view.request.cancel.as_ref() == Some(&view.request.ask.actor),
+        // The rule has withdrawn its own request, or a release has outdated it. The alert may be back.
+        StepEvent::RequestEnded { view, .. } => match &view.request.cancel {
+            Some(by) => *by == view.request.ask.actor,
+            None => view.request.state == RequestState::Cancelled,
+        },
         _ => false,
     }
 }

@@ -5,9 +5,10 @@ use super::candidates::{self, Candidate};
 use super::decide::{Decider, HealingDecision, HealingFacts};
 use super::outcome::NextMove;
 use super::since::history_window;
+use super::site::Site;
 use super::step::Standing;
 use super::update::LEASE;
-use super::{condition, escalation, evidence, lead, recovery, shared, step};
+use super::{condition, escalation, evidence, lead, recovery, relapse, shared, step};
 use crate::healer::Healer;
 use crate::rules::{ConditionResult, Truth};
 use cluster::Clusters;
@@ -270,7 +271,14 @@ async fn try_rules(
     if let Some(next) = Box::pin(follow_lead(healer, incident, handling, &alerts, now)).await? {
         return Ok(Some(next));
     }
-    let diagnosed = Box::pin(crate::cause::diagnose(healer, incident, handling, now)).await?;
+    let mut site = Site::of(healer, &incident.group).await?;
+    let diagnosed = match Box::pin(crate::cause::diagnose(healer, incident, handling, now)).await? {
+        Some((own, handling)) => {
+            let linked = Box::pin(relapse::link(healer, &own, &handling, now)).await?;
+            Some(linked.unwrap_or((own, handling)))
+        }
+        None => None,
+    };
     let (incident, handling) =
         diagnosed.as_ref().map_or((incident, handling), |(own, handling)| (own, handling));
     let is_stopped = candidates::is_stopped(incident, handling);
@@ -283,7 +291,10 @@ async fn try_rules(
     };
     let (mut facts, titles) =
         evaluate_conditions(healer, &find(installed), incident, is_stopped, now).await?;
-    facts.installed = installed;
+    if !titles.is_empty() && !is_stopped {
+        site.read_workload(healer, &incident.group).await;
+    }
+    (facts.installed, facts.site) = (installed, site);
     if let Some(request) = handling.request.filter(|_| escalation::is_left_to_people(incident, handling)) {
         facts.last_request = healer.ledger.requests().view(request).await?.map(|view| view.request.state);
     }

@@ -6,7 +6,7 @@ mod verify;
 use super::audit::{actor, matched_name};
 use super::outcome::{NextMove, REQUEST_POLL, RETRY_FOR, StepEvent, pause, record};
 use super::request::{StepRequest, build_step_request, rollback_approval_reason};
-use super::{candidates, computed, shared};
+use super::{candidates, computed, shared, site};
 use crate::healer::Healer;
 use crate::incident::Reason;
 use actions::catalogue::PlanError;
@@ -285,6 +285,13 @@ async fn follow(
         QuestionKind::Failure { why } | QuestionKind::Denied { why } => Some(why.clone()),
         _ => None,
     });
+    let is_overtaken_offer = request.state == RequestState::Cancelled
+        && request.cancel.is_none()
+        && pack::is_shipped(&execution.rule);
+    let outdated = match request.state == RequestState::Awaiting || is_overtaken_offer {
+        true => Box::pin(site::why_outdated(healer, &incident.group, execution, request)).await?,
+        false => None,
+    };
     let end = match request.state {
         // A cancellation can come too late for the request, but it still stops the rule.
         RequestState::Succeeded if request.cancel.is_some() => StepEnd::NotDone,
@@ -311,7 +318,7 @@ async fn follow(
         RequestState::Running if stuck.is_some() => StepEnd::Failed,
         // The runner has cancelled the request, because another change came first. `verify` shows
         // whether that change has helped.
-        RequestState::Cancelled if request.cancel.is_none() => StepEnd::Nothing,
+        RequestState::Cancelled if request.cancel.is_none() && outdated.is_none() => StepEnd::Nothing,
         RequestState::Denied
         | RequestState::Expired
         | RequestState::Cancelled
@@ -339,6 +346,9 @@ async fn follow(
             return Box::pin(withdraw(healer, request, shared::OUTGROWN, now)).await;
         }
         RequestState::Awaiting | RequestState::Approved | RequestState::Running | RequestState::Verifying => {
+            if let Some(why) = outdated {
+                return Box::pin(withdraw(healer, request, why, now)).await;
+            }
             let pending = StepEvent::RequestPending(Box::new(view));
             return record(healer, incident, execution, pending, now).await.map(|_| NextMove::Wait);
         }

@@ -1,4 +1,6 @@
 //! Statistics about healing. They ignore incidents and healings without a valid signature.
+//!
+//! An ended incident never changes, so only the audit log knows that its problem has returned.
 
 use super::rows::{AttemptRow, IncidentRow};
 use crate::database::time::{timestamp, utc};
@@ -9,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use model::RequestId;
 use model::incident::{End, Healing, HealingResult, Incident};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use uuid::Uuid;
 
 /// How long Petrel suggests a fix that has helped.
@@ -73,14 +75,16 @@ impl Incidents<'_> {
         });
         let results: HashMap<Uuid, bool> = results.collect();
         let query = sqlx::query!(
-            "select id, action, created_at from request where id = any ($1) order by created_at",
+            r#"select id, action, created_at,
+                   exists (select from entry e where e.request = r.id and e.kind = 'incident.not_helped') as "has_failed!"
+               from request r where id = any ($1) order by created_at"#,
             &results.keys().copied().collect::<Vec<_>>()
         );
         let mut actions: BTreeMap<String, (i64, Vec<(RequestId, Timestamp)>)> = BTreeMap::new();
         for row in query.fetch_all(&self.pool).await.map_err(db_error)? {
             let (tried, helped) = actions.entry(row.action).or_default();
             *tried += 1;
-            if results[&row.id] {
+            if results[&row.id] && !row.has_failed {
                 helped.push((RequestId(row.id), timestamp(row.created_at)));
             }
         }
@@ -97,6 +101,7 @@ impl Incidents<'_> {
     pub async fn rule_figures(self, since: Timestamp) -> Result<Vec<RuleFigures>> {
         let query = sqlx::query!(
             r#"select a as "attempt!: Signed<AttemptRow>", a.result,
+                   exists (select from entry e where e.request = a.id and e.kind = 'incident.not_helped') as "has_failed!",
                    -- A join would read all incidents.
                    (select i from incident i where i.id = a.incident) as "incident: Signed<IncidentRow>"
                from attempt a where a.at >= $1"#,
@@ -116,13 +121,13 @@ impl Incidents<'_> {
             let healing = incident.healings.iter().find(|healing| healing.request == id);
             let at_its_end = row.result.as_deref().and_then(HealingResult::named);
             match healing.map_or(at_its_end, Healing::proven_result) {
-                Some(HealingResult::Effective) => {
+                Some(HealingResult::Effective) if !row.has_failed => {
                     figures.healed += 1;
                     for (all, duration) in durations.iter_mut().zip(durations_of(&incident)) {
                         all.extend(duration);
                     }
                 }
-                Some(HealingResult::Ineffective) => figures.ineffective += 1,
+                Some(HealingResult::Effective | HealingResult::Ineffective) => figures.ineffective += 1,
                 Some(HealingResult::NotDone) => figures.not_done += 1,
                 None => {}
             }
@@ -139,6 +144,12 @@ impl Incidents<'_> {
     /// Counts the incidents that opened since a time, grouped by how they ended. Incidents that
     /// have not ended count as `open`.
     pub async fn incident_figures(self, since: Timestamp) -> Result<Vec<(String, i64)>> {
+        let failed = sqlx::query_scalar!(
+            "select request from entry where kind = 'incident.not_helped' and at >= $1",
+            utc(since)
+        );
+        let failed = failed.fetch_all(&self.pool).await.map_err(sql("read the fixes that did not help"))?;
+        let failed: HashSet<Uuid> = failed.into_iter().flatten().collect();
         let query = sqlx::query_scalar!(
             r#"select i as "incident!: Signed<IncidentRow>" from incident i where opened_at >= $1"#,
             utc(since)
@@ -149,6 +160,7 @@ impl Incidents<'_> {
             let Some((incident, _)) = IncidentRow::open(row, &self) else { continue };
             let end = match incident.end {
                 None => "open",
+                Some(End::Healed { request }) if failed.contains(&request.0) => "returned",
                 Some(End::Healed { .. }) => "healed",
                 Some(End::TakenOver { .. }) => "taken_over",
                 Some(End::Escalated { .. }) => "escalated",

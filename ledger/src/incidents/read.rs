@@ -273,6 +273,19 @@ impl Incidents<'_> {
         Ok(rows.into_iter().filter_map(|row| row.alert(&self)).collect())
     }
 
+    /// Returns the first alerts of a name that a cluster has reported since a time, also ended ones.
+    pub async fn alerts_named(self, cluster: &str, name: &str, since: Timestamp) -> Result<Vec<Alert>> {
+        let query = sqlx::query_scalar!(
+            r#"select alert as "alert!: AlertRow" from alert
+               where cluster = $1 and name = $2 and began_at >= $3 order by began_at limit 200"#,
+            cluster,
+            name,
+            utc(since)
+        );
+        let rows = query.fetch_all(&self.pool).await.map_err(sql("read alerts"))?;
+        Ok(rows.into_iter().filter_map(|row| row.alert(&self)).collect())
+    }
+
     async fn alert_row(self, fingerprint: Fingerprint) -> Result<Option<AlertRow>> {
         let query = sqlx::query_scalar!(
             r#"select alert as "alert!: AlertRow" from alert where fingerprint = $1"#,

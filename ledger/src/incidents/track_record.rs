@@ -27,7 +27,8 @@ impl Incidents<'_> {
     ) -> Result<usize> {
         let query = sqlx::query_scalar!(
             r#"select (a.id = $4 or a.result is not distinct from 'effective')
-                   and exists (select from vote v where v.request = a.id and v.verdict = 'approve') as "worked!"
+                   and exists (select from vote v where v.request = a.id and v.verdict = 'approve')
+                   and not exists (select from entry e where e.request = a.id and e.kind = 'incident.not_helped') as "worked!"
                from attempt a join incident i on i.id = a.incident left join request r on r.id = a.id
                where a.rule = $1 and a.cluster is not distinct from $2 and i.namespace is not distinct from $3
                  and (a.id = $4 or a.result <> 'not_done' or r.state = 'denied')

@@ -10,6 +10,7 @@
 //!
 //! Other pods become ready, and fail later. With `errors` as behaviour or tag, they fail 35 % of their
 //! requests. A container or a sidecar with the tag `dies` ends after eight seconds, again and again.
+//! A running pod that gets the behaviour `leak` is killed for lack of memory.
 
 use crate::controllers::pod::{is_finished, set_condition};
 use crate::object::{self, annotation, at, list, number, set, text};
@@ -85,12 +86,19 @@ fn crashes_on_start(pod: &Value) -> bool {
     !is_task(pod) && list(pod, &["spec", "containers"]).iter().any(crashes) || is_out_of_memory(pod)
 }
 
-/// Returns whether a container has a memory limit below 16 MiB. Simulated programs need more.
+pub fn leaks(pod: &Value) -> bool {
+    annotation(pod, BEHAVIOUR) == Some("leak")
+}
+
+/// Returns whether a pod leaks, or has a memory limit below 16 MiB. Simulated programs need more.
 fn is_out_of_memory(pod: &Value) -> bool {
     let limits = list(pod, &["spec", "containers"])
         .iter()
         .map(|container| text(container, &["resources", "limits", "memory"]));
-    limits.filter_map(|limit| limit.strip_suffix("Mi")?.parse::<u32>().ok()).any(|mebibytes| mebibytes < 16)
+    leaks(pod)
+        || limits
+            .filter_map(|limit| limit.strip_suffix("Mi")?.parse::<u32>().ok())
+            .any(|mebibytes| mebibytes < 16)
 }
 
 pub fn images(pod: &Value) -> Vec<Value> {

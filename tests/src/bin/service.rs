@@ -8,7 +8,8 @@
 //! | `NEEDS` | the name of a Service. Requests fail unless it accepts a connection |
 //! | `PORT` | 8080 by default |
 //!
-//! It uses 16 MiB of memory. With the argument `idle`, it only holds the namespaces of a pod.
+//! It uses 16 MiB of memory, and each request for `/leak` adds 64 MiB.
+//! With the argument `idle`, it only holds the namespaces of a pod.
 
 use std::env::var;
 use std::hint::black_box;
@@ -60,6 +61,10 @@ fn answer(mut connection: TcpStream, counters: &mut Counters) -> io::Result<()> 
     let (status, body) = match String::from_utf8_lossy(&head[..length]).split(' ').nth(1) {
         None => return Ok(()),
         Some("/healthz") => (200, String::new()),
+        Some("/leak") => {
+            black_box(vec![1_u8; 4 * MEMORY].leak());
+            (200, String::new())
+        }
         Some("/metrics") => (200, metrics(counters)),
         Some(_) => (if work(counters) { 200 } else { 500 }, String::new()),
     };

@@ -24,6 +24,9 @@ pub struct Diagnosis {
     pub parents: BTreeSet<IncidentId>,
     /// The last cause that Petrel saw, and when. It remains after a repair.
     pub last_found: Option<(Timestamp, Cause)>,
+    /// Whether the object has changed since, so that Petrel must look again before a rule starts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_outdated: bool,
 }
 
 /// The finding that explains an incident. It has names and numbers, and no free text from a cluster.

@@ -54,6 +54,9 @@ pub struct RuleExecution {
     /// The time of the takeover during which the rule started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known_takeover: Option<Timestamp>,
+    /// The digest of the release that the incident's workload had when the rule started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<String>,
 }
 
 /// A step of a rule with its actual target and numbers.
@@ -365,6 +368,7 @@ mod tests {
             rolled_back: false,
             retrying_since: None,
             known_takeover: None,
+            release: None,
         };
         running(running(execution.begin(NOW)).after_step(end, RequestId::new(), NOW))
     }

@@ -85,18 +85,23 @@ impl Group {
         }
     }
 
-    /// Returns the objects on which a drill can cause an incident of this group.
-    pub fn drill_targets(&self) -> Vec<Target> {
-        let Some(cluster) = self.cluster() else { return Vec::new() };
-        let object = match self {
+    /// Returns the workload or the node of the group.
+    pub fn target(&self) -> Option<Target> {
+        let cluster = self.cluster()?;
+        match self {
             Group::Workload { namespace, workload, .. } => {
                 Some(Target::new(cluster, namespace.as_deref(), &workload.kind, &workload.name))
             }
             Group::Node { node, .. } => Some(Target::new(cluster, None, "Node", node)),
             Group::Object { .. } | Group::Name { .. } => None,
-        };
+        }
+    }
+
+    /// Returns the objects on which a drill can cause an incident of this group.
+    pub fn drill_targets(&self) -> Vec<Target> {
+        let Some(cluster) = self.cluster() else { return Vec::new() };
         let namespace = self.namespace().map(|name| Target::new(cluster, None, "Namespace", name));
-        object.into_iter().chain(namespace).collect()
+        self.target().into_iter().chain(namespace).collect()
     }
 }
 

@@ -9,6 +9,7 @@ use crate::{IncidentId, RequestId, Target};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 /// Maximum number of incidents under one card. Further ones keep their own cards.
 const MAX_SYMPTOMS: usize = 200;
@@ -54,6 +55,9 @@ pub struct Handling {
     /// Incidents that have named this one as their parent. Some may no longer do so.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub symptoms: Vec<IncidentId>,
+    /// The fix of an earlier incident whose cause has returned with this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub relapse: Option<Relapse>,
     /// The summary and links of the event, which the card shows.
     pub evidence: Vec<Evidence>,
     /// What people did with the incident and when, oldest first: `ann took over`.
@@ -62,6 +66,20 @@ pub struct Handling {
     /// Digests of the commands behind the last interventions, so that no command runs twice.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub commands: Vec<crate::Digest>,
+}
+
+/// A fix that seemed to heal an incident, and did not last.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Relapse {
+    pub incident: IncidentId,
+    pub rule: String,
+}
+
+impl fmt::Display for Relapse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (rule, incident) = (&self.rule, self.incident.short());
+        write!(f, "The problem is back, so the fix of rule \"{rule}\" in incident {incident} did not help.")
+    }
 }
 
 /// A call for a person. Rooms and the people on call each get one message about it.
@@ -85,6 +103,13 @@ impl Handling {
 
     pub fn cause(&self) -> Option<&Cause> {
         self.diagnosis.as_ref()?.cause.as_ref()
+    }
+
+    /// Makes Petrel look for the cause again before it tries the rules.
+    pub fn outdate_cause(&mut self) {
+        if let Some(diagnosis) = &mut self.diagnosis {
+            diagnosis.is_outdated = true;
+        }
     }
 
     /// Like [`Handling::cause`], but also after the cause has gone.

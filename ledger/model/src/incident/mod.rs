@@ -40,7 +40,7 @@ pub use cause::{Cause, Diagnosis};
 pub use episode::SAME_EPISODE;
 pub use execution::{Next, ProposedStep, RuleExecution, StepEnd, TO_PEOPLE, Task, VerifyClause};
 pub use group::Group;
-pub use handling::{Handling, IncidentEvidence, MetricEvidence};
+pub use handling::{Handling, IncidentEvidence, MetricEvidence, Relapse};
 pub use harm::Harm;
 pub use incident::{AwaitedEnd, End, Healing, HealingResult, Incident, Times, assign_to_incident};
 pub use inheritance::{INHERITANCE_WINDOW, Inheritance};

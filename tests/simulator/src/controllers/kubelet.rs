@@ -100,6 +100,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
             let (wait, moving) = (run.until - now, stage.ends());
             control.work.after(wait, Task::Kubelet(place.clone()), moving);
         }
+        Stage::Running if container::leaks(&pod) => crash(control, place, &pod),
         Stage::Running if object::holds(&pod, "ContainersReady") && !pod::is_ready(&pod) => {
             set_ready(control, &pod, "True")
         }

@@ -3,6 +3,7 @@
 
 mod chart;
 mod faults;
+mod harm;
 mod monitoring;
 mod rules;
 mod verdicts;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use standins::wait;
 use tests::hook::{self, Hook};
 
-fn with_limit(mut workload: Value, resource: &str, limit: &str) -> Value {
+pub(super) fn with_limit(mut workload: Value, resource: &str, limit: &str) -> Value {
     container(&mut workload)["resources"] =
         json!({"requests": {"cpu": "10m", "memory": "8Mi"}, "limits": {resource: limit}});
     workload

@@ -396,7 +396,8 @@ fn text(
         let left = Shown::own(format!("The harm has ended. Still firing: {names}."));
         return Shown::join([left].into_iter().chain(healing), "\n");
     }
-    Shown::join(summary.into_iter().chain(inherited.map(Shown::own)).chain(healing), "\n")
+    let relapse = handling.relapse.as_ref().map(|relapse| Shown::own(relapse.to_string()));
+    Shown::join(summary.into_iter().chain(relapse).chain(inherited.map(Shown::own)).chain(healing), "\n")
 }
 
 /// Returns a heading and the reason why no healing rule acts. The reason can quote the result of a

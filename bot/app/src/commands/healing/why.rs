@@ -16,6 +16,7 @@ use diagnosis::{Alert, Fix, Scope};
 use heal::why::{Limits, Question, ReadRight, Report, ask, scope_of};
 use ledger::{Investigation, LedgerError};
 use model::IncidentId;
+use model::event::Event;
 use model::outcome::plain;
 
 /// Maximum number of investigations per person and hour.
@@ -42,7 +43,7 @@ async fn of_incident(app: &App, caller: &Caller, id: IncidentId) -> CommandResul
     let cluster = group.cluster().filter(|name| app.clusters.get(name).is_ok());
     let subject = event.and_then(|event| heal::subject_of(group, event));
     let alert = match subject.as_ref().zip(event).filter(|_| incident.end.is_none()) {
-        Some((subject, event)) => Some(heal::alert_about(&app.ledger, subject, event).await),
+        Some((subject, event)) => Some((heal::alert_about(&app.ledger, subject, event).await, event)),
         None => None,
     };
     let scope = subject.map(Scope::Workload).or(group.namespace().map(|name| Scope::Namespace(name.into())));
@@ -68,8 +69,9 @@ async fn diagnose(
     caller: &Caller,
     cluster: &str,
     scope: Scope,
-    alert: Option<Alert>,
+    alert: Option<(Alert, &Event)>,
 ) -> Result<Reply, Stop> {
+    let (alert, event) = alert.unzip();
     let Caller { who, now, .. } = caller;
     let access = |query: &str, namespace: &str| {
         let scope =
@@ -107,6 +109,9 @@ async fn diagnose(
     let badge = Some(draw::badge(cluster, client.labels()));
     Ok(match Box::pin(ask(question)).await {
         Ok(mut report) => {
+            if let Some(event) = event {
+                Box::pin(heal::acquit_release(&client, &app.ledger, event, &mut report)).await?;
+            }
             Box::pin(heal::why::choose_rollbacks(&client, ledger, &mut report)).await;
             let logs = report.logs_of.iter().map(|namespace| access(permission::LOGS, namespace));
             let needs =
