@@ -178,7 +178,7 @@ mod tests {
     fn a_cause_is_named_by_its_object_unless_that_is_the_workload_itself() {
         let problem = ProbeProblem::Port { asks: "8081".into(), listens: vec![8080] };
         let fault = Fault::Probe { container: "app".into(), probe: ProbeKind::Liveness, problem };
-        let release = ChangeKind::Release { revision: 2, previous: 1, image: None };
+        let release = ChangeKind::Release { revision: 2, image: None };
         let mut cause = examples::cause(ObjectRef::new("Deployment", "shop", "web"), fault, Some(release));
         assert_eq!(cause_name(&cause).unwrap(), "release");
         cause.finding.change.as_mut().unwrap().object = ObjectRef::new("ConfigMap", "shop", "settings");
