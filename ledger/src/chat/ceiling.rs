@@ -9,7 +9,8 @@ use model::{Actor, CardId, IncidentId, RoomId};
 use uuid::Uuid;
 
 const WINDOW: SignedDuration = SignedDuration::from_mins(1);
-/// Maximum number of new messages about incidents that a room gets within [`WINDOW`].
+/// Maximum number of new cards about incidents that a room gets within [`WINDOW`]. The lines that
+/// announce changes of cards are counted apart, so that they take no card's place.
 const CEILING: i64 = 10;
 /// The last places are for critical incidents, so that a burst of warnings does not hide one.
 const RESERVED: i64 = 3;
@@ -50,9 +51,12 @@ impl Chat<'_> {
         query.execute(&mut *tx).await.map_err(failed)?;
         let now = self.now();
         let query = sqlx::query_scalar!(
-            r#"select count(*) as "count!" from admission where room = $1 and is_posted and at > $2"#,
+            r#"select count(*) as "count!" from admission a join card c on c.id = a.card
+               where room = $1 and is_posted and at > $2 and coalesce(starts_with(c.key, $3), false) = $4"#,
             room,
-            utc(now - WINDOW)
+            utc(now - WINDOW),
+            Delivery::NEWS,
+            delivery.is_news()
         );
         let posted = query.fetch_one(&mut *tx).await.map_err(failed)?;
         let is_posted = posted < if is_critical { CEILING } else { CEILING - RESERVED };

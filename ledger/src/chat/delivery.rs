@@ -74,6 +74,13 @@ impl Delivery {
     /// The key suffix of a placeholder card, which says that an answer will follow.
     pub const PROGRESS: &str = ":wait";
 
+    /// The key prefix of a message that only announces the change of a card.
+    pub const NEWS: &str = "news:";
+
+    pub fn is_news(&self) -> bool {
+        self.key.as_deref().is_some_and(|key| key.starts_with(Delivery::NEWS))
+    }
+
     pub fn is_progress(&self) -> bool {
         self.key.as_deref().is_some_and(|key| key.ends_with(Delivery::PROGRESS))
     }

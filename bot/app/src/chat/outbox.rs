@@ -43,7 +43,7 @@ const GIVE_UP_BLOCKED_AFTER: Duration = Duration::from_secs(3600);
 
 /// Prefix for the keys of messages that only announce the change of a card. Petrel reports no error
 /// if it cannot deliver them.
-pub const NEWS: &str = "news:";
+pub const NEWS: &str = Delivery::NEWS;
 
 /// Delivers cards to one platform until Petrel stops.
 pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
@@ -324,10 +324,9 @@ async fn handle_failure(
 
 /// Whether Petrel drops a message after one failure, without telling operators.
 fn gives_up_at_once(delivery: &Delivery, kind: FailureKind) -> bool {
-    let is_news = delivery.key.as_deref().is_some_and(|key| key.starts_with(NEWS));
     // Do not retry a placeholder such as "Still looking", because it could arrive after the real
     // answer.
-    delivery.is_progress() || kind == FailureKind::Closed || (kind == FailureKind::Blocked && is_news)
+    delivery.is_progress() || kind == FailureKind::Closed || (kind == FailureKind::Blocked && delivery.is_news())
 }
 
 /// Sends a message directly to the requester if the room of the request cannot receive it. This

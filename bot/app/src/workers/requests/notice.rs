@@ -11,9 +11,7 @@ use crate::shown::Shown;
 use crate::workers::call::tell_on_call;
 use engine::runner::is_known_only_elsewhere;
 use heal::react::{escalation, incident_of};
-use jiff::SignedDuration;
 use ledger::{CardDestination, DueNotice, LedgerError, Queue, RequestView, Ticker, Wake};
-use model::incident::Incident;
 use model::{Actor, Phase, Platform, Request, RequestState, RoomId, Run, action_name};
 use serde_json::Value;
 use std::{collections::BTreeSet, time::Duration};
@@ -25,9 +23,6 @@ const POLL: Duration = Duration::from_secs(1);
 /// Delay that batches database notifications into a single query.
 const GATHER: Duration = Duration::from_millis(50);
 const BATCH: u32 = 32;
-/// A fix needs no separate message if it was requested within this time after its incident was
-/// detected.
-const FRESH: SignedDuration = SignedDuration::from_secs(60);
 
 pub async fn work(app: App) {
     let wakes = |wake: &Wake| *wake == Wake::Notice;
@@ -71,7 +66,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
         Notice::Approvals if request.state != RequestState::Awaiting => {}
         // Show the request's own card, which Petrel keeps up to date.
         Notice::Approvals | Notice::BreakGlass => {
-            if due.notice == Notice::Approvals && is_edit(app, request).await? {
+            if due.notice == Notice::Approvals && is_edit(request) {
                 ask_again(app, &view, &format!("{}:{}:approval", request.id, due.revision)).await?;
             }
             for room in rooms {
@@ -189,14 +184,8 @@ async fn post_unreadable(app: &App, due: &DueNotice) -> Result<(), LedgerError> 
 
 /// Whether the request appears as an edit of a card that the room already shows. Chats notify
 /// nobody about edits.
-async fn is_edit(app: &App, request: &Request) -> Result<bool, LedgerError> {
-    if request.revision > 1 {
-        return Ok(true);
-    }
-    let Some(incident) = incident_of(request) else { return Ok(false) };
-    let incident = app.ledger.incidents().incident(incident).await?;
-    let age = |incident: &Incident| request.created_at.duration_since(incident.times.detected);
-    Ok(incident.is_some_and(|(incident, _)| age(&incident) > FRESH))
+fn is_edit(request: &Request) -> bool {
+    request.revision > 1 || incident_of(request).is_some()
 }
 
 /// Whether people want a message about the result of a request.
