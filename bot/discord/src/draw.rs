@@ -176,7 +176,7 @@ fn describe(
         description.add(|left| steps(&card.steps, left.min(STEPS), cut));
     }
     if let Some(table) = card.table.as_ref().filter(|_| !is_short) {
-        description.block("", &table.columns(), false, cut);
+        description.block("", &table.for_chat(), false, cut);
         description.add(|left| links(table, address, left.min(LINKS), cut));
     }
     if let Some(CardField { label, value: pod, .. }) = card.log_field().filter(|_| !is_short) {

@@ -6,6 +6,8 @@ use std::iter;
 
 /// Maximum width to which Petrel pads a cell or a label. One long text must not widen all rows.
 pub(super) const MAX_PADDING: usize = 120;
+/// Chats wrap longer lines even on a large screen, which tears columns apart.
+const MAX_CHAT_WIDTH: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
@@ -46,6 +48,20 @@ impl Table {
         rows.iter().map(line).collect::<Vec<_>>().join("\n")
     }
 
+    /// Returns [`Table::columns`], or a list without padding if the columns are too wide for a chat.
+    pub fn for_chat(&self) -> String {
+        let columns = self.columns();
+        if self.header.len() < 2 || columns.lines().all(|line| line.chars().count() <= MAX_CHAT_WIDTH) {
+            return columns;
+        }
+        let line = |row: &Vec<String>| {
+            Vec::from_iter(row.iter().map(|cell| if cell.is_empty() { "-".into() } else { visible::line(cell) }))
+                .join(" · ")
+        };
+        let rows = self.rows.iter().map(|row| format!("• {}", line(row)));
+        Vec::from_iter(iter::once(line(&self.header)).chain(rows)).join("\n")
+    }
+
     /// Returns the first cell and the path of each row that has a link. Interfaces whose tables
     /// cannot contain links list these below the table. Skips rows with characters that a platform
     /// could read as markup.
@@ -68,6 +84,17 @@ mod tests {
     fn a_huge_cell_does_not_widen_the_other_rows() {
         let table = Table::new(&["A", "B"], [vec!["a".repeat(70_000), "b".into()]], []).unwrap();
         assert!(table.columns().len() < 71_000);
+    }
+
+    #[test]
+    fn a_table_that_chats_would_wrap_becomes_a_list() {
+        let table = |advice: &str| {
+            let row = ["web", "", advice].map(String::from).to_vec();
+            Table::new(&["workload", "state", "advice"], [row], []).unwrap()
+        };
+        assert_eq!(table("less").for_chat(), table("less").columns());
+        let long = "less ".repeat(20);
+        assert_eq!(table(&long).for_chat(), format!("workload · state · advice\n• web · - · {long}"));
     }
 
     #[test]

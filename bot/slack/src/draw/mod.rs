@@ -101,7 +101,7 @@ fn blocks(
     below.steps(card);
     drawing.left = below.left.saturating_sub(FOOTER_ROOM);
     if let Some(table) = &card.table {
-        drawing.code(&table.columns(), VisiblePart::Beginning);
+        drawing.code(&table.for_chat(), VisiblePart::Beginning);
         drawing.links(table, address);
     }
     drawing.picture(card, picture);
@@ -205,7 +205,7 @@ impl Drawing {
                 drawn.push(SlackBlockMarkDownText::new(text).with_verbatim(true).into());
                 continue;
             }
-            let text = format!("{}\n{}", visible::line(label), visible::line(&quoted(value)));
+            let text = format!("{}\n{}", visible::line(label), visible::block(&quoted(value)));
             self.cut |= limit::length(&text) > limit::FIELD.min(room);
             let text = limit::block(&text, limit::FIELD.min(room));
             room -= limit::length(&text);
