@@ -116,7 +116,7 @@ impl Incidents<'_> {
         query.execute(&self.pool).await.map(drop).map_err(sql("store that people were paged"))
     }
 
-    /// Forgets the page of an open incident, so that its next problem gets a new one.
+    /// Forgets the page of an incident, which no longer needs it.
     pub async fn forget_page(self, incident: IncidentId) -> Result<()> {
         let query = sqlx::query!(
             "/* call.unpaged */ update incident_call set page = null, sent = null, paged_at = null where incident = $1",

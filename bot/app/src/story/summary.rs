@@ -6,13 +6,22 @@ use crate::access::{Guard, guard};
 use crate::cards::{Button, ButtonStyle, Card, CardField, GuardedField, Tone, cause, draw, visible};
 use crate::shown::Shown;
 use ledger::RequestView;
-use model::{Decision, Verdict};
+use model::{Decision, RequestState, Verdict};
 use std::collections::BTreeMap;
 
 /// Maximum number of fixes on the card. The Markdown has all.
 const MAX_FIXES: usize = 5;
 
 impl Story {
+    /// Whether a fix is at work. One that stays in effect or waits for people can take days.
+    pub(crate) fn awaits_result(&self) -> bool {
+        self.asked.iter().any(|view| match view.request.state {
+            RequestState::Verifying => true,
+            RequestState::Running => view.temporary.is_none() && view.asks().is_none(),
+            _ => false,
+        })
+    }
+
     /// Returns the card for the incident's thread. `labels` are those of its cluster.
     pub(crate) fn summary_card(&self, labels: &BTreeMap<String, String>) -> Card {
         let incident = &self.incident;
@@ -137,7 +146,7 @@ mod tests {
         });
         let mut request = examples::request("checkout", examples::allow());
         request.ask.why = Some("see\n# ![x](https://example.org/x) <b>".into());
-        let story = Story {
+        let mut story = Story {
             incident: serde_json::from_value(incident).unwrap(),
             handling: Handling::default(),
             cause: Some(("Likely cause: node n1 is not ready.".into(), Vec::new())),
@@ -160,5 +169,9 @@ mod tests {
                 rest.split_once(part).unwrap_or_else(|| panic!("{part} is missing, or too early: {text}")).1;
         }
         assert_eq!(text.lines().filter(|line| line.starts_with('#')).count(), 6);
+        for (state, waits) in [(RequestState::Verifying, true), (RequestState::Succeeded, false)] {
+            story.asked[0].request.state = state;
+            assert_eq!(story.awaits_result(), waits);
+        }
     }
 }

@@ -36,6 +36,8 @@ const RECHECK_AFTER_PAGE: SignedDuration = SignedDuration::from_mins(5);
 /// Delay before checking an incident again without a paging service. The next version of the
 /// configuration may have one.
 const RECHECK_WITHOUT_PAGER: SignedDuration = SignedDuration::from_mins(5);
+/// Delay before checking again whether the fix of an ended incident has its result.
+const RECHECK_FIX: SignedDuration = SignedDuration::from_secs(5);
 /// How long Petrel tries to resolve a page that the paging service may never have accepted.
 const UNCERTAIN: SignedDuration = SignedDuration::from_hours(1);
 
@@ -87,7 +89,11 @@ async fn page_if_needed(
         };
         app.ledger.chat().redraw_summaries(due.incident).await?;
         tell_result(app, &incident).await?;
-        Box::pin(post_summary(app, incident, handling)).await?;
+        let is_summarized = Box::pin(post_summary(app, incident, handling)).await?;
+        if is_resolved && !is_summarized {
+            app.ledger.incidents().forget_page(due.incident).await?;
+            return Ok(Some(RECHECK_FIX));
+        }
         return Ok((!is_resolved).then_some(RETRY));
     }
     let is_silenced = Silence::of_incident(silences, &incident, &handling, now).is_some();
@@ -347,15 +353,20 @@ async fn tell_result(app: &App, incident: &Incident) -> Result<(), LedgerError> 
     Ok(())
 }
 
-async fn post_summary(app: &App, incident: Incident, handling: Handling) -> Result<(), LedgerError> {
+/// Returns false while a fix has no result yet, because the summary never changes.
+async fn post_summary(app: &App, incident: Incident, handling: Handling) -> Result<bool, LedgerError> {
     let threads = app.ledger.chat().threads_of(incident.id).await?;
     if threads.is_empty() {
-        return Ok(());
+        return Ok(true);
     }
     let labels = app.labels(incident.group.cluster().unwrap_or_default());
-    let card = draw::json(&Story::read(app, incident, handling).await?.summary_card(&labels));
+    let story = Story::read(app, incident, handling).await?;
+    if story.awaits_result() {
+        return Ok(false);
+    }
+    let card = draw::json(&story.summary_card(&labels));
     for (room, thread) in threads {
         app.ledger.chat().post_in_thread(&room, &thread, "summary", &card).await?;
     }
-    Ok(())
+    Ok(true)
 }
