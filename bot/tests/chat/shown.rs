@@ -77,6 +77,7 @@ async fn an_answer_with_free_text_reaches_the_room_when_its_reader_posts_it() {
     }
     assert!(click(&env, "bob", "post", &answer).await.is_some(), "bob has not seen the answer");
     assert_eq!(click(&env, "ann", "post", &answer).await, None);
+    assert!(click(&env, "ann", "post", &answer).await.is_some(), "an answer is posted once");
     let posted = env.titled("ops", "bob", &answer.title).await;
     assert!(posted.code.is_some());
     assert_eq!(posted.code.unwrap().text, answer.code.unwrap().text.as_str());

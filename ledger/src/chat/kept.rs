@@ -35,10 +35,17 @@ impl Chat<'_> {
         query.execute(&self.pool).await.map(drop).map_err(sql("keep an answer"))
     }
 
-    /// Returns `None` if the answer has expired, or if no key decrypts it.
-    pub async fn kept_answer(self, answer: KeptAnswer<'_>) -> Result<Option<Value>> {
+    /// Takes an answer for the click with the key `click`. Only a repetition of that click finds it
+    /// again. Returns `None` if the answer is taken or has expired, or if no key decrypts it.
+    pub async fn take_answer(self, answer: KeptAnswer<'_>, click: &str) -> Result<Option<Value>> {
         let key = answer.key();
-        let query = sqlx::query_scalar!("select content::text from card where key = $1", key);
+        let query = sqlx::query_scalar!(
+            "/* outbox.take */ update card set key = $2
+             where key = $2 or key = $1 and not exists (select from card where key = $2)
+             returning content::text",
+            key,
+            format!("{key} {click}")
+        );
         let content = query.fetch_optional(&self.pool).await.map_err(sql("read a kept answer"))?;
         Ok(content.flatten().and_then(|content| decrypt(&self.keys, &("kept", &key), &content).ok()))
     }

@@ -422,7 +422,7 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
         ButtonAction::Show => Box::pin(shown::show(app, actor, &inbound.room, subject, now)).await,
         ButtonAction::Post => {
             let kept = KeptAnswer { asker: actor, room: &inbound.room, subject, digest };
-            Box::pin(shown::post_answer(app, kept, now)).await
+            Box::pin(shown::post_answer(app, kept, &key(inbound), now)).await
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Draws a card for its audience. All functions are pure.
 
 use super::{Audience, Shown};
-use crate::cards::{Button, ButtonAction, ButtonStyle, Card};
+use crate::cards::{Button, ButtonAction, ButtonStyle, Card, Tone, UnreadSummary};
+use model::{IncidentId, RequestId};
 
 /// Returns what an audience sees of a card. If that is not everything, a button shows the rest
 /// privately.
@@ -67,6 +68,9 @@ fn with_stand_ins(mut card: Card) -> Card {
 
 /// Returns only the state of a card, and the way to the rest.
 fn closed(card: Card, why: &str) -> Card {
+    if let Some(title) = bare_news(&card) {
+        return Card { link: card.link, guard: card.guard, ..Card::titled(card.tone, title) };
+    }
     Card {
         buttons: show_button(&card, card.asks_for_approval()).into_iter().collect(),
         footer: Some(format!("{why}.")),
@@ -78,6 +82,20 @@ fn closed(card: Card, why: &str) -> Card {
         guard: card.guard,
         ..Card::titled(card.tone, "This message is private")
     }
+}
+
+/// Returns a line about a request or an incident without its target, such as `Request 1f3c9a2b: done`.
+fn bare_news(card: &Card) -> Option<String> {
+    let link = card.link.as_deref().filter(|_| card.is_line() && card.subject.is_none())?;
+    if let Some(UnreadSummary::Update { result, .. }) = &card.news {
+        let id: RequestId = link.strip_prefix("/requests/")?.parse().ok()?;
+        // The reason for an expiry can name a freeze or a cluster.
+        let result = if card.tone == Tone::Neutral { "ended" } else { result.as_str() };
+        return Some(format!("Request {}: {result}", id.short()));
+    }
+    let id: IncidentId = link.strip_prefix("/incidents/")?.parse().ok()?;
+    let state = if matches!(card.tone, Tone::Good | Tone::Neutral) { "ended" } else { "needs a person" };
+    Some(format!("Incident {}: {state}", id.short()))
 }
 
 /// Returns the button for the private view. A card that is about no request or incident links to
@@ -96,7 +114,7 @@ fn show_button(card: &Card, leads_to_decision: bool) -> Option<Button> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cards::{CardField, ClusterBadge, Code, Tone, draw};
+    use crate::cards::{CardField, ClusterBadge, Code, draw};
 
     fn awaiting() -> Card {
         Card {
@@ -131,6 +149,14 @@ mod tests {
             assert!(!in_room.contains("hunter2") && in_room.contains(r#""id":"show""#), "{in_room}");
             assert_eq!(card_for(Audience::Room, stored).asks_for_approval(), can_approve, "{in_room}");
         }
+    }
+
+    #[test]
+    fn guests_learn_the_result_of_a_request_without_its_target() {
+        let request = model::examples::request("checkout", model::examples::needs(1));
+        let seen = card_for(Audience::Guests, draw::needs_approval(&request, &Default::default()));
+        assert_eq!(seen.title, format!("Request {}: needs approval", request.id.short()));
+        assert!(seen.is_line() && seen.news.is_none() && seen.cluster.is_none(), "{seen:?}");
     }
 
     #[test]
