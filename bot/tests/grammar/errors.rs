@@ -104,6 +104,7 @@ fn an_error_offers_no_command_if_petrel_would_have_to_guess_a_value() {
 fn an_empty_line_and_help_answer_with_the_short_list() {
     let short_list = text_of(&overview(&GRAMMAR));
     assert_eq!(answer("   "), short_list);
+    assert!(text_of(&command_help(&GRAMMAR, Some("all"))).contains("Restart all pods of a workload"));
     insta::assert_snapshot!(short_list);
 }
 

@@ -55,8 +55,10 @@ impl Table {
             return columns;
         }
         let line = |row: &Vec<String>| {
-            Vec::from_iter(row.iter().map(|cell| if cell.is_empty() { "-".into() } else { visible::line(cell) }))
-                .join(" · ")
+            Vec::from_iter(
+                row.iter().map(|cell| if cell.is_empty() { "-".into() } else { visible::line(cell) }),
+            )
+            .join(" · ")
         };
         let rows = self.rows.iter().map(|row| format!("• {}", line(row)));
         Vec::from_iter(iter::once(line(&self.header)).chain(rows)).join("\n")

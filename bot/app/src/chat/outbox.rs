@@ -326,7 +326,9 @@ async fn handle_failure(
 fn gives_up_at_once(delivery: &Delivery, kind: FailureKind) -> bool {
     // Do not retry a placeholder such as "Still looking", because it could arrive after the real
     // answer.
-    delivery.is_progress() || kind == FailureKind::Closed || (kind == FailureKind::Blocked && delivery.is_news())
+    delivery.is_progress()
+        || kind == FailureKind::Closed
+        || (kind == FailureKind::Blocked && delivery.is_news())
 }
 
 /// Sends a message directly to the requester if the room of the request cannot receive it. This

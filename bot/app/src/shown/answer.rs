@@ -56,11 +56,17 @@ pub async fn answer_for_asker(
 }
 
 /// Handles "Post to the room", which posts exactly what the person has seen, and only once.
-pub async fn post_answer(app: &App, kept: KeptAnswer<'_>, click: &str, now: Timestamp) -> Result<Reply, LedgerError> {
+pub async fn post_answer(
+    app: &App,
+    kept: KeptAnswer<'_>,
+    click: &str,
+    now: Timestamp,
+) -> Result<Reply, LedgerError> {
     let Some(who) = app.gate.who(kept.asker).await? else {
         return Ok(Reply::Refused(app.gate.unknown_identity(kept.asker)));
     };
-    let card = app.ledger.chat().take_answer(kept, click).await?.and_then(|card| serde_json::from_value(card).ok());
+    let card =
+        app.ledger.chat().take_answer(kept, click).await?.and_then(|card| serde_json::from_value(card).ok());
     let Some(card) = card.and_then(|card| app.card_for_person(&who, card, now)) else {
         let text = Some("You have already posted it, or it has expired. Send the command again.".into());
         return Ok(Reply::private_error(Card { text, ..Card::titled(Tone::Bad, "This answer is gone") }));

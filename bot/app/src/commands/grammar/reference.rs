@@ -11,6 +11,9 @@ use text::similar::nearest;
 /// Returns the help of a command, or the list of commands if there is no topic.
 pub fn command_help(grammar: &Grammar, topic: Option<&str>) -> Card {
     let Some(topic) = topic else { return overview(grammar) };
+    if topic == "all" {
+        return explained(grammar);
+    }
     if topic == BREAK_GLASS {
         let text =
             format!("{}. Put it before any command that changes something.", summary(grammar, BREAK_GLASS));
@@ -45,7 +48,33 @@ fn groups(grammar: &Grammar) -> impl Iterator<Item = &'static str> {
     GROUPS.into_iter().filter(move |group| entries.iter().any(|entry| entry.group() == *group))
 }
 
+/// Lists the names of all commands, in lines that fit a phone.
 pub fn overview(grammar: &Grammar) -> Card {
+    const WIDTH: usize = 38;
+    let entries = grammar.entries();
+    let mut lines: Vec<String> = Vec::new();
+    for group in groups(grammar) {
+        lines.push(group.into());
+        let names = entries.iter().filter(|entry| entry.group() == group).map(CommandEntry::name);
+        let mut line = String::new();
+        for name in names.chain((group == CHANGES).then_some(BREAK_GLASS)) {
+            if !line.is_empty() && line.len() + 2 + name.len() > WIDTH {
+                lines.push(std::mem::take(&mut line));
+            }
+            let _ = write!(line, "  {name}");
+        }
+        lines.push(line);
+    }
+    let text = "`waiting` shows what waits for you. `help scale` explains one command, and `help all` each.";
+    Card {
+        text: Some(text.into()),
+        code: Some(Code::plain(lines.join("\n"))),
+        ..Card::titled(Tone::Neutral, "What you can type")
+    }
+}
+
+/// Lists all commands, each with one line about it.
+fn explained(grammar: &Grammar) -> Card {
     let width =
         grammar.entries().iter().map(|entry| entry.name().len()).max().unwrap_or(0).max(BREAK_GLASS.len());
     let mut text = String::new();
@@ -72,9 +101,9 @@ pub fn overview(grammar: &Grammar) -> Card {
         }
     }
     Card {
-        text: Some("`waiting` shows what waits for you; `help scale` explains one command.".into()),
+        text: Some("`help scale` shows the options of one command.".into()),
         code: Some(Code::plain(text.trim_end().to_string())),
-        ..Card::titled(Tone::Neutral, "What you can type")
+        ..Card::titled(Tone::Neutral, "All commands")
     }
 }
 
