@@ -850,6 +850,17 @@ CREATE TABLE accepted_finding (
     CONSTRAINT accepted_finding_until_check CHECK (/* each time is in the years 1 to 9999 */)
 );
 
+CREATE TABLE admission (
+    card uuid NOT NULL,
+    room text NOT NULL,
+    incident uuid NOT NULL,
+    at timestamptz NOT NULL,
+    is_critical boolean NOT NULL,
+    is_posted boolean NOT NULL,
+    summary uuid,
+    CONSTRAINT admission_at_check CHECK (/* each time is in the years 1 to 9999 */)
+);
+
 CREATE TABLE answer (
     request uuid NOT NULL,
     question text NOT NULL,
@@ -904,9 +915,10 @@ CREATE TABLE card (
     key text,
     version bigint DEFAULT 1 NOT NULL,
     incident uuid,
+    is_summary boolean DEFAULT false NOT NULL,
     CONSTRAINT card_check1 CHECK (((content IS NULL) = (key IS NULL))),
     CONSTRAINT card_check2 CHECK (((content IS NULL) OR (version = 1))),
-    CONSTRAINT card_subject CHECK (((content IS NULL) = (num_nonnulls(request, incident) > 0)))
+    CONSTRAINT card_subject CHECK (((content IS NULL) = ((num_nonnulls(request, incident) > 0) OR is_summary)))
 );
 
 CREATE TABLE chart (
@@ -1104,6 +1116,7 @@ CREATE TABLE incident (
     severity smallint DEFAULT 0 NOT NULL,
     began_at timestamptz,
     taken_by text[] DEFAULT '{}'::text[] NOT NULL,
+    cause_key text,
     CONSTRAINT incident_began_at_check CHECK (/* each time is in the years 1 to 9999 */),
     CONSTRAINT incident_taken_by_check CHECK (((array_ndims(taken_by) = 1) AND (array_lower(taken_by, 1) = 1) AND (array_position(taken_by, NULL::text) IS NULL))),
     CONSTRAINT incident_times CHECK (/* each time is in the years 1 to 9999 */)
@@ -1116,8 +1129,10 @@ CREATE TABLE incident_call (
     page text,
     sent text,
     paged_at timestamptz,
+    sent_at timestamptz,
     CONSTRAINT incident_call_due_at_check CHECK (/* each time is in the years 1 to 9999 */),
-    CONSTRAINT incident_call_paged_at_check CHECK (/* each time is in the years 1 to 9999 */)
+    CONSTRAINT incident_call_paged_at_check CHECK (/* each time is in the years 1 to 9999 */),
+    CONSTRAINT incident_call_sent_at_check CHECK (/* each time is in the years 1 to 9999 */)
 );
 
 CREATE TABLE inspected (
@@ -1540,6 +1555,9 @@ CREATE TABLE workload_watch (
 ALTER TABLE ONLY accepted_finding
     ADD CONSTRAINT accepted_finding_pkey PRIMARY KEY (cluster, finding);
 
+ALTER TABLE ONLY admission
+    ADD CONSTRAINT admission_pkey PRIMARY KEY (card, room);
+
 ALTER TABLE ONLY alert
     ADD CONSTRAINT alert_pkey PRIMARY KEY (fingerprint);
 
@@ -1788,7 +1806,17 @@ ALTER TABLE ONLY workload_watch
 
 CREATE INDEX accepted_finding_until ON accepted_finding USING btree (until);
 
+CREATE INDEX admission_folded ON admission USING btree (room, at) WHERE (NOT is_posted);
+
+CREATE INDEX admission_incident ON admission USING btree (incident) WHERE (summary IS NOT NULL);
+
+CREATE INDEX admission_posted ON admission USING btree (room, at) WHERE is_posted;
+
+CREATE INDEX admission_summary ON admission USING btree (summary) WHERE (summary IS NOT NULL);
+
 CREATE INDEX alert_began ON alert USING btree (cluster, began_at);
+
+CREATE INDEX alert_health ON alert USING btree (cluster, incident) WHERE (is_active AND ((source ~~ 'kubernetes/%'::text) OR (source ~~ 'verdicts/%'::text)));
 
 CREATE INDEX alert_incident ON alert USING btree (incident);
 
@@ -1854,6 +1882,10 @@ CREATE INDEX incident_call_page ON incident_call USING btree (page) WHERE (page 
 
 CREATE INDEX incident_call_sent ON incident_call USING btree (sent) WHERE (sent IS NOT NULL);
 
+CREATE INDEX incident_call_sent_at ON incident_call USING btree (sent_at) WHERE (sent_at IS NOT NULL);
+
+CREATE INDEX incident_cause ON incident USING btree (cause_key) WHERE ((ended_at IS NULL) AND (cause_key IS NOT NULL));
+
 CREATE INDEX incident_cluster ON incident USING btree (cluster) WHERE (ended_at IS NULL);
 
 CREATE INDEX incident_due ON incident USING btree (due_at) WHERE (ended_at IS NULL);
@@ -1864,7 +1896,7 @@ CREATE INDEX incident_group ON incident USING btree (group_key, opened_at DESC);
 
 CREATE INDEX incident_newer ON incident USING btree (opened_at, severity) WHERE (ended_at IS NULL);
 
-CREATE UNIQUE INDEX incident_open ON incident USING btree (group_key) WHERE (ended_at IS NULL);
+CREATE INDEX incident_open ON incident USING btree (group_key) WHERE (ended_at IS NULL);
 
 CREATE INDEX incident_opened ON incident USING btree (opened_at);
 
@@ -2097,6 +2129,12 @@ CREATE TRIGGER skip_outdated_run BEFORE INSERT ON run FOR EACH ROW EXECUTE FUNCT
 CREATE TRIGGER step_guard BEFORE UPDATE ON step FOR EACH ROW EXECUTE FUNCTION step_guard();
 
 CREATE TRIGGER vote_guard BEFORE INSERT ON vote FOR EACH ROW EXECUTE FUNCTION vote_guard();
+
+ALTER TABLE ONLY admission
+    ADD CONSTRAINT admission_card_room_fkey FOREIGN KEY (card, room) REFERENCES delivery(card, room) ON DELETE CASCADE;
+
+ALTER TABLE ONLY admission
+    ADD CONSTRAINT admission_summary_fkey FOREIGN KEY (summary) REFERENCES card(id) ON DELETE SET NULL;
 
 ALTER TABLE ONLY alert
     ADD CONSTRAINT alert_incident_fkey FOREIGN KEY (incident) REFERENCES incident(id);

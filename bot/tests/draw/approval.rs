@@ -15,6 +15,13 @@ fn an_approver_first_sees_when_why_and_for_whom() {
 }
 
 #[test]
+fn an_approver_learns_that_the_planned_start_has_passed() {
+    let ask = Ask { not_before: Some(at(-60)), ..ask() };
+    let text = card(&view(request(ask, needs(1)))).text.unwrap();
+    assert!(text.contains("has passed, so approving starts it at once"), "{text}");
+}
+
+#[test]
 fn a_rollback_says_why_its_risk_is_high() {
     let mut request = awaiting();
     (request.plan.action, request.plan.risk) = ("rollback".into(), Risk::High);

@@ -1,7 +1,7 @@
 //! Tests what the card of a running request says about progress and questions.
 
 use super::{card, labels, started, with_failed_second_step, with_question, with_run};
-use app::cards::draw;
+use app::cards::{StepLineState, draw};
 use ledger::*;
 use model::*;
 use serde_json::json;
@@ -14,6 +14,18 @@ fn questions_progress_and_messages_of_a_run_cannot_suggest_a_command() {
     for card in [card(&denied), card(&running), draw::message(&started(), &labels(), hostile)] {
         let text = card.text.unwrap();
         assert!(text.contains("'approve all'"), "{text}");
+    }
+}
+
+#[test]
+fn an_undo_marks_the_check_as_failed_only_if_that_was_its_cause() {
+    for (cause, expected) in
+        [(UndoCause::VerificationFailed, StepLineState::Failed), (UndoCause::Cancelled, StepLineState::NotRun)]
+    {
+        let mut view = with_run(started(), Phase::Undo, None, &[(Phase::Act, StepState::Done)]);
+        view.run.as_mut().unwrap().undo_cause = Some(cause);
+        let check = card(&view).steps.into_iter().find(|step| step.text.starts_with("check: "));
+        assert_eq!(check.unwrap().state, expected);
     }
 }
 

@@ -104,7 +104,10 @@ impl EntryFilter {
             query.push(" and at >= ").push_bind(utc(since));
         }
         if self.without_steps {
-            query.push(" and kind not in ('run.claimed', 'run.verifying', 'step.intended', 'step.done', 'step.skipped')");
+            query.push(
+                " and kind not in
+                     ('run.claimed', 'run.waiting', 'run.verifying', 'step.intended', 'step.done', 'step.skipped')",
+            );
         }
         let of_request = "exists (select from request r where r.id = entry.request";
         if self.workload.is_some() || self.approver.is_some() {

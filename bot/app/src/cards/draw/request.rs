@@ -98,7 +98,7 @@ pub fn details(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         },
     );
     if let Some(run) = &view.run {
-        more("Run", format!("{} (plan revision {}, attempt {})", run.id.short(), run.revision, run.attempt));
+        more("Run", format!("{} (plan revision {})", run.id.short(), run.revision));
     }
     more("Plan digest", request.digest.to_string());
     more("Id", request.id.to_string());

@@ -4,7 +4,8 @@ use super::{length, span};
 use crate::cards::card::{StepLine, StepLineState};
 use actions::words;
 use ledger::RequestView;
-use model::{MaskedPlan, Phase, RequestState, Step, StepRecord, StepState};
+use model::outcome::Reason;
+use model::{MaskedPlan, Outcome, Phase, RequestState, Step, StepRecord, StepState, UndoCause};
 
 /// Returns one line per step once the run exists. Until then, the card shows the diff instead.
 pub(super) fn steps(view: &RequestView) -> Vec<StepLine> {
@@ -36,10 +37,18 @@ pub(super) fn steps(view: &RequestView) -> Vec<StepLine> {
     lines.extend(
         stops.filter_map(|step| Some(line(step.phase, step.index, plan.step(step.phase, step.index)?))),
     );
+    let reason = request.outcome.as_deref().and_then(Outcome::reason);
+    let are_signals_worse = matches!(reason, Some(Reason::SignalsWorse(_)));
     let verify = match (request.state, run.phase) {
         (RequestState::Succeeded, _) => StepLineState::Done,
         (RequestState::Verifying, Phase::Verify) => StepLineState::Working,
-        (RequestState::RolledBack, _) | (_, Phase::Undo) => StepLineState::Failed,
+        // Signals are judged after the conditions hold.
+        _ if are_signals_worse => StepLineState::Done,
+        (RequestState::RolledBack, _) | (_, Phase::Undo) => match run.undo_cause {
+            None | Some(UndoCause::VerificationFailed) => StepLineState::Failed,
+            Some(UndoCause::TimeIsOver) => StepLineState::Done,
+            Some(UndoCause::Cancelled | UndoCause::Other) => StepLineState::NotRun,
+        },
         (RequestState::Failed, _) if run.verify_until.is_some() => StepLineState::Failed,
         (state, _) if !state.is_final() => StepLineState::Waiting,
         _ if run.verify_until.is_some() => StepLineState::Unknown,
@@ -56,6 +65,10 @@ pub(super) fn steps(view: &RequestView) -> Vec<StepLine> {
             _ => format!("check: {}", checks(plan)),
         };
         lines.push(StepLine { state: verify, text });
+    }
+    if are_signals_worse {
+        let text = "check: the signals of the service are not worse than before".into();
+        lines.push(StepLine { state: StepLineState::Failed, text });
     }
     if run.undo_because.is_some() {
         lines.extend((0..).zip(&plan.undo).map(|(index, step)| line(Phase::Undo, index, step.for_display())));

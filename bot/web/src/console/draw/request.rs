@@ -180,8 +180,7 @@ fn timeline(view: &RequestView) -> Vec<RequestTimelineLine> {
     }
     if let Some(run) = &view.run {
         if let Some(at) = run.started_at {
-            let more = (run.attempt > 1).then(|| format!("Petrel resumed the run (attempt {})", run.attempt));
-            all.push(RequestTimelineLine { at, tone: "working", text: "Started".into(), more });
+            all.push(RequestTimelineLine { at, tone: "working", text: "Started".into(), more: None });
         }
         for step in &view.steps {
             let (tone, word) = match step.state {
