@@ -15,7 +15,7 @@ use super::delete_pod;
 use super::prelude::*;
 use cluster::objects::{accept, containers};
 use cluster::readiness::{MISSING_COMMAND, MISSING_IMAGE, is_fault};
-use cluster::views::{Bound, core::Container};
+use cluster::views::{Bound, Pod, core::Container};
 use cluster::{JOBS, NAMESPACES, SERVICES, VIRTUAL_SERVICES, WEBHOOKS};
 use model::{Target, kinds};
 
@@ -195,6 +195,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         )));
     };
     draft.blast.notes.push(Note::Drill);
+    draft.blast.notes.extend(already_failing(&subject.pods().await?));
     let object = subject.reference.clone();
     let pointer = format!("/spec/template/spec/containers/0/{field}");
     draft.summary = format!(
@@ -207,6 +208,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     ];
     draft.within_s = within_s;
     draft.plan(context, &subject)
+}
+
+fn already_failing(pods: &[Pod]) -> Option<Note> {
+    let failing = pods.iter().filter(|pod| pod.in_trouble()).count();
+    (failing > 0).then_some(Note::DrillWhileFailing { failing, all: pods.len() })
 }
 
 /// Returns the faulty value that a dry run has stored. An admission webhook may have rewritten it.
@@ -238,6 +244,7 @@ async fn kill(context: PlanContext<'_>, subject: LiveTarget, within_s: u32) -> R
         subject.kind_and_name()
     );
     plan.target = subject.target;
+    plan.blast.notes.extend(already_failing(&pods));
     // The drill measures the time until the new pod is ready, so it must not wait for `stable_for`.
     plan.verify.conditions.retain(|condition| !matches!(condition, Condition::NotCrashLooping { .. }));
     plan.verify.within_s = within_s;

@@ -222,6 +222,21 @@ async fn another_worker_removes_the_fault_if_the_first_is_killed() {
 }
 
 #[tokio::test]
+async fn a_drill_warns_if_its_workload_already_crashes() {
+    let env = Environment::new("drill_failing").await;
+    let mut deployment = crate::runner::environment::deployment("checkout", 1, "shop/app:1");
+    deployment["spec"]["template"]["spec"]["containers"][0]["command"] = json!(["crash"]);
+    env.practice.apply(deployment);
+    for fault in ["oom", "pod-kill"] {
+        eventually("the warning", || async {
+            let (_, plan) = env.plan_at(&format!("drill {fault} deploy/checkout"), env.cluster().now()).await;
+            plan.is_ok_and(|plan| plan.blast.note_lines().iter().any(|note| note.contains("the drill cannot show")))
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn a_killed_pod_is_replaced() {
     let (env, id, _) = broken("drill_pod_kill", "drill pod-kill deploy/checkout --for 1m").await;
     let _runner = env.runner("w1").await;

@@ -413,6 +413,8 @@ pub enum Note {
     // Drills and logs.
     #[error("a drill causes this fault; Petrel removes it at the end, or when somebody cancels the drill")]
     Drill,
+    #[error("pods are already failing ({failing} of {all}), so the drill cannot show what its fault causes")]
+    DrillWhileFailing { failing: usize, all: usize },
     #[error(
         "this affects Petrel's own changes there, too; running pods continue, and objects can be deleted"
     )]
