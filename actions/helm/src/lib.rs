@@ -31,7 +31,7 @@ pub use chart::release as approved_release;
 pub use chart::{has_definitions, is_revision_of, removed_by_uninstall};
 pub use copies::{ChartSecretReader, ChartSecrets};
 pub use fetch::{FetchError, HelmChart, fetch};
-pub use health::{health, object_names};
+pub use health::{ReleaseObject, health, release_objects};
 pub use history::{HistoryEntry, PlannedBase, UpgradedRevision, history};
 pub use lookup::{LookupResult, Lookups, changed_since_lookup, with_placeholders};
 pub use permit::{HelmLimits, Permit};

@@ -182,7 +182,7 @@ async fn on_cluster(
     let read = releases.into_iter().map(|history| async move {
         let reduce = |release: Release| {
             let summary = ReleaseSummary::of(&release, asked.name.is_some() && all == 1);
-            (summary, asked.name.map(|_| helm::object_names(&release)))
+            (summary, asked.name.map(|_| helm::release_objects(&release)))
         };
         let (content, names) = match history[0].summary(cluster, reduce).await {
             Ok((summary, names)) => (Some(summary), names),
@@ -204,7 +204,7 @@ async fn health(
     who: &Principal,
     cluster: &Cluster,
     namespace: &str,
-    names: Result<Vec<ObjectRef>, ClusterError>,
+    names: Result<Vec<helm::ReleaseObject>, ClusterError>,
     now: Timestamp,
 ) -> ReleaseHealth {
     let read: Mutex<Vec<Guard>> = Mutex::default();
@@ -233,7 +233,7 @@ async fn health(
     let named = troubles.iter().take(MAX_TROUBLES);
     let named: Vec<String> =
         named.map(|(object, why)| format!("{} {}: {why}", object.kind, object.name)).collect();
-    let text = format!("{} of {count} objects are not ready: {}", troubles.len(), named.join("; "));
+    let text = format!("{} of {count} objects are not ready, or were changed: {}", troubles.len(), named.join("; "));
     ReleaseHealth { is_good: false, text: truncate_chars(&text, LONGEST_LINE), guard }
 }
 
@@ -290,6 +290,6 @@ mod tests {
         }
         assert_eq!(listed.values_and_notes, "");
         assert!(ReleaseSummary::of(&release, true).values_and_notes.contains("a note"));
-        assert!(helm::object_names(&release).unwrap_err().to_string().contains("too many objects"));
+        assert!(helm::release_objects(&release).unwrap_err().to_string().contains("too many objects"));
     }
 }
