@@ -25,7 +25,8 @@ pub struct ReleaseObject {
 pub fn release_objects(release: &Release) -> Result<Vec<ReleaseObject>, ClusterError> {
     let (mut objects, mut bytes) = (Vec::new(), 0);
     for (reference, manifest) in parse_objects(&release.manifest)? {
-        let images: Vec<_> = images(&manifest).map(|(name, image)| (name.to_string(), image.to_string())).collect();
+        let images: Vec<_> =
+            images(&manifest).map(|(name, image)| (name.to_string(), image.to_string())).collect();
         let ObjectRef { api_version, kind, namespace, name, .. } = &reference;
         let texts = [api_version, kind, name].into_iter().chain(namespace);
         bytes += size_of::<ReleaseObject>() + texts.map(String::len).sum::<usize>();
@@ -75,8 +76,8 @@ fn images(workload: &Value) -> impl Iterator<Item = (&str, &str)> {
 
 /// Says which container runs another image than its release, as it does after a `rollback`.
 fn other_image(released: &[(String, String)], live: &Value) -> Option<String> {
-    let (name, image) = images(live)
-        .find(|(name, image)| released.iter().any(|own| own.0 == *name && own.1 != *image))?;
+    let (name, image) =
+        images(live).find(|(name, image)| released.iter().any(|own| own.0 == *name && own.1 != *image))?;
     Some(format!("container {name} runs {image}, which is not the image of this revision"))
 }
 

@@ -233,7 +233,8 @@ async fn health(
     let named = troubles.iter().take(MAX_TROUBLES);
     let named: Vec<String> =
         named.map(|(object, why)| format!("{} {}: {why}", object.kind, object.name)).collect();
-    let text = format!("{} of {count} objects are not ready, or were changed: {}", troubles.len(), named.join("; "));
+    let text =
+        format!("{} of {count} objects are not ready, or were changed: {}", troubles.len(), named.join("; "));
     ReleaseHealth { is_good: false, text: truncate_chars(&text, LONGEST_LINE), guard }
 }
 

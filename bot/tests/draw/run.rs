@@ -19,9 +19,10 @@ fn questions_progress_and_messages_of_a_run_cannot_suggest_a_command() {
 
 #[test]
 fn an_undo_marks_the_check_as_failed_only_if_that_was_its_cause() {
-    for (cause, expected) in
-        [(UndoCause::VerificationFailed, StepLineState::Failed), (UndoCause::Cancelled, StepLineState::NotRun)]
-    {
+    for (cause, expected) in [
+        (UndoCause::VerificationFailed, StepLineState::Failed),
+        (UndoCause::Cancelled, StepLineState::NotRun),
+    ] {
         let mut view = with_run(started(), Phase::Undo, None, &[(Phase::Act, StepState::Done)]);
         view.run.as_mut().unwrap().undo_cause = Some(cause);
         let check = card(&view).steps.into_iter().find(|step| step.text.starts_with("check: "));

@@ -230,7 +230,9 @@ async fn a_drill_warns_if_its_workload_already_crashes() {
     for fault in ["oom", "pod-kill"] {
         eventually("the warning", || async {
             let (_, plan) = env.plan_at(&format!("drill {fault} deploy/checkout"), env.cluster().now()).await;
-            plan.is_ok_and(|plan| plan.blast.note_lines().iter().any(|note| note.contains("the drill cannot show")))
+            plan.is_ok_and(|plan| {
+                plan.blast.note_lines().iter().any(|note| note.contains("the drill cannot show"))
+            })
         })
         .await;
     }

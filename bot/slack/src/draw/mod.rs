@@ -94,6 +94,11 @@ fn blocks(
     if let Some(incident) = card.short_incident() {
         drawing.incident(&incident, address);
     }
+    // The picture of an answer is the answer itself.
+    let is_answer = card.subject.is_none();
+    if is_answer {
+        drawing.picture(card, picture);
+    }
     drawing.fields(details);
     // Reserve space for the steps first. They appear below the log, but matter more than its
     // length.
@@ -104,7 +109,9 @@ fn blocks(
         drawing.code(&table.for_chat(), VisiblePart::Beginning);
         drawing.links(table, address);
     }
-    drawing.picture(card, picture);
+    if !is_answer {
+        drawing.picture(card, picture);
+    }
     if let Some(field) = card.log_field() {
         drawing.fields(std::slice::from_ref(field));
     }

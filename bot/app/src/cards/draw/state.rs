@@ -211,7 +211,9 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
                 };
                 // The card is not redrawn when its planned start passes.
                 let late = match request.ask.not_before {
-                    Some(start) if start <= now => " The planned start has passed, so approving starts it at once.",
+                    Some(start) if start <= now => {
+                        " The planned start has passed, so approving starts it at once."
+                    }
                     Some(_) => " After the planned start, approving starts it at once.",
                     None => "",
                 };
