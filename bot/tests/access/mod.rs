@@ -1,6 +1,7 @@
 //! Tests that people see only what the policy allows (G13). The submodules share the policy and the
 //! production cluster of this file.
 
+mod buttons;
 mod compliance;
 mod hidden;
 mod impersonate;

@@ -99,6 +99,12 @@ impl Grammar {
         &BUILT_IN
     }
 
+    /// Whether a line begins with the name of a change. Much cheaper than parsing it.
+    pub fn is_change(&self, line: &str) -> bool {
+        let name = line.split(' ').next().unwrap_or_default();
+        matches!(self.entry(name), Some(CommandEntry::Action(_)))
+    }
+
     /// Returns the cached tree. Builds a new one if the runbooks have changed.
     fn current(&self) -> Arc<CommandTree> {
         let runbooks = self.catalogue.runbooks();

@@ -14,11 +14,11 @@ use crate::commands::grammar::{
 use crate::commands::line::{access_of, ask_from_person};
 use crate::commands::reply::{Caller, Reply};
 use crate::shown::Shown;
-use actions::policy::{Principal, RequestFacts};
+use actions::policy::{ExplainedDecision, Principal, RequestFacts};
 use cluster::by_word;
 use jiff::Timestamp;
 use ledger::{Activity, InventoryFilter};
-use model::{Kind, KnownObject, Target, WORKLOADS};
+use model::{Actor, Kind, KnownObject, Target, WORKLOADS};
 use text::similar::nearest;
 
 const MAX_SUGGESTIONS: usize = 3;
@@ -61,16 +61,42 @@ fn parse_context<'a>(app: &'a App, clusters: &'a VisibleClusters) -> ParseContex
 
 /// Whether the policy refuses every plan of the command `line` because it has no reason.
 pub fn needs_why(app: &App, caller: &Caller, line: &str) -> bool {
+    refusal(app, caller, line).is_some_and(|refused| refused.decision.needs_why())
+}
+
+/// Returns the refusal of the command `line`, if the policy refuses it whatever its plan is.
+fn refusal(app: &App, caller: &Caller, line: &str) -> Option<ExplainedDecision> {
     let (policy, clusters) = (app.policy.current(), app.clusters_for(&caller.who, caller.now));
     let context = parse_context(app, &clusters);
-    let Ok(ParsedCommand::Ask(parsed)) = parse(line, &context) else { return false };
-    let Ok(ask) = ask_from_person(&policy, caller, parsed, line) else { return false };
+    let Ok(ParsedCommand::Ask(parsed)) = parse(line, &context) else { return None };
+    let ask = ask_from_person(&policy, caller, parsed, line).ok()?;
     // Assume no recent activity. The gate checks the policy's caps later, when the person sends the
     // command.
     let (labels, activity) = (app.labels(&ask.target.cluster), Activity::default());
     let (who, now) = (&caller.who, caller.now);
     let asked = RequestFacts { who, ask: &ask, cluster_labels: &labels, activity: &activity, now };
-    policy.refusal_before_planning(asked).is_some_and(|refused| refused.decision.needs_why())
+    policy.refusal_before_planning(asked)
+}
+
+/// Removes the buttons of changes that the policy refuses this person. A button stays if a reason or
+/// break-glass would help, because its answer leads there.
+pub fn without_refused(app: &App, actor: &Actor, who: &Principal, mut card: Card, now: Timestamp) -> Card {
+    card.incident = card.incident.map(|incident| Box::new(without_refused(app, actor, who, *incident, now)));
+    let is_refused = |line: &str| {
+        let caller = Caller {
+            actor: actor.clone(),
+            who: who.clone(),
+            room: None,
+            key: String::new(),
+            now,
+            sent_at: None,
+        };
+        refusal(app, &caller, line).is_some_and(|one| one.obstacle.is_none() && !one.decision.needs_why())
+    };
+    card.buttons.retain(|button| {
+        !button.line.as_deref().is_some_and(|line| app.grammar.is_change(line) && is_refused(line))
+    });
+    card
 }
 
 /// Makes the buttons of a card ask for a reason if the policy refuses their command without one.

@@ -4,6 +4,7 @@ use actions::policy::Principal;
 use app::App;
 use app::access::guard::Guard;
 use app::cards::{Card, draw};
+use app::commands::suggest::nearest::without_refused;
 use jiff::Timestamp;
 use ledger::RoomMessage;
 use model::Actor;
@@ -24,7 +25,7 @@ pub fn message_for(
     }
     match message.card.take().map(serde_json::from_value::<Card>) {
         Some(card) => {
-            let shown = app.card_for_person(who, card.ok()?, now)?;
+            let shown = without_refused(app, actor, who, app.card_for_person(who, card.ok()?, now)?, now);
             Some(RoomMessage { card: Some(draw::json(&shown)), ..message })
         }
         None => {

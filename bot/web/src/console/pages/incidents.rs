@@ -11,6 +11,7 @@ use crate::console::{draw, zone};
 use actions::policy::Access;
 use app::cards::{Card, visible};
 use app::commands::healing::stats;
+use app::commands::suggest::nearest::without_refused;
 use app::story::Story;
 use app::{App, address, cards};
 use axum::extract::{Path, Query, State};
@@ -228,7 +229,8 @@ pub(crate) async fn read(
     let who = viewer.who();
     let Some(found) = app.incident_for(&who, id, now).await? else { return Ok(None) };
     let card = cards::incident::incident(app, id, false, now).await?;
-    let Some(mut card) = card.and_then(|card| app.card_for_person(&who, card, now)) else { return Ok(None) };
+    let Some(card) = card.and_then(|card| app.card_for_person(&who, card, now)) else { return Ok(None) };
+    let mut card = without_refused(app, &viewer.actor, &who, card, now);
     let alerts = app.ledger.incidents().alerts(id).await?;
     let story = app.story_for(&who, found, now).await?;
     let incident = &story.incident;
