@@ -21,6 +21,13 @@ pub(crate) fn conclude(scene: &Scene<'_>) -> Vec<Finding> {
             faults::of_node(node).filter(|one| one.fault != Fault::Node { trouble: NodeTrouble::Drained }),
         );
     }
+    if let Scope::Workload(id) = &scene.snapshot.scope
+        && scene.in_scope().next().is_none()
+    {
+        let callers = scene.workloads.iter().filter(|one| one.addresses.iter().any(|to| to.service == *id));
+        let affected = callers.filter(|one| one.has_pods()).map(|one| one.id.clone()).collect();
+        return Vec::from_iter(faults::vacant(scene, id).map(|finding| Finding { affected, ..finding }));
+    }
     let found: Found =
         scene.relevant().into_iter().map(|one| (one.position, faults::find(one, scene))).collect();
     let mut findings: Vec<Finding> = Vec::new();
@@ -151,6 +158,7 @@ fn cuts_off(fault: &Fault) -> bool {
     matches!(
         fault,
         Fault::ZeroReplicas
+            | Fault::Deleted
             | Fault::ServiceSelector { .. }
             | Fault::ServicePort { .. }
             | Fault::ServiceProtocol { .. }

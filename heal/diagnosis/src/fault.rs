@@ -141,6 +141,8 @@ pub enum Fault {
     /// The kubelet evicts the pods, because they exceed their limit of local storage.
     StorageLimit,
     ZeroReplicas,
+    /// Somebody has deleted the workload.
+    Deleted,
     Database {
         problem: DatabaseProblem,
     },

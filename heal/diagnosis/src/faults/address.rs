@@ -39,7 +39,9 @@ fn unknown_host(workload: &Workload<'_>, scene: &Scene<'_>, address: &Address<'_
     };
     let unserved =
         scene.workloads.iter().find(is_meant).filter(|one| one.services.is_empty() && one.ready > 0);
-    if let Some(callee) = unserved.filter(|_| complaint.is_some() || address.port.is_some()) {
+    let unserved = unserved.filter(|_| complaint.is_some() || address.port.is_some());
+    let was_served = scene.behind(service).find(|one| one.ready > 0 && one.position != workload.position);
+    if let Some(callee) = was_served.or(unserved) {
         let call = crate::Evidence::Calls { caller: workload.id.clone(), callee: callee.id.clone() };
         return Some(missing::object(callee, "Service", &service.name)?.with(quote).with([call]));
     }

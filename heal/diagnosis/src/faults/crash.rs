@@ -45,6 +45,8 @@ pub(super) fn unready<'a>(workload: &Workload<'a>, _: &Scene<'a>) -> Option<Find
         pod.runs().find_map(|run| run.waiting().filter(|why| !why.1.is_empty())).map(|why| pod.quote(why.1))
     });
     let fault = Fault::Unready { ready: workload.ready, wanted: workload.wanted };
+    // The pods of a rollout may only be slow to start.
+    let is_early = !workload.is_short() && !workload.is_harmed();
     (pod.is_some() || workload.is_stuck() && workload.is_short())
-        .then(|| workload.finding(fault).with(status))
+        .then(|| workload.finding(fault).unsure_if(is_early).with(status))
 }

@@ -4,8 +4,9 @@ use super::quota;
 use crate::parse::{between, is_name, name_between};
 use crate::scene::pod::references;
 use crate::scene::{PodExt, Scene, Workload};
-use crate::{ChangeKind, Evidence, Fault, Finding};
+use crate::{ChangeKind, Evidence, Fault, Finding, Fix};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
+use kind::Kind;
 
 /// Only the messages of Kubernetes name a missing Secret, because Petrel may not read Secrets.
 pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
@@ -92,9 +93,9 @@ pub(super) fn object(workload: &Workload<'_>, kind: &str, name: &str) -> Option<
     let refusal =
         (deletion.is_none() && similar.is_none()).then(|| quota::keeps_out(workload, &object)).flatten();
     let fault = Fault::Missing { similar, object: object.clone() };
-    Some(
-        refusal.unwrap_or_else(|| {
-            workload.finding(fault).at(object).after(workload.release_of(uses).or(deletion))
-        }),
-    )
+    // The pods of a deleted Service still run, so its last version is all that they need.
+    let restore =
+        (kind == Kind::Service && deletion.is_some()).then(|| Fix::Revert { object: object.clone() });
+    let finding = workload.finding(fault).at(object).after(workload.release_of(uses).or(deletion));
+    Some(refusal.unwrap_or(Finding { fix: restore.or(finding.fix), ..finding }))
 }

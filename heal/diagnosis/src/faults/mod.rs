@@ -33,6 +33,7 @@ mod unreachable;
 
 pub(crate) use node::finding as of_node;
 pub(crate) use requests::{is_slow, serves_badly};
+pub(crate) use service::vacant;
 
 use crate::Finding;
 use crate::scene::{Scene, Workload};

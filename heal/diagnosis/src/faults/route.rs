@@ -35,8 +35,11 @@ pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Fin
                 let is_meant = is_named_alike(service)
                     || is_named_alike(route)
                     || snapshot.similar(service).is_some_and(|name| is_own(&name));
-                (snapshot.is_absent(service) && is_meant && workload.wanted > 0)
-                    .then_some(RouteProblem::NoService)?
+                (snapshot.is_absent(service)
+                    && is_meant
+                    && workload.wanted > 0
+                    && !workload.lost_services.contains(&service))
+                .then_some(RouteProblem::NoService)?
             }
         };
         let change = workload.change_of(route).or_else(|| workload.change_of(service));

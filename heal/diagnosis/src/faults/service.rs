@@ -1,8 +1,8 @@
 //! A Service does not lead to the pods that it is meant for.
 
-use super::probe;
+use super::{missing, probe};
 use crate::scene::{self, PodExt, Scene, Workload, pod, target};
-use crate::{Fault, Finding, ObjectRef};
+use crate::{Change, Fault, Finding, ObjectRef, Scope};
 use k8s_openapi::api::core::v1::ServicePort;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use std::collections::BTreeSet;
@@ -11,33 +11,67 @@ pub(super) fn find<'a>(workload: &Workload<'a>, scene: &Scene<'a>) -> Option<Fin
     if workload.ready == 0 {
         return None;
     }
-    let lost = workload.lost_services.iter().find_map(|id| selector(workload, scene, id));
+    let lost = workload.lost_services.iter().find_map(|id| match scene.snapshot.contains(id) {
+        true => selector(workload, scene, id),
+        false => deleted(workload, scene, id),
+    });
     lost.or_else(|| workload.services.iter().find_map(|id| port(workload, scene, id)))
 }
 
 /// A workload calls a Service that no workload is behind.
 pub(super) fn abandoned<'a>(caller: &Workload<'a>, scene: &Scene<'a>) -> Option<Finding> {
     let failed = caller.complaints.iter().rev().filter_map(|one| Some((one.service?, Some(one))));
-    let named = caller
-        .addresses
-        .iter()
-        .filter(|one| !one.is_in_file && caller.is_harmed())
-        .map(|one| (&one.service, None));
-    failed.chain(named).find_map(|(id, complaint)| {
-        let selector = scene::selector(scene.snapshot.objects.services.get(id)?)?;
-        if scene.behind(id).next().is_some() || !scene.is_empty(id) {
-            return None;
-        }
-        let selector =
-            Vec::from_iter(selector.iter().map(|(key, value)| format!("{key}={value}"))).join(", ");
-        let finding = caller.finding(Fault::ServiceSelector { selector, labels: None }).at(id.clone());
-        Some(
-            finding
+    let named = caller.addresses.iter().filter(|one| !one.is_in_file && caller.has_pods());
+    let named = named.map(|one| &one.service);
+    let named = named.filter(|id| caller.is_harmed() || scene.deletion_behind(id).is_some());
+    failed.chain(named.map(|id| (id, None))).find_map(|(id, complaint)| {
+        let finding = unserved(scene, id)?;
+        let finding = match finding.fault {
+            Fault::Deleted => finding,
+            fault => caller
+                .finding(fault)
+                .at(id.clone())
                 .unsure_if(complaint.is_none())
-                .after(caller.change_of(id))
-                .with(complaint.map(|one| one.quote())),
-        )
+                .after(caller.change_of(id)),
+        };
+        Some(finding.with(complaint.map(|one| one.quote())))
     })
+}
+
+/// The question names a Service or a workload, and no workload of the scene answers to that.
+pub(crate) fn vacant(scene: &Scene<'_>, id: &ObjectRef) -> Option<Finding> {
+    match scene.snapshot.objects.services.contains_key(id) {
+        true => unserved(scene, id),
+        false => scene.deletion_behind(id).map(gone),
+    }
+}
+
+/// A Service has no endpoints, and no workload is behind it.
+fn unserved(scene: &Scene<'_>, id: &ObjectRef) -> Option<Finding> {
+    let selector = scene::selector(scene.snapshot.objects.services.get(id)?)?;
+    if scene.behind(id).next().is_some() || !scene.is_empty(id) {
+        return None;
+    }
+    let selector = Vec::from_iter(selector.iter().map(|(key, value)| format!("{key}={value}"))).join(", ");
+    let empty = Finding::new(id.clone(), Fault::ServiceSelector { selector, labels: None });
+    Some(scene.deletion_behind(id).map_or(empty, gone))
+}
+
+fn gone(deletion: &Change) -> Finding {
+    let finding = Finding::new(deletion.object.clone(), Fault::Deleted).since(Some(deletion.at));
+    Finding { workload: Some(deletion.object.clone()), ..finding.after(Some(deletion.clone())) }
+}
+
+fn is_asked_about(scene: &Scene<'_>, id: &ObjectRef) -> bool {
+    matches!(&scene.snapshot.scope, Scope::Workload(subject) if subject == id)
+}
+
+/// People also delete Services that nothing needs.
+fn deleted(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef) -> Option<Finding> {
+    let is_missed = scene.is_used(id) || workload.services.is_empty() && workload.alerts().next().is_some();
+    let finding =
+        missing::object(workload, &id.kind, &id.name).filter(|_| is_missed || is_asked_about(scene, id))?;
+    Some(finding.with(scene.complaints_about(id).last().map(|one| one.quote())))
 }
 
 fn finding(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef, fault: Fault) -> Finding {
@@ -50,8 +84,10 @@ fn finding(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef, fault: Fa
 fn selector(workload: &Workload<'_>, scene: &Scene<'_>, id: &ObjectRef) -> Option<Finding> {
     let is_main =
         id.name == workload.id.name || workload.services.is_empty() && id.name.starts_with(&workload.id.name);
-    let is_needed =
-        is_main || scene.is_used(id) || workload.services.is_empty() && workload.change_of(id).is_some();
+    let is_needed = is_main
+        || is_asked_about(scene, id)
+        || scene.is_used(id)
+        || workload.services.is_empty() && workload.change_of(id).is_some();
     let selector = scene::selector(&scene.snapshot.objects.services[id]).filter(|_| is_needed)?;
     let labels = workload.label_sets().next().flatten();
     let own = |key: &String| labels?.get(key);

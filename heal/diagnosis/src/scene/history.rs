@@ -7,6 +7,7 @@ use crate::{Change, ChangeKind, Evidence, ObjectRef};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kind::Kind;
 use std::collections::BTreeMap;
 
 /// A change at most this long before an alert can be its cause. The usual alerts wait 15 minutes.
@@ -27,11 +28,6 @@ struct Release<'a> {
 }
 
 impl Workload<'_> {
-    /// Returns when its problem began, as far as anything shows that.
-    pub fn began(&self) -> Timestamp {
-        self.alert_began().or(self.trouble_since()).unwrap_or(self.now())
-    }
-
     pub fn is_shortly_before(&self, at: Timestamp) -> bool {
         (-CLOCK_SKEW..=SHORTLY_BEFORE).contains(&self.began().duration_since(at))
     }
@@ -65,11 +61,7 @@ impl Workload<'_> {
             .suspect()
             .filter(|release| self.fails_alone(release))
             .map(|release| self.as_change(&release));
-        // An alert comes late. An edit after the first crash is no cause of the crashes.
-        let first_crash = self.runs().filter_map(|run| run.has_crashed_by()).min();
-        let edits = self.map_edits().filter(|edit| {
-            self.is_shortly_before(edit.at) && first_crash.is_none_or(|crash| edit.at <= crash)
-        });
+        let edits = self.map_edits().filter(|edit| self.is_shortly_before(edit.at));
         stuck.or_else(|| edits.chain(self.recent_release()).max_by_key(|change| change.at))
     }
 
@@ -105,6 +97,9 @@ impl Workload<'_> {
         if known.is_empty() {
             known.extend(metadata.and_then(|metadata| last_edit(object, metadata)));
         }
+        // People edit the settings while they look for the cause.
+        let is_setting = |change: &Change| object.kind == Kind::ConfigMap && change.kind == ChangeKind::Edit;
+        known.retain(|change| !(is_setting(change) && self.had_failed_before(change.at)));
         known.into_iter()
     }
 
@@ -165,9 +160,7 @@ impl Release<'_> {
 }
 
 fn is_of(pod: &Pod, revision: &ObjectRef) -> bool {
-    let keys = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];
-    let hash = keys.iter().find_map(|key| pod.metadata.labels.as_ref()?.get(*key));
-    hash.is_some_and(|hash| revision.name.ends_with(hash.as_str()))
+    pod.revision_hash().is_some_and(|hash| revision.name.ends_with(hash))
 }
 
 fn spec(revision: &Controller) -> &PodSpec {

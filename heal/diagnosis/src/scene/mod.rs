@@ -3,6 +3,7 @@
 mod address;
 mod history;
 mod logs;
+mod onset;
 mod ownership;
 pub(crate) mod pod;
 mod workload;
@@ -14,10 +15,11 @@ pub(crate) use pod::{PodExt, Run};
 pub(crate) use workload::Workload;
 
 use crate::snapshot::Event;
-use crate::{LogSource, ObjectRef, Scope, Snapshot};
+use crate::{Change, ChangeKind, LogSource, ObjectRef, Scope, Snapshot};
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{ContainerPort, Pod, Service, ServicePort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kind::{Kind, WORKLOADS};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The API server keeps events this long by default.
@@ -48,6 +50,9 @@ impl<'a> Scene<'a> {
         }
         scene.assign_services();
         for at in 0..scene.workloads.len() {
+            let pods = scene.workloads[at].pods.iter();
+            let back_offs = pods.filter_map(|pod| Some((pod.id(), onset::back_off(scene.pod_events(pod))?)));
+            scene.workloads[at].back_offs = back_offs.collect();
             scene.workloads[at].complaints = logs::complaints(&scene.workloads[at], &scene);
             scene.workloads[at].callees = scene.find_callees(&scene.workloads[at]);
         }
@@ -106,6 +111,22 @@ impl<'a> Scene<'a> {
             true => ["Pod", "EndpointSlice"].iter().any(|kind| self.snapshot.is_listed(kind, &id.namespace)),
             false => counts.iter().all(|count| *count == 0),
         }
+    }
+
+    /// Returns the deletion of a workload, or of the one that is named like a Service.
+    pub fn deletion_behind(&self, id: &ObjectRef) -> Option<&'a Change> {
+        let is_meant = |gone: &ObjectRef| {
+            let is_namesake = (&gone.namespace, &gone.name) == (&id.namespace, &id.name);
+            WORKLOADS.contains(&gone.kind) && (gone == id || id.kind == Kind::Service && is_namesake)
+        };
+        let deletions = self.snapshot.changes.iter().filter(|one| one.kind == ChangeKind::Deletion);
+        // A Rollout can have replaced the Deployment.
+        let has_successor = |gone: &ObjectRef| {
+            self.workloads.iter().any(|one| {
+                one.controller.is_some() && (&one.id.namespace, &one.id.name) == (&gone.namespace, &gone.name)
+            })
+        };
+        deletions.filter(|one| is_meant(&one.object) && !has_successor(&one.object)).max_by_key(|one| one.at)
     }
 
     pub fn in_scope(&self) -> impl Iterator<Item = &Workload<'a>> {
@@ -178,7 +199,16 @@ impl<'a> Scene<'a> {
             );
             let is_served = !served.is_empty();
             served.into_iter().for_each(|one| one.services.push(id));
-            lost.extend((!is_served && self.is_empty(id)).then_some((id, service, selector)));
+            let is_lost = !is_served && self.is_empty(id) && self.deletion_behind(id).is_none();
+            lost.extend(is_lost.then_some((id, service, selector)));
+        }
+        let snapshot = self.snapshot;
+        for (id, selector) in snapshot.deleted_services.iter().filter(|(id, _)| snapshot.is_absent(id)) {
+            for one in self.workloads.iter_mut().filter(|one| one.id.namespace == id.namespace) {
+                if one.label_sets().any(|labels| pod::has_labels(labels, selector)) {
+                    one.lost_services.push(id);
+                }
+            }
         }
         for (id, service, selector) in lost {
             // The workload behind a Service can be gone. A caller or a worker with a similar name is no substitute.

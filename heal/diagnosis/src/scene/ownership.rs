@@ -30,6 +30,7 @@ pub(super) fn workloads(snapshot: &Snapshot) -> Vec<Workload<'_>> {
     if let Scope::Workload(id) = &snapshot.scope
         && !families.contains_key(id)
         && id.kind != Kind::Node
+        && id.kind != Kind::Service
         && snapshot.contains(id)
     {
         let own =
@@ -148,6 +149,7 @@ fn assemble<'a>(
         has_read_pods,
         pods,
         gone,
+        back_offs: BTreeMap::new(),
         revisions: family.children,
         id,
         services: Vec::new(),

@@ -16,8 +16,8 @@ pub(super) static NO_SPEC: LazyLock<PodSpec> = LazyLock::new(PodSpec::default);
 static NO_CONTAINER: LazyLock<Container> = LazyLock::new(Container::default);
 
 /// The kubelet waits at most 5 minutes before a restart. It forgets a crash after 10.
-const BETWEEN_CRASHES: SignedDuration = SignedDuration::from_mins(6);
-const CRASH_FORGOTTEN: SignedDuration = SignedDuration::from_mins(10);
+pub(super) const BETWEEN_CRASHES: SignedDuration = SignedDuration::from_mins(6);
+pub(super) const CRASH_FORGOTTEN: SignedDuration = SignedDuration::from_mins(10);
 
 pub(crate) trait PodExt {
     fn id(&self) -> ObjectRef;
@@ -27,6 +27,7 @@ pub(crate) trait PodExt {
     fn runs(&self) -> impl Iterator<Item = Run<'_>>;
     fn created_at(&self) -> Option<Timestamp>;
     fn is_terminating(&self) -> bool;
+    fn revision_hash(&self) -> Option<&str>;
     /// Returns the kubelet's message if it has evicted the pod.
     fn eviction(&self) -> Option<&str>;
 
@@ -98,6 +99,11 @@ impl PodExt for Pod {
         self.metadata.deletion_timestamp.is_some()
     }
 
+    fn revision_hash(&self) -> Option<&str> {
+        let keys = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];
+        keys.iter().find_map(|key| self.metadata.labels.as_ref()?.get(*key)).map(String::as_str)
+    }
+
     fn eviction(&self) -> Option<&str> {
         let status = self.status.as_ref().filter(|status| status.reason.as_deref() == Some("Evicted"))?;
         Some(status.message.as_deref().unwrap_or(""))
@@ -140,20 +146,6 @@ impl<'a> Run<'a> {
 
     pub fn last_duration(self) -> Option<SignedDuration> {
         Some(self.ended_at()?.duration_since(self.end()?.started_at.as_ref()?.0))
-    }
-
-    /// Returns a time by which it had first crashed, if runs like the last one and the kubelet's pauses
-    /// between them fill the whole life of the pod.
-    pub fn has_crashed_by(self) -> Option<Timestamp> {
-        const START: f64 = 30.0;
-        let (created, run) = (self.pod.created_at()?, self.last_duration()?.as_secs_f64());
-        let ends = self.status.restart_count.min(10_000) + i32::from(self.running_since().is_none());
-        // The first restart comes at once. Then the pause doubles from 10 s to 5 minutes.
-        let pauses: f64 = (0..ends - 2).map(|restart| (10.0 * 2_f64.powi(restart)).min(300.0)).sum();
-        let expected = f64::from(ends) * run + pauses;
-        let life = self.ended_at()?.duration_since(created).as_secs_f64();
-        let first = created.checked_add(SignedDuration::try_from_secs_f64(run + START).ok()?).ok()?;
-        (ends >= 2 && (0.5 * expected..=1.25 * expected + START).contains(&life)).then_some(first)
     }
 
     pub fn has_run(self) -> bool {

@@ -7,7 +7,7 @@ use crate::{Alert, AlertSign, Evidence, Fault, Finding, ObjectRef, Scope, Signal
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use kind::Kind;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A pod that is still not ready after this time has a problem.
 const START_TAKES: SignedDuration = SignedDuration::from_mins(5);
@@ -30,10 +30,12 @@ pub(crate) struct Workload<'a> {
     pub pods: Vec<&'a Pod>,
     /// Pods that are terminating, evicted or replaced.
     pub gone: Vec<&'a Pod>,
+    /// By pod, since when the kubelet delays its restarts.
+    pub back_offs: BTreeMap<ObjectRef, Timestamp>,
     /// Oldest first.
     pub revisions: Vec<(&'a ObjectRef, &'a Controller)>,
     pub services: Vec<&'a ObjectRef>,
-    /// Services that select no pods, and that resemble this workload most.
+    /// Its deleted Services, and those that select no pods and resemble this workload most.
     pub lost_services: Vec<&'a ObjectRef>,
     pub addresses: Vec<Address<'a>>,
     /// Newest last, for each log.
@@ -57,8 +59,10 @@ impl<'a> Workload<'a> {
         self.snapshot.now
     }
 
+    /// Whether the question names it, or one of its Services.
     pub fn is_subject(&self) -> bool {
-        matches!(&self.snapshot.scope, Scope::Workload(id) if *id == self.id)
+        let Scope::Workload(id) = &self.snapshot.scope else { return false };
+        *id == self.id || self.services.contains(&id) || self.lost_services.contains(&id)
     }
 
     pub fn is_batch(&self) -> bool {
@@ -89,12 +93,18 @@ impl<'a> Workload<'a> {
         !pod.is_ready() && pod.created_at().is_some_and(|at| self.now().duration_since(at) > START_TAKES)
     }
 
-    /// Whether a pod that may only be starting is news: somebody asks about it, or no pod is ready.
+    /// Whether a pod that may only be starting is news: somebody asks about it, or no pod of its
+    /// revision is ready after twice the time that the earlier ones took.
     pub fn keeps_waiting(&self, pod: &Pod) -> bool {
-        let has_waited =
-            pod.created_at().is_some_and(|at| self.now().duration_since(at) > SignedDuration::from_mins(1));
+        let age = pod.created_at().map(|at| self.now().duration_since(at)).unwrap_or_default();
+        let is_outwaited = |ready: &&Pod| {
+            let start = ready.readiness_changed_at().zip(ready.created_at());
+            ready.revision_hash() != pod.revision_hash()
+                && start.is_some_and(|(ready_at, created_at)| age / 2 > ready_at.duration_since(created_at))
+        };
+        let is_blocked = !self.is_batch() && self.pods.iter().filter(|one| one.is_ready()).all(is_outwaited);
         self.is_late(pod)
-            || (self.is_subject() || self.is_short() && self.ready == 0) && !pod.is_ready() && has_waited
+            || (self.is_subject() || is_blocked) && !pod.is_ready() && age > SignedDuration::from_mins(1)
     }
 
     pub fn is_stuck(&self) -> bool {
@@ -158,12 +168,6 @@ impl<'a> Workload<'a> {
 
     pub fn alert_began(&self) -> Option<Timestamp> {
         self.alerts().map(|alert| alert.began).min()
-    }
-
-    /// Returns since when the first of its pods has been unready or failing.
-    pub fn trouble_since(&self) -> Option<Timestamp> {
-        let troubled = self.pods.iter().filter(|pod| !pod.is_ready() || self.is_troubled(pod));
-        troubled.filter_map(|pod| pod.trouble_since(self.now())).min()
     }
 
     /// Returns the nodes that can have to do with its trouble.

@@ -49,7 +49,7 @@ const fn typed(kind: Kind) -> (&'static str, &'static str) {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
     Namespace(String),
-    /// Also a single pod, or a node.
+    /// Also a single pod, a node, or a Service with the workloads behind it.
     Workload(ObjectRef),
 }
 
@@ -66,6 +66,8 @@ pub struct Snapshot {
     pub calls: BTreeSet<(ObjectRef, ObjectRef)>,
     /// Edits, scalings and deletions. Releases are read from the revisions.
     pub changes: Vec<Change>,
+    /// The last selectors of the Services whose deletion is in `changes`.
+    pub deleted_services: BTreeMap<ObjectRef, BTreeMap<String, String>>,
     pub alerts: Vec<Alert>,
     /// Workloads, and the nodes from which their pods have lately gone.
     pub left_nodes: BTreeSet<(ObjectRef, String)>,
@@ -119,6 +121,7 @@ impl Snapshot {
             signals: BTreeMap::new(),
             calls: BTreeSet::new(),
             changes: Vec::new(),
+            deleted_services: BTreeMap::new(),
             alerts: Vec::new(),
             left_nodes: BTreeSet::new(),
             objects: Objects::default(),
@@ -163,6 +166,11 @@ impl Snapshot {
 
     pub fn contains(&self, object: &ObjectRef) -> bool {
         self.objects.names.contains(object)
+    }
+
+    /// Returns the workloads of the scope.
+    pub fn subjects(&self) -> Vec<ObjectRef> {
+        Scene::new(self).in_scope().map(|workload| workload.id.clone()).collect()
     }
 
     /// Returns the workloads of the scope and those that they call, directly or not, nearest first.

@@ -64,6 +64,44 @@ fn a_change_is_a_cause_only_shortly_before_harm() {
     ]);
 }
 
+fn looping(shop: &mut Shop, age: i64) -> &mut Shop {
+    let about = json!({"kind": "Pod", "namespace": "shop", "name": "api-1-a"});
+    let event = json!({"involvedObject": about, "message": "Back-off restarting failed container app", "count": 20, "firstTimestamp": ago(age), "lastTimestamp": ago(5)});
+    shop.crashes("panic").put("Event/loop", event)
+}
+
+#[test]
+#[rustfmt::skip]
+fn an_edit_after_the_trouble_began_is_no_cause_although_the_alert_came_later() {
+    check(&[
+        ("Deployment api: Container crashes. … It began 10 min ago. No fix", |s| _ = looping(edited_map(s, 200), 580).alert("api", AlertSign::Harm)),
+        ("Deployment api: Container crashes. … It began 10 min ago. No fix", |s| _ = looping(edited_map(s, 200), 580)),
+        ("Deployment api: Container crashes. … changed 60 s before. Restore", |s| _ = looping(edited_map(s, 660), 580).changed("ConfigMap/settings", 200, ChangeKind::Edit).alert("api", AlertSign::Harm)),
+        // The event is that of a crash loop two days ago.
+        ("Deployment api: Container crashes. … Restore", |s| _ = looping(edited_map(s, 200), 172_800).alert("api", AlertSign::Harm)),
+        ("Deployment api: Pods not ready. … No fix", |s| {
+            let conditions = json!([{"type": "Ready", "status": "False", "lastTransitionTime": ago(900)}]);
+            edited_map(s, 200).running().put("Pod/api-1-a", json!({"status": {"conditions": conditions}})).alert("api", AlertSign::Harm);
+        }),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_rollout_whose_pods_stay_unready_is_a_finding_of_its_namespace() {
+    check(&[
+        ("Deployment api: Rollout does not advance?", |s| _ = s.roll_out(90, json!({"app": {"image": "api:2"}})).running()),
+        ("Deployment api: Rollout does not advance. … Roll", |s| _ = s.roll_out(400, json!({"app": {"image": "api:2"}})).running()),
+        ("Deployment api: Probe fails? … Roll", |s| _ = s.roll_out(90, json!({"app": {"image": "api:2"}})).running().pod_event("Unhealthy", "Readiness probe failed: connection refused")),
+        ("", |s| _ = s.roll_out(50, json!({"app": {"image": "api:2"}})).running()),
+        // The earlier pod took 100 s to start.
+        ("", |s| {
+            s.put("Pod/api-1-a", json!({"metadata": {"creationTimestamp": ago(7 * 86_400 + 100)}}));
+            s.roll_out(90, json!({"app": {"image": "api:2"}})).running();
+        }),
+    ]);
+}
+
 fn node<'a>(shop: &'a mut Shop, status: &str, message: &str) -> &'a mut Shop {
     shop.put(
         "Node/n1",

@@ -243,7 +243,7 @@ fn a_wrong_probe_is_told_from_a_sick_container() {
     }
     check(&[
         (
-            "Deployment api: Wrong probe port. The liveness probe asks port 8081, but container app listens on 8080. It began 60 s ago. Release 2 brought this 61 s before. Roll Deployment api back to its last healthy.",
+            "Deployment api: Wrong probe port. The liveness probe asks port 8081, but container app listens on 8080. It began 60 s ago. Release 2 brought this 61 s before. Roll Deployment api back to its last healthy release.",
             |s| killed(s.release(121, json!({"app": {"livenessProbe": http(8081)}})), REFUSED),
         ),
         ("Deployment api: Wrong probe port. … listens on 8080", |s| {
@@ -295,7 +295,6 @@ fn what_is_over_is_no_finding() {
         ("Deployment api: Local storage limit exceeded.", |s| _ = evicted(s, 100)),
         ("", |s| _ = evicted(s, 90_000)),
         ("", |s| _ = s.roll_out(20, json!({"app": {"image": "api:2"}})).waiting("ContainerCreating", "")),
-        ("", |s| _ = s.roll_out(90, json!({"app": {"image": "api:2"}})).running()),
         ("Deployment api: Pods not ready. … No fix", |s| _ = s.release(90, json!({"app": {"image": "api:2"}})).running().about("api")),
         ("", |s| _ = s.alert("api", AlertSign::Other)),
     ]);

@@ -57,6 +57,53 @@ fn a_service_must_lead_to_its_pods() {
     ]);
 }
 
+fn ask<'a>(shop: &'a mut Shop, service: &str) -> &'a mut Shop {
+    shop.rest.scope = Scope::Workload(ObjectRef::new("Service", "shop", service));
+    shop
+}
+
+fn without_api(shop: &mut Shop) -> &mut Shop {
+    shop.remove("Deployment/api").remove("ReplicaSet/api-1").remove("Pod/api-1-a")
+}
+
+fn deleted<'a>(shop: &'a mut Shop, service: &str, app: &str) -> &'a mut Shop {
+    let selector = [("app".to_string(), app.to_string())].into();
+    shop.rest.deleted_services.insert(ObjectRef::new("Service", "shop", service), selector);
+    shop.objects.remove(&format!("Service/{service}"));
+    shop.changed(&format!("Service/{service}"), 90, ChangeKind::Deletion)
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_deletion_is_named_and_only_a_service_is_restored() {
+    check(&[
+        ("Deployment api: Workload deleted. … deleted 90 s ago. No fix. Affects web.", |s| _ = without_api(s).changed("Deployment/api", 90, ChangeKind::Deletion)),
+        ("Deployment api: Workload deleted.", |s| _ = without_api(s).changed("Deployment/api", 90, ChangeKind::Deletion).alert("api", AlertSign::Harm)),
+        ("Deployment api: Workload deleted. … Affects web.", |s| _ = ask(without_api(s), "api").changed("Deployment/api", 90, ChangeKind::Deletion)),
+        ("", |s| _ = s.changed("Deployment/old", 90, ChangeKind::Deletion).put("Service/old", json!({"spec": {"selector": {"app": "old"}}}))),
+        ("Service api: Missing Service. … Restore the previous version of Service api. Affects web.", |s| _ = deleted(s, "api", "api")),
+        ("Service api: Missing Service. … Restore", |s| _ = deleted(s, "api", "api").alert("api", AlertSign::Harm)),
+        ("Service api: Missing Service. … Restore", |s| _ = deleted(s, "api", "api").about("web")),
+        ("Service store: Missing Service. Deployment db runs … Restore … Affects api.", |s| _ = deleted(address(s, "store:5432"), "store", "db")),
+        ("Service web: Missing Service. … Restore", |s| ingress(deleted(s, "web", "web"), "web", 80)),
+        ("", |s| _ = deleted(s, "web", "web")),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_question_about_a_service_is_about_what_is_behind_it() {
+    check(&[
+        ("", |s| _ = ask(s, "api")),
+        ("", |s| _ = ask(s, "db").crashes("panic")),
+        ("Deployment api: Container crashes.", |s| _ = ask(s, "api").crashes("panic")),
+        ("Service api: Service selects no pods. … have app=api", |s| _ = service(ask(s, "api"), json!({"selector": {"app": "apl"}}))),
+        ("Service api: Service selects no pods. … no pod has app=api. No fix. Affects web.", |s| _ = without_api(ask(s, "api"))),
+        ("Service web: Missing Service.", |s| _ = deleted(ask(s, "web"), "web", "web")),
+        ("", |s| _ = ask(s, "mail").put("Service/mail", json!({"spec": {"externalName": "mail.example.org"}}))),
+    ]);
+}
+
 fn address<'a>(shop: &'a mut Shop, value: &str) -> &'a mut Shop {
     shop.release(60, json!({"app": {"env": [{"name": "DB_ADDR", "value": value}]}}))
 }

@@ -302,6 +302,11 @@ pub(super) fn describe(finding: &Finding) -> Words {
                 "Scale it up again."
             )
         }
+        Fault::Deleted => say!(
+            "Workload deleted",
+            "{object} no longer exists, so nothing answers in its place.",
+            "If that is not on purpose, deploy it again. Otherwise remove its Service and its address from the callers."
+        ),
         Fault::Database { problem } => describe_database(workload, *problem),
         Fault::Forbidden { account } => say!(
             "Kubernetes permission missing",
@@ -333,6 +338,11 @@ pub(super) fn describe(finding: &Finding) -> Words {
                 "Read its log, and run it again."
             )
         }
+        Fault::Unready { ready, wanted } if ready >= wanted => say!(
+            "Rollout does not advance",
+            "The new pods of {workload} do not become ready. Its earlier pods still serve.",
+            "Read the events and logs of the new pods."
+        ),
         Fault::Unready { ready, wanted } => {
             let wanted = count(*wanted, "pod");
             say!(
