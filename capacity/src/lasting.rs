@@ -58,10 +58,8 @@ impl Lasting {
     /// Returns the bounds of an HPA, which gets them from `scaler`: itself, or its ScaledObject.
     pub fn range(&self, scaler: &ObjectRef, live: ReplicaRange) -> ReplicaRange {
         let [min, max] = bounds_of(scaler);
-        ReplicaRange {
-            min: self.count(scaler, min, live.min, 1).max(1),
-            max: self.count(scaler, max, live.max, 100),
-        }
+        let min = self.count(scaler, min, live.min, 1).max(1);
+        ReplicaRange { min, max: self.count(scaler, max, live.max, 100).max(min) }
     }
 
     pub fn setting(&self, scaler: &WithJson<Scaler>) -> ScalerSetting {

@@ -19,7 +19,7 @@ events:
       lasting: {/spec/replicas: 3}
       cards:
         - {request: 1, status: Replaced, says: ["{2}"], never: [kubectl], offers_undo: false}
-        - {request: 2, status: In effect, says: ["{1}"]}
+        - {request: 2, status: In effect, says: ["{1}", returns to 3 replicas]}
   - advance: 1h
 expect:
   fields: {/spec/replicas: 3}

@@ -15,3 +15,4 @@ events:
 expect:
   state: succeeded
   fields: {/spec/replicas: 3}
+  cards: [{request: 3, status: Succeeded, never: [came later]}]

@@ -7,7 +7,7 @@ events:
   - check:
       fields: {/spec/minReplicas: 1, /spec/maxReplicas: 1}
       lasting: {/spec/minReplicas: 1, /spec/maxReplicas: 10}
-      cards: [{request: 1, status: In effect, says: [until, hpa set --max]}]
+      cards: [{request: 1, status: In effect, says: [returns to a maximum of 10, hpa set --max, for good]}]
   - advance: 1h
   - check: {state: succeeded, fields: {/spec/minReplicas: 1, /spec/maxReplicas: 10}}
   - undo: 1

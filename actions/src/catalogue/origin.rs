@@ -7,10 +7,12 @@ use super::change::way_back;
 use super::planning::describe;
 use super::prelude::*;
 use super::undo::{check_repeatable, footprint};
-use crate::relation::{covers, share_fields};
+use crate::relation::{covers, layer_kind, share_fields};
 use cluster::footprint::{self, Comparison, FieldPath, changed_by, differences, fit_undo, patched};
 use ledger::{RequestFilter, RequestView};
-use model::{Correction, LayeredObject, PodChange, Request, RequestId, RequestState, Target};
+use model::{
+    Correction, LayerKind, LayeredObject, Layers, PodChange, Request, RequestId, RequestState, Target,
+};
 
 /// Maximum number of stopped requests that the plan of a break-glass request reads.
 const MAX_STOPPED: u32 = 20;
@@ -114,9 +116,7 @@ pub(super) async fn rebase(
             let lasting = footprint::lasting_without(layered, &requests, &live);
             named.iter().for_each(|(path, _)| path.copy(&lasting, &mut origin));
         }
-        let beneath =
-            Vec::from_iter(named.iter().flat_map(|(_, layers)| layers.temporary()).map(|one| one.request));
-        let notes = Box::pin(layer_notes(context, &plan, object, &beneath, &requests)).await?;
+        let notes = Box::pin(layer_notes(context, &plan, object, &named, &requests)).await?;
         super::effect::add_missing(&mut plan.blast.notes, notes);
         plan.flow.is_above_layers |= !named.is_empty();
         let is_alone =
@@ -182,21 +182,30 @@ async fn unverified(context: PlanContext<'_>, object: &ObjectRef) -> Result<Vec<
     Ok(ledger.requests().views(&Vec::from_iter(others.iter().map(|other| other.id))).await?)
 }
 
-/// Says what a plan does to the temporary changes `beneath` it in one object.
+/// Says what a plan does to the temporary changes in the fields of one object that it has `named`.
 async fn layer_notes(
     context: PlanContext<'_>,
     plan: &Plan,
     object: &ObjectRef,
-    beneath: &[RequestId],
+    named: &[(FieldPath, &Layers)],
     corrected: &[RequestId],
 ) -> Result<Vec<Note>> {
     let Some(ledger) = context.ledger else { return Ok(Vec::new()) };
-    let others = ledger.requests().views(beneath).await?;
+    let (mut beneath, mut replaced) = (Vec::new(), corrected.to_vec());
+    for (field, layers) in named {
+        let requests = Vec::from_iter(layers.temporary().map(|layer| layer.request));
+        if layer_kind(plan, field) == LayerKind::Lasting {
+            replaced.extend(&requests);
+        }
+        beneath.extend(requests);
+    }
+    let others = ledger.requests().views(&beneath).await?;
     let note = |RequestView { request, .. }: &RequestView| {
         let (other, _) = describe(request, &object.namespace);
-        match plan.is_short_lived() && !corrected.contains(&request.id) {
-            true => Note::OverridesLayer { other },
-            false => Note::ReplacesLayer { other },
+        if replaced.contains(&request.id) {
+            Note::ReplacesLayer { other }
+        } else {
+            Note::OverridesLayer { other }
         }
     };
     Ok(others.iter().filter(|other| other.request.plan.is_temporary()).map(note).collect())

@@ -34,7 +34,7 @@ pub async fn plan_with_warnings(action: &dyn Action, context: PlanContext<'_>) -
         },
         planned => planned?,
     };
-    let mut plan = end_cap(plan);
+    let mut plan = Box::pin(end_cap(context, plan)).await?;
     if !layers.is_empty() || !context.corrects.is_empty() || context.premises.is_break_glass {
         let rebased = Box::pin(retry_on_conflict(|| origin::rebase(context, &layers, plan.clone()))).await?;
         plan = rebased;

@@ -16,6 +16,9 @@ const LASTS: ValueKind = ValueKind::Duration(Duration::from_secs(1)..=Duration::
 /// How long `scale` holds an autoscaler down, so that the next peak does not find it stuck.
 const CAP_LASTS_S: u32 = 3600;
 
+/// The cap of a plan whose whole change of an autoscaler ends.
+pub(super) const BOTH_BOUNDS: &str = "/spec";
+
 pub const TEMPORARY: Parameter = Parameter::option(
     "for",
     LASTS,
@@ -57,13 +60,23 @@ pub async fn apply_time_limit(context: PlanContext<'_>, plan: Plan) -> Result<Pl
     Ok(limited(plan, lasts_s, paused))
 }
 
-/// Lets the cap of a plan end, if the plan has one. The rest of its change lasts.
-pub(super) fn end_cap(mut plan: Plan) -> Plan {
+/// Lets the cap of a plan end, if the plan has one. The rest of its change lasts, unless Argo CD or
+/// Flux would revert it. Then the tool is paused, and the whole change ends.
+pub(super) async fn end_cap(context: PlanContext<'_>, mut plan: Plan) -> Result<Plan, PlanError> {
     if plan.flow.cap.is_none() {
-        return plan;
+        return Ok(plan);
     }
-    plan.blast.notes.insert(0, Note::CapEnds);
-    limited(plan, CAP_LASTS_S, None)
+    let paused = match gitops::to_pause(context.cluster, &plan, context.request).await {
+        Ok(paused) => paused,
+        // Nobody has asked for a pause, so the plan only warns of the revert.
+        Err(PauseError::Impossible(_)) => None,
+        Err(PauseError::Unavailable(why)) => return Err(PlanError::Unavailable(why)),
+    };
+    if plan.flow.cap.take_if(|cap| paused.is_some() || cap.as_str() == BOTH_BOUNDS).is_some() {
+        plan.blast.notes.retain(|note| !matches!(note, Note::MinimumStays { .. }));
+    }
+    plan.blast.notes.insert(0, if plan.flow.cap.is_some() { Note::CapEnds } else { Note::BoundsEnd });
+    Ok(limited(plan, CAP_LASTS_S, paused))
 }
 
 fn limited(plan: Plan, lasts_s: u32, paused: Option<Step>) -> Plan {

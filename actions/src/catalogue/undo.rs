@@ -8,13 +8,14 @@ use super::draft::unblock;
 use super::effect::{Diff, Effect, Impact, label};
 use super::prelude::*;
 use crate::policy::{Access, Scope};
-use cluster::footprint::{Comparison, Footprint, fit_undo, patched};
+use crate::relation::has_come_later;
+use cluster::footprint::{Comparison, FieldPath, Footprint, due_after_undo, fit_undo, patched};
 use cluster::holds_data;
 use cluster::objects::configured;
 use ledger::{Ledger, Relation, RequestFilter, RequestView};
 use model::{
-    Danger, Flow, MaskedPlan, Phase, Request, RequestId, RequestState, StepRecord, StepState, UndoWhen,
-    has_placeholder,
+    Danger, Flow, LayeredObject, MaskedPlan, Phase, Request, RequestId, RequestState, StepRecord, StepState,
+    UndoWhen, has_placeholder,
 };
 use text::json::any_text;
 use text::secret::has_hidden_value;
@@ -159,7 +160,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         false => Box::pin(restore_objects(context, ledger, &view, &steps)).await?,
     };
     plan.summary = format!("undo request {} ({})", id.short(), view.request.plan.summary);
-    plan.blast.notes.extend(later_requests(ledger, &view.request).await?);
+    plan.blast.notes.extend(later_requests(ledger, &view).await?);
     Ok(plan)
 }
 
@@ -205,6 +206,7 @@ async fn restore_objects(
             objects.push(object);
         }
     }
+    let layers = ledger.layers().of(&context.target.cluster, None).await?;
     let mut impact = Impact::new(context.cluster, context.target, context.risk);
     let (mut all, mut diff, has_one) = (Vec::new(), Diff::default(), objects.len() == 1);
     for object in objects {
@@ -224,7 +226,9 @@ async fn restore_objects(
         }
         let comparison =
             footprint(view, &object).map(|written| written.compare(ledger.keys(), live.as_ref()));
-        let Some(restoration) = restoration(context, object, live, &own).await? else { continue };
+        let held = LayeredObject::find(&layers, &object).map(|one| due_after_undo(one, view.request.id));
+        let held = held.unwrap_or_default();
+        let Some(restoration) = restoration(context, object, live, &own, &held).await? else { continue };
         let Effect { before, after, .. } = &restoration.effect;
         let shown =
             Diff::hiding(&restoration.effect, &crate::secrets::read(context.cluster, &[before, after]).await);
@@ -265,11 +269,13 @@ async fn restore_objects(
 }
 
 /// Tries the undo steps of one object. Returns `None` if the object is gone, and no step creates it.
+/// `held` are the values of temporary changes that get their fields back.
 async fn restoration(
     context: PlanContext<'_>,
     object: ObjectRef,
     live: Option<Value>,
     steps: &[&Step],
+    held: &[(FieldPath, Value)],
 ) -> Result<Option<Restoration>> {
     let Some(live) = live else {
         let Some(Step::Create { body, .. }) = steps.last() else { return Ok(None) };
@@ -285,12 +291,15 @@ async fn restoration(
             let step = Step::Delete { object, grace_period_seconds: None };
             return Ok(Some(Restoration { effect, step, redo: None }));
         }
-        [Step::Patch { kind: kind @ (PatchKind::Merge | PatchKind::Strategic), body, .. }] => {
+        [Step::Patch { kind: kind @ (PatchKind::Merge | PatchKind::Strategic), body, .. }]
+            if held.is_empty() =>
+        {
             (*kind, body.clone())
         }
         _ => {
-            let wanted =
+            let mut wanted =
                 steps.iter().fold(live.clone(), |state, step| patched(&fit_undo(step, &state), &state));
+            held.iter().for_each(|(field, value)| field.set_in(&mut wanted, value));
             (PatchKind::Merge, undo_patch(&configured(&live), &configured(&wanted)))
         }
     };
@@ -315,7 +324,8 @@ pub(super) fn footprint(view: &RequestView, object: &ObjectRef) -> Option<Footpr
 
 /// Names the newest requests that have changed the target since. They may rely on the change, even
 /// if they have written other fields. Leaves out those that concern further objects (G13).
-async fn later_requests(ledger: &Ledger, undone: &Request) -> Result<Vec<Note>> {
+async fn later_requests(ledger: &Ledger, view: &RequestView) -> Result<Vec<Note>> {
+    let undone = &view.request;
     let filter = RequestFilter {
         states: vec![RequestState::Succeeded, RequestState::Unverified],
         targets: vec![undone.plan.target.key()],
@@ -333,7 +343,7 @@ async fn later_requests(ledger: &Ledger, undone: &Request) -> Result<Vec<Note>> 
         person: other.ask.person.to_string(),
         summary: other.plan.summary.to_string(),
     };
-    Ok(later.iter().filter(is_named).map(note).collect())
+    Ok(later.iter().filter(|other| has_come_later(other, view)).filter(is_named).map(note).collect())
 }
 
 #[cfg(test)]

@@ -9,12 +9,13 @@ mod tests;
 
 pub use fields::may_overwrite;
 
+use cluster::footprint::FieldPath;
 use fields::write_the_same;
 use jiff::SignedDuration;
 use ledger::{Relation, RequestView};
 use model::{
-    Ask, MaskedEffect, MaskedPlan, ObjectRef, Phase, Plan, Request, RequestState, Step, StepState, Timing,
-    UndoWhen, action_name,
+    Ask, LayerKind, MaskedEffect, MaskedPlan, ObjectRef, Phase, Plan, Request, RequestState, Step, StepState,
+    Timing, UndoWhen, action_name,
 };
 use serde_json::Value;
 
@@ -79,6 +80,26 @@ pub fn excludes(newer: &Plan, older: &MaskedPlan, are_outlines: bool) -> bool {
         && newer.flow.cap.is_none()
         && (is_runbook(&newer.action) || is_runbook(&older.action) || needs_usual_values)
         && older.steps.iter().any(|theirs| ours().any(|ours| matches(ours, theirs.for_display())))
+}
+
+/// Returns how a plan holds a field that it writes. A lasting layer ends the older ones.
+pub fn layer_kind(plan: &Plan, field: &FieldPath) -> LayerKind {
+    match &plan.flow.cap {
+        _ if plan.is_drill() => LayerKind::Drill,
+        _ if !plan.is_temporary() => LayerKind::Lasting,
+        Some(maximum) if field.is_in(maximum) => LayerKind::Cap,
+        Some(_) => LayerKind::Lasting,
+        None if plan.action == action_name::PREPARE || !action_name::is_built_in(&plan.action) => {
+            LayerKind::Part
+        }
+        None => LayerKind::For,
+    }
+}
+
+/// Returns true if the change of `other`, which has ended after that of `request`, is the newer one.
+/// A temporary change also ends after the request that takes its fields.
+pub fn has_come_later(other: &Request, request: &RequestView) -> bool {
+    !request.others(Relation::Replaces).chain(request.others(Relation::Overrides)).any(|id| id == other.id)
 }
 
 /// The fields that decide how many pods a workload has, in the workload or in its autoscaler.

@@ -22,7 +22,7 @@ model::names! {
         FollowedBy = "followed_by",
         /// Neither corrects the other, so people must decide.
         Conflicts = "conflicts",
-        /// The request has written fields of a temporary change, which goes on.
+        /// The request has written fields of a temporary change, of which something remains.
         Overrides = "overrides",
         OverriddenBy = "overridden_by",
         Undoes = "undoes",

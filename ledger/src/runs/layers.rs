@@ -150,16 +150,31 @@ pub(crate) async fn take_effect(
             LayerKind::Part | LayerKind::Drill => true,
             LayerKind::Lasting => false,
         };
-        let mut own =
-            objects.iter().flat_map(LayeredObject::layers).filter(|layer| layer.request == other.id);
-        let relation = if own.any(keeps_it_open) { Relation::Overrides } else { Relation::Replaces };
+        let own = || objects.iter().flat_map(LayeredObject::layers).filter(|layer| layer.request == other.id);
+        let goes_on = own().any(keeps_it_open);
+        let leaves_a_value = own().any(|layer| layer.state == LayerState::Active);
+        let relation = if goes_on || leaves_a_value { Relation::Overrides } else { Relation::Replaces };
         related::insert(tx, request.id, relation, other.id).await?;
-        if relation == Relation::Replaces {
+        if !goes_on {
             temporary::end_early(tx, ledger, other, &request.ask.person.0, now).await?;
         }
         record(tx, other.id, entry_kind::RUN_TAKEN_OVER, runner, json!({"by": request.id}), now).await?;
     }
     Ok(others.into_iter().map(|other| other.id).collect())
+}
+
+/// Gives the fields that an undone request has taken back to the changes that go on.
+pub(crate) async fn give_back(tx: &mut DbConnection, ledger: &Ledger, undone: RequestId) -> Result<()> {
+    let query = sqlx::query_scalar!(
+        "select other from related_request where request = $1 and relation = 'overrides' order by other",
+        undone.0
+    );
+    for id in query.fetch_all(&mut *tx).await.map_err(sql("find overridden changes"))? {
+        if let Some(other) = lock_request(tx, ledger, RequestId(id)).await? {
+            update(tx, ledger, &other, |layers| layers.give_back(undone)).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes the layers of a locked request. `kept` is its run, if the changes of that run stay.

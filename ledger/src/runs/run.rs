@@ -322,6 +322,7 @@ impl Runs<'_> {
             temporary::close(&mut tx, request.id, now).await?;
         }
         if let Some(undone) = request.ask.undoes().filter(|_| request.state.is_carried_out()) {
+            layers::give_back(&mut tx, &self, undone).await?;
             related::insert(&mut tx, request.id, Relation::Undoes, undone).await?;
             related::redraw(&mut *tx, undone).await?;
             others.push(undone);

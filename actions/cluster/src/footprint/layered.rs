@@ -3,6 +3,7 @@
 use super::authors::authors;
 use super::patch::{changed_by, fit_undo, patched};
 use super::path::FieldPath;
+use crate::views::Scaler;
 use jiff::Timestamp;
 use model::{FieldName, Layer, LayerEnd, LayerKind, LayeredObject, Layers, RequestId, Step};
 use serde_json::Value;
@@ -20,7 +21,16 @@ pub fn lasting_without(layered: &LayeredObject, requests: &[RequestId], live: &V
         requests.iter().for_each(|request| others.remove(*request, false));
         path.set_in(&mut object, others.lasting());
     }
+    Scaler::make_room_for_minimum(&mut object);
     object
+}
+
+/// Returns the fields that a request has taken from a change that goes on, with the values of that change.
+pub fn due_after_undo(layered: &LayeredObject, undone: RequestId) -> Vec<(FieldPath, Value)> {
+    let due = |(name, layers): &(FieldName, Layers)| {
+        FieldPath::named(name).zip(layers.due_after_undo(undone).cloned())
+    };
+    layered.fields.iter().filter_map(due).collect()
 }
 
 /// Returns the fields with layers that a patch names, also those whose present value it repeats.
@@ -94,6 +104,7 @@ pub fn due_without(
         }
         own.push(path);
     }
+    Scaler::make_room_for_minimum(&mut object);
     let leaves_all = !left.is_empty() && left == own && super::differences(live, &object).is_empty();
     DueValues { object, left, leaves_all }
 }

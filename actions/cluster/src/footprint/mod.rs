@@ -16,7 +16,7 @@ mod tests;
 
 pub use applied::AppliedFields;
 pub use authors::{Author, authors};
-pub use layered::{DueValues, add_layers, due_without, lasting, lasting_without, named_by};
+pub use layered::{DueValues, add_layers, due_after_undo, due_without, lasting, lasting_without, named_by};
 pub use manifest::ObjectManifests;
 pub(crate) use patch::as_merge_patch;
 pub use patch::{changed_by, fit_undo, patched, with_missing_maps, writes_template};

@@ -148,6 +148,18 @@ impl Scaler {
         if self.is_keda { KEDA_RANGE } else { HPA_RANGE }
     }
 
+    /// Raises the maximum in the JSON of an autoscaler to its minimum. The two can come from different
+    /// requests.
+    pub fn make_room_for_minimum(object: &mut Value) {
+        for [min, max] in [HPA_RANGE, KEDA_RANGE] {
+            if let (Some(least), Some(most)) = (object["spec"][min].as_u64(), object["spec"][max].as_u64())
+                && most < least
+            {
+                object["spec"][max] = least.into();
+            }
+        }
+    }
+
     /// Returns the bounds among the written fields of an autoscaler. Leaves out a minimum of 0, which
     /// stops no pod that has work.
     pub fn bounds_in(written: &Value) -> impl Iterator<Item = Replicas> {

@@ -2,10 +2,10 @@
 
 use super::lease::{Result, RunLease};
 use actions::catalogue::change::way_back;
-use cluster::footprint::{FieldPath, add_layers, due_without, fit_undo, patched};
+use actions::relation::layer_kind;
+use cluster::footprint::{add_layers, due_without, fit_undo, patched};
 use model::{
-    Claim, FieldName, Layer, LayerKind, LayeredObject, PatchKind, Plan, RequestId, Step, action_name,
-    has_placeholder,
+    Claim, FieldName, Layer, LayeredObject, PatchKind, Plan, RequestId, Step, action_name, has_placeholder,
 };
 use serde_json::Value;
 use std::borrow::Cow;
@@ -27,7 +27,7 @@ pub(crate) async fn add(
         add_layers(layered, step, inherited, live, |path, value| {
             // Without other layers, the cluster itself has the lasting value.
             let is_needed = plan.is_short_lived() || known.contains(&FieldName::from(path));
-            is_needed.then(|| Layer::new(request, index, kind_of(plan, path), value))
+            is_needed.then(|| Layer::new(request, index, layer_kind(plan, path), value))
         });
     };
     lease.write(|| lease.ledger.layers().change(lease.fence(), &plan.target.cluster, object, &add)).await
@@ -42,19 +42,6 @@ fn has_layers(plan: &Plan, step: &Step) -> bool {
     plan.has_layers()
         && !(plan.is_drill() && *kind == PatchKind::Json)
         && (action_name::is_built_in(&plan.action) || !both_ways.any(is_computed))
-}
-
-fn kind_of(plan: &Plan, field: &FieldPath) -> LayerKind {
-    match &plan.flow.cap {
-        _ if plan.is_drill() => LayerKind::Drill,
-        _ if !plan.is_temporary() => LayerKind::Lasting,
-        Some(maximum) if field.is_in(maximum) => LayerKind::Cap,
-        Some(_) => LayerKind::Lasting,
-        None if plan.action == action_name::PREPARE || !action_name::is_built_in(&plan.action) => {
-            LayerKind::Part
-        }
-        None => LayerKind::For,
-    }
 }
 
 /// Returns the step that gives `live` the values which are due without this run, in place of the

@@ -5,6 +5,7 @@
 use super::halt::{Halt, OrHalt};
 use super::lease::{Result, RunLease};
 use super::records::journal::Journal;
+use super::records::result::StepResult;
 use jiff::{SignedDuration, Timestamp};
 use ledger::LeftToSweep;
 use model::Plan;
@@ -27,17 +28,23 @@ pub(crate) async fn record(lease: &RunLease, plan: &Plan) -> Result<()> {
 
 /// Leaves a change that is in effect to the sweep. The run goes on once its time is over, or
 /// somebody has ended it early.
-pub(crate) async fn keep_until(journal: &Journal<'_>, until: Timestamp) -> Result<OrHalt> {
+pub(crate) async fn keep_until(journal: &Journal<'_>, until: Timestamp) -> Result<OrHalt<StepResult>> {
     let (ledger, now) = (&journal.lease.ledger, journal.lease.now());
-    let is_ended = journal.claim.temporary.as_ref().is_some_and(|change| change.ended_by.is_some());
-    if now < until && !is_ended {
+    let change = journal.claim.temporary.as_ref();
+    if now < until && change.is_none_or(|change| change.ended_by.is_none()) {
+        let is_new = change.is_none_or(|change| change.until.is_none());
         let left = LeftToSweep::InEffect { until, way_back: journal.history().records };
         let leave = || ledger.temporary().leave_to_sweep(journal.lease.fence(), left, now);
-        if journal.lease.write(leave).await?.is_none() {
-            return Ok(Break(Halt::Waits));
+        match journal.lease.write(leave).await? {
+            None => return Ok(Break(Halt::Waits)),
+            // The change has never taken effect, so no part of it may last.
+            Some(by) if is_new && journal.claim.plan.has_lasting_part() => {
+                return Ok(Continue(StepResult::Cancelled(by)));
+            }
+            Some(_) => {}
         }
     }
-    Ok(Continue(()))
+    Ok(Continue(StepResult::Done))
 }
 
 /// Leaves the target of a cancelled change to its correction, if it has one. An undo in between would

@@ -80,7 +80,7 @@ impl<'a> Bounds<'a> {
 
     /// Returns the new bounds and their patch, if a request makes `wanted` of [`Bounds::origin`].
     /// `named` says whether it asks for the minimum and the maximum. The other bound stays with the
-    /// layer that holds it, unless the minimum could then exceed the maximum, now or later.
+    /// layer that holds it, unless the minimum could then exceed the maximum.
     pub fn change(&self, wanted: ReplicaRange, named: [bool; 2]) -> (ReplicaRange, Value) {
         let (live, layers, is_held) = (self.scaler.range, self.layers(), self.is_held());
         let counts = |bound: usize| {
@@ -88,7 +88,9 @@ impl<'a> Bounds<'a> {
         };
         let must_move = [
             wanted.min != self.origin.min || counts(0).any(|min| min > u64::from(wanted.max)),
-            wanted.max != self.origin.max || counts(1).any(|max| max < u64::from(wanted.min)),
+            // The end of the layer above it raises the lasting maximum to a lasting minimum.
+            self.is_temporary && wanted.max != self.origin.max
+                || counts(1).any(|max| max < u64::from(wanted.min)),
         ];
         let writes = [0, 1].map(|bound| named[bound] || must_move[bound] || !is_held[bound]);
         let min = if writes[0] { wanted.min } else { live.min };

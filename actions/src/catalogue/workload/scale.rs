@@ -8,6 +8,7 @@ use crate::catalogue::prelude::*;
 use crate::catalogue::room::budgets::budgets;
 use crate::catalogue::room::growth;
 use crate::catalogue::room::quota;
+use crate::catalogue::temporary::BOTH_BOUNDS;
 use cluster::views::{Pod, ReplicaRange, Replicas, Scaler, WithJson};
 use cluster::{ClusterError, NODES, SCALED_OBJECTS};
 use futures::{TryFutureExt, future::try_join};
@@ -120,25 +121,37 @@ fn replica_count(count: u32) -> String {
 fn range_for(range: ReplicaRange, now: u32, wanted: u32, at_least: bool) -> ReplicaRange {
     match wanted.cmp(&now) {
         _ if at_least => range.at_least(wanted),
-        Ordering::Greater => range.at_least(wanted),
+        // A stopped workload can have fewer replicas than its minimum.
+        Ordering::Greater => ReplicaRange { min: wanted, max: range.max.max(wanted) },
         Ordering::Less => range.at_most(wanted),
         Ordering::Equal => range,
     }
 }
 
-/// Returns the new bounds of an active autoscaler, their patch, and whether they cap its maximum.
-fn new_bounds(bounds: &Bounds<'_>, now: u32, wanted: u32, at_least: bool) -> (ReplicaRange, Value, bool) {
+/// Returns the new bounds of an active autoscaler, their patch, and the pointer of the part that ends.
+fn new_bounds(
+    bounds: &Bounds<'_>,
+    now: u32,
+    wanted: u32,
+    at_least: bool,
+) -> (ReplicaRange, Value, Option<String>) {
     let from = bounds.first_corrected.map_or(now, |first| first.plan.blast.total_pods);
     // The workload has these replicas only because of a temporary minimum.
     let at_least = at_least || wanted == from && bounds.live_min == wanted && bounds.origin.min < wanted;
     let has_enough = at_least && bounds.is_held()[0] && bounds.scaler.range.min >= wanted;
     if has_enough || wanted == from && !at_least && bounds.first_corrected.is_none() {
-        return (bounds.scaler.range, Value::Null, false);
+        return (bounds.scaler.range, Value::Null, None);
     }
     let (range, lowers) = (range_for(bounds.origin, from, wanted, at_least), wanted < from && !at_least);
-    let caps = range.max < bounds.origin.max;
+    // Without the corrected request, the pods would still be there. Only a minimum brings them back.
+    if now < wanted && range.min < wanted {
+        let (range, patch) = bounds.change(range.at_least(wanted), [true, lowers]);
+        return (range, patch, Some(BOTH_BOUNDS.into()));
+    }
+    let [_, max] = bounds.pointers();
+    let cap = (range.max < bounds.origin.max).then_some(max);
     let (range, patch) = bounds.change(range, [!lowers, lowers]);
-    (range, patch, caps)
+    (range, patch, cap)
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
@@ -165,15 +178,19 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         (subject.replicas(), wanted_for(&subject)?, owned.as_ref().map(|one| &one.scaler));
     let active = owned.as_ref().filter(|owned| has_hpa && !owned.scaler.is_paused);
     let bounds = active.map(|owned| (owned, new_bounds(owned, now, wanted, at_least)));
-    let wanted = if at_least { wanted.max(now) } else { wanted };
+    let least = active.map_or(0, |owned| owned.scaler.range.min).max(now);
+    let wanted = if at_least { wanted.max(least) } else { wanted };
     let holder = scaler.filter(|scaler| scaler.held_at.is_some_and(|count| count != wanted));
     let mut plan = match (bounds.filter(|(owned, (range, ..))| owned.scaler.range != *range), holder) {
         (_, Some(scaler)) => Box::pin(plan_hold(context, &subject, scaler, wanted)).await?,
-        (Some((owned, (range, patch, caps))), _) => {
+        (Some((owned, (range, patch, cap))), _) => {
             let mut plan =
                 Box::pin(plan_bounds(context, &subject, &owned.scaler, (range, patch), wanted)).await?;
-            let [_, max] = owned.pointers();
-            plan.flow.cap = (caps && for_s.is_none()).then_some(max);
+            plan.flow.cap = cap.filter(|_| for_s.is_none());
+            if plan.flow.cap.is_some() && range.min < owned.origin.min {
+                let (title, from) = (owned.scaler.title(), owned.origin.min);
+                plan.blast.notes.push(Note::MinimumStays { title, from, to: range.min });
+            }
             plan
         }
         _ if wanted == now => {
@@ -247,9 +264,15 @@ async fn plan_bounds(
     // The autoscaler leaves a workload without replicas stopped.
     let bounds = ScalerChange { subject, scaler, patch, summary, blast: BlastRadius::default(), risk };
     let (bounds, start) = try_join(bounds.plan(context), plan_replicas(context, subject, wanted)).await?;
+    let (mut steps, mut undo) = ([start.steps, bounds.steps], [bounds.undo, start.undo]);
+    // The autoscaler would correct replicas outside of its old bounds at once.
+    if old.apply(wanted) != wanted {
+        steps.reverse();
+        undo.reverse();
+    }
     let mut plan = Plan {
-        steps: [start.steps, bounds.steps].concat(),
-        undo: [bounds.undo, start.undo].concat(),
+        steps: steps.concat(),
+        undo: undo.concat(),
         diff: [start.diff, bounds.diff].concat(),
         effects: [start.effects, bounds.effects].concat(),
         summary: bounds.summary,
@@ -385,6 +408,8 @@ mod tests {
             let range = range_for(ReplicaRange { min: 2, max: 10 }, 6, wanted, at_least);
             assert_eq!(range, ReplicaRange { min, max }, "{wanted}, {at_least}");
         }
+        let started = range_for(ReplicaRange { min: 3, max: 8 }, 0, 2, false);
+        assert_eq!(started, ReplicaRange { min: 2, max: 8 });
     }
 
     #[test]

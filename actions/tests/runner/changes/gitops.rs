@@ -2,10 +2,11 @@
 
 use crate::environment::{all_rights, with_rights};
 use crate::runner::environment::{Environment, NAMESPACE, WEBHOOK, broken_webhook, deployment, eventually};
-use crate::runner::plans::writes;
+use crate::runner::plans::{paused, writes};
 use engine::gate::{Explanation, SubmitOutcome};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::autoscaling::v2::HorizontalPodAutoscaler;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
 use ledger::RequestOrigin;
@@ -405,6 +406,40 @@ async fn a_missing_or_unreadable_application_counts_if_argo_cd_has_written_the_l
     let notes = warnings(&env, "scale deploy/search 3").await;
     assert!(notes.concat().contains("Argo CD (application store) will revert this"), "{notes:?}");
     assert_eq!(warnings(&env, "scale deploy/manual 3 --for 1h").await, [""; 0]);
+}
+
+#[tokio::test]
+async fn a_cap_pauses_the_tool_that_manages_the_autoscaler_and_restores_both_bounds() {
+    let env = Environment::new("runner_gitops_cap").await;
+    let (version, kind) = ("autoscaling/v2", "HorizontalPodAutoscaler");
+    let managed = json!({"group": "autoscaling", "kind": kind, "namespace": NAMESPACE, "name": "web"});
+    let store = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application",
+        "metadata": {"name": "store", "namespace": "argocd"},
+        "spec": {"syncPolicy": {"automated": {"selfHeal": true}}},
+        "status": {"resources": [managed], "sync": {"status": "Synced"}}});
+    custom(&env, store).await;
+    env.deployment("web", 4).await;
+    let id = format!("store:autoscaling/{kind}:{NAMESPACE}/web");
+    let hpa = json!({"apiVersion": version, "kind": kind,
+        "metadata": {"name": "web", "annotations": {"argocd.argoproj.io/tracking-id": id}},
+        "spec": {"minReplicas": 3, "maxReplicas": 8,
+            "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}}});
+    let api: Api<HorizontalPodAutoscaler> = Api::namespaced(env.client().await, NAMESPACE);
+    api.patch("web", &PatchParams::apply("argocd-controller"), &Patch::Apply(hpa)).await.expect("applied");
+    env.practice.settled().await;
+    let bounds = || {
+        let hpa = env.practice.get(version, kind, Some(NAMESPACE), "web").expect("the HPA");
+        ["minReplicas", "maxReplicas"].map(|field| hpa["spec"][field].clone())
+    };
+
+    let (id, _runner) = (env.ask("scale deploy/web 2").await, env.runner("w1").await);
+    paused(&env, id).await;
+    assert_eq!(bounds(), [2, 2]);
+    assert_eq!(sync(&env)["enabled"], false);
+    env.advance(Duration::from_hours(1));
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(bounds(), [3, 8]);
+    assert_eq!(sync(&env), json!({"selfHeal": true}));
 }
 
 /// Stores an approved request that is so old that the runner plans it again.

@@ -237,8 +237,12 @@ pub enum Note {
     TakesOverWhenReady { title: String, range: String },
     #[error("{kind} {name} keeps its replicas, because {owner} owns them; change them with `scale`")]
     ReplicasStay { kind: String, name: String, owner: String },
-    #[error("the cap on the maximum ends after an hour; for a lasting cap, use `hpa set --max`")]
+    #[error("the cap on the maximum lasts one hour; for a lasting cap, use `hpa set --max`")]
     CapEnds,
+    #[error("the minimum of {title} falls from {from} to {to} for good; `undo` restores it")]
+    MinimumStays { title: String, from: u32, to: u32 },
+    #[error("the new bounds last one hour; for lasting ones, use `hpa set`")]
+    BoundsEnd,
     #[error("{title} is already failing, so Petrel cannot check that it is ready afterwards")]
     FailingAutoscaler { title: String },
     #[error("at low load, the HPA removes up to {count} of the {replicas} pods; --min keeps more")]

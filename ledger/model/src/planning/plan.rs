@@ -82,7 +82,7 @@ pub struct Flow {
     /// Whether a step names a field that has [`crate::Layers`] of other requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_above_layers: bool,
-    /// The JSON pointer of an autoscaler's maximum, if that is the only field whose change ends.
+    /// The JSON pointer of the part of an autoscaler whose change ends, if the rest lasts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cap: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

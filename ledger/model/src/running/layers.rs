@@ -54,6 +54,9 @@ pub struct Layer {
     /// `null` if the field is not set.
     pub value: Value,
     pub state: LayerState,
+    /// The lasting request that has replaced a [`LayerKind::Part`], and the lasting value before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    taken_by: Option<(RequestId, Value)>,
     /// The end, once it is known. It comes from the request's [`crate::TemporaryChange`].
     #[serde(skip)]
     pub until: Option<Timestamp>,
@@ -61,7 +64,7 @@ pub struct Layer {
 
 impl Layer {
     pub fn new(request: RequestId, step: u32, kind: LayerKind, value: Value) -> Layer {
-        Layer { request, step, kind, value, state: LayerState::Active, until: None }
+        Layer { request, step, kind, value, state: LayerState::Active, taken_by: None, until: None }
     }
 
     fn is_active(&self) -> bool {
@@ -147,12 +150,31 @@ impl Layers {
             return Vec::new();
         };
         let replace = |layer: &mut Layer| {
+            if own.kind == LayerKind::Lasting && layer.kind == LayerKind::Part && layer.is_active() {
+                layer.taken_by = Some((request, self.base.clone()));
+            }
             if own.kind == LayerKind::Lasting || corrects.contains(&layer.request) {
                 layer.state = LayerState::Replaced;
             }
             layer.clone()
         };
         older.iter_mut().filter(|layer| layer.state != LayerState::Replaced).map(replace).collect()
+    }
+
+    /// Returns the value that the undo of a lasting request must write, if that request has taken the
+    /// field from a change that goes on.
+    pub fn due_after_undo(&self, undone: RequestId) -> Option<&Value> {
+        let is_taken = |layer: &&Layer| layer.taken_by.as_ref().is_some_and(|(by, _)| *by == undone);
+        self.layers.iter().rfind(is_taken).map(|layer| &layer.value)
+    }
+
+    /// Takes note of such an undo. The change has its field again, above the earlier lasting value.
+    pub fn give_back(&mut self, undone: RequestId) {
+        for layer in &mut self.layers {
+            if let Some((_, lasting)) = layer.taken_by.take_if(|(by, _)| *by == undone) {
+                (layer.state, self.base) = (LayerState::Active, lasting);
+            }
+        }
     }
 
     /// Returns what a request must do to take back its layer, if the field has the value `live`.
@@ -340,6 +362,17 @@ mod tests {
         field.layers.overwrite();
         field.succeed(Lasting, 6, &[]);
         assert_eq!(field.layers.end_of(first, &field.live, at(1)), Some(LayerEnd::Leave));
+    }
+
+    #[test]
+    fn the_undo_of_a_lasting_request_gives_the_field_back_to_a_preparation() {
+        let mut field = Field::new(2);
+        let prepare = field.succeed(Part, 4, &[]);
+        let more = field.succeed(Lasting, 5, &[]);
+        field.live = field.layers.due_after_undo(more).expect("the prepared value").clone();
+        field.layers.give_back(more);
+        assert_eq!((&field.live, field.layers.lasting()), (&json!(4), &json!(2)));
+        assert_eq!(*field.end(prepare), 2);
     }
 
     #[test]

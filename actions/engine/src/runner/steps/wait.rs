@@ -39,8 +39,7 @@ pub(crate) async fn resume(attempt: &mut Attempt<'_>, index: u32, step: &Step) -
         Step::Wait { conditions, within_s } => {
             match attempt.plan().temporary_until(attempt.history().records) {
                 Some(until) => {
-                    or_halt!(Box::pin(temporary::keep_until(&attempt.journal, until)).await?);
-                    (StepResult::Done, None)
+                    (or_halt!(Box::pin(temporary::keep_until(&attempt.journal, until)).await?), None)
                 }
                 None => {
                     let planned_end = since + SignedDuration::from_secs((*within_s).into());

@@ -46,7 +46,10 @@ pub(super) fn end_of_temporary(view: &RequestView) -> Option<String> {
     if view.pull_request.as_ref().is_some_and(|pull| pull.state == PullState::Merged) {
         return Some("ended, and its pull request is merged".into());
     }
-    if let Some(newer) = view.others(Relation::ReplacedBy).next() {
+    // A request that takes a cap ends it, and may leave the lasting minimum.
+    let is_early = view.temporary.as_ref().is_some_and(|change| change.ended_by.is_some());
+    let of_cap = view.others(Relation::OverriddenBy).filter(|_| is_early && request.plan.has_lasting_part());
+    if let Some(newer) = view.others(Relation::ReplacedBy).chain(of_cap).next() {
         return Some(format!("ended, because request {} has replaced it", newer.short()));
     }
     let by = view.temporary.as_ref().and_then(|change| change.ended_by.as_ref());
@@ -65,13 +68,41 @@ fn undone_by(view: &RequestView) -> Option<RequestId> {
 
 /// Says until when a temporary change is in effect, and what its end does.
 fn in_effect(view: &RequestView, until: Timestamp) -> String {
-    let newer = view.others(Relation::OverriddenBy).next();
-    let except = newer.map(|id| format!(", except where request {} overrides it", id.short()));
-    let then = match view.request.plan.flow.cap {
-        Some(_) => "Petrel then restores only the maximum. For a lasting cap, use `hpa set --max`.",
-        None => "Petrel then undoes this change.",
+    let newer = Vec::from_iter(view.others(Relation::OverriddenBy).map(|id| id.short())).join(" or ");
+    let except =
+        if newer.is_empty() { newer } else { format!(", except where request {newer} overrides it") };
+    let plan = &view.request.plan;
+    let older = view.others(Relation::Overrides).next();
+    let older =
+        older.map(|id| format!("the change of request {} while that lasts, and then to ", id.short()));
+    let advice = if plan.flow.cap.is_some() { " For a lasting cap, use `hpa set --max`." } else { "" };
+    let then = match lasting_sizes(plan) {
+        Some(sizes) => format!("returns to {}{sizes}", older.unwrap_or_default()),
+        None => "undoes this change".into(),
     };
-    format!("In effect until {}{}. {then}", time(until), except.unwrap_or_default())
+    format!("In effect until {}{except}. Petrel then {then}.{advice}", time(until))
+}
+
+/// Returns the sizes that the end of a temporary change restores, if it restores nothing else. After a
+/// correction, they are not those that the title starts from.
+fn lasting_sizes(plan: &MaskedPlan) -> Option<String> {
+    let undo = plan.undo.iter().map(|step| step.for_display());
+    let mut undo = undo.filter(|step| !matches!(step, Step::Suspend { .. }));
+    let (Step::Patch { body, .. }, None) = (undo.next()?, undo.next()) else { return None };
+    let mut fields = Vec::from_iter(body["spec"].as_object()?);
+    fields.retain(|(name, _)| plan.flow.cap.as_ref().is_none_or(|cap| cap.ends_with(name.as_str())));
+    fields.sort_by_key(|(name, _)| name.starts_with("max"));
+    let mut sizes = Vec::new();
+    for (name, value) in fields {
+        sizes.push(match (name.as_str(), value.as_u64()?) {
+            ("replicas", 1) => "1 replica".to_string(),
+            ("replicas", count) => format!("{count} replicas"),
+            ("minReplicas" | "minReplicaCount", count) => format!("a minimum of {count}"),
+            ("maxReplicas" | "maxReplicaCount", count) => format!("a maximum of {count}"),
+            _ => return None,
+        });
+    }
+    (!sizes.is_empty()).then(|| sizes.join(" and "))
 }
 
 /// Whether a run has stopped after a change, which stays.
