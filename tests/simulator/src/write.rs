@@ -1,5 +1,6 @@
 //! Creates and replaces objects, with the defaults and checks of a real server.
 
+use crate::controllers::scheduler::PRIORITY_CLASSES;
 use crate::admit::defaults;
 use crate::admit::limits;
 use crate::admit::quota;
@@ -75,6 +76,9 @@ impl Store {
         self.mutate(&mut new, writer);
         if resource.is("pods") {
             limits::fill(self, namespace, &mut new);
+            if let Some(class) = self.get(PRIORITY_CLASSES, "", text(&new, &["spec", "priorityClassName"])) {
+                set(&mut new, &["spec", "priority"], class["value"].clone());
+            }
         }
         defaults::fill(resource, &mut new);
         let causes = validate::object(resource, &new);

@@ -255,6 +255,37 @@ async fn a_static_pool_of_karpenter_has_as_many_nodes_as_it_says() {
 }
 
 #[tokio::test]
+async fn an_autoscaled_pool_follows_its_pods_which_take_the_place_of_lower_ones() {
+    let karpenter = Products::with(Product::Karpenter).await;
+    let practice = &karpenter.world.practice;
+    let run = async |name: &str, replicas: u32, class: &str| {
+        let (labels, resources) = (json!({"app": name}), json!({"requests": {"cpu": "8"}}));
+        let pod = json!({"nodeSelector": {"karpenter.sh/nodepool": "web"}, "priorityClassName": class,
+            "containers": [{"name": "app", "image": "app:1", "resources": resources}]});
+        practice.apply(json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
+            "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}}));
+        practice.settled().await;
+        practice.clock().advance(std::time::Duration::from_secs(5));
+    };
+    let has = async |nodes: usize, name: &str, ready: u64| {
+        let found = practice.get("apps/v1", "Deployment", Some("default"), name).unwrap();
+        karpenter.nodes("web-").await.len() == nodes && found["status"]["readyReplicas"].as_u64().unwrap_or(0) == ready
+    };
+    practice.apply(json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": "low"}, "value": -10}));
+    let class = json!({"group": "karpenter.k8s.aws", "kind": "EC2NodeClass", "name": "default"});
+    practice.apply(json!({"apiVersion": "karpenter.sh/v1", "kind": "NodePool",
+        "metadata": {"name": "web", "annotations": {"practice.petrel.dev/autoscale": "on"}},
+        "spec": {"limits": {"cpu": "32"}, "template": {"spec": {"nodeClassRef": class, "requirements": []}}}}));
+    run("spare", 4, "low").await;
+    until("two nodes", async || has(2, "spare", 4).await).await;
+    run("job", 3, "").await;
+    until("the job on these nodes", async || has(2, "job", 3).await).await;
+    run("spare", 0, "low").await;
+    run("job", 0, "").await;
+    until("the last node", async || has(1, "job", 0).await).await;
+}
+
+#[tokio::test]
 async fn a_rollout_pauses_until_somebody_continues_promotes_or_aborts_it() {
     let rollouts = Products::with(Product::ArgoRollouts).await;
     let template = |image: &str| json!({"metadata": {"labels": {"app": "shop"}}, "spec": {"containers": [{"name": "app", "image": image}]}});

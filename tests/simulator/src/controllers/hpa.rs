@@ -189,7 +189,7 @@ fn judge(store: &Store, metric: &Value, pods: &[Arc<Value>], current: i64) -> Op
     Some((replicas, json!({"type": "Resource", "resource": {"name": resource, "current": shown}})))
 }
 
-/// Applies the minimum and the maximum, and delays scaling down by the stabilization window.
+/// Applies the minimum and the maximum, and delays scaling by the stabilization windows.
 fn limit(control: &mut Control<'_>, place: &Place, hpa: &Value, status: &mut Value, wanted: i64) -> i64 {
     let window = number(hpa, &["spec", "behavior", "scaleDown", "stabilizationWindowSeconds"])
         .unwrap_or(300)
@@ -200,7 +200,10 @@ fn limit(control: &mut Control<'_>, place: &Place, hpa: &Value, status: &mut Val
     lately.push((now, wanted));
     let current = number(status, &["currentReplicas"]).unwrap_or(1);
     let highest = lately.iter().map(|(_, replicas)| *replicas).max().unwrap_or(wanted);
-    let calm = if wanted < current { highest.min(current).max(wanted) } else { wanted };
+    let up = number(hpa, &["spec", "behavior", "scaleUp", "stabilizationWindowSeconds"]).unwrap_or(0);
+    let rising = lately.iter().filter(|(at, _)| (now.duration_since(*at).as_secs() as i64) < up);
+    let lowest = rising.map(|(_, replicas)| *replicas).fold(wanted, i64::min);
+    let calm = if wanted < current { highest.min(current).max(wanted) } else { lowest.max(current) };
     let (min, max) = (
         number(hpa, &["spec", "minReplicas"]).unwrap_or(1),
         number(hpa, &["spec", "maxReplicas"]).unwrap_or(1),

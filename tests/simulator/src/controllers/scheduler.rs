@@ -1,14 +1,16 @@
-//! The scheduler assigns each pod to a node with enough room.
+//! The scheduler assigns each pod to a node with enough room, or removes pods of a lower priority.
 
+use super::work::Used;
 use super::{Control, event, pod};
 use crate::api::selector::Labels;
-use crate::object::{self, at, holds, is_deleting, list, set, text};
+use crate::object::{self, at, holds, is_deleting, list, number, set, text};
 use crate::quantity;
 use crate::store::Place;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub(crate) const PRIORITY_CLASSES: &str = "priorityclasses.scheduling.k8s.io";
 const SOURCE: &str = "default-scheduler";
 
 pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
@@ -25,7 +27,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     let mut nodes = 0;
     for node in control.store.list("nodes", "") {
         nodes += 1;
-        match fits(control, &pod, node) {
+        match fits(&pod, node, control.work.used(object::name(node))) {
             Ok(score) if best.as_ref().is_none_or(|(lowest, _)| score < *lowest) => {
                 best = Some((score, object::name(node).to_owned()))
             }
@@ -35,7 +37,7 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     }
     let resource = control.resource("pods");
     let mut new = (*pod).clone();
-    if let Some((_, node)) = best {
+    if let Some(node) = best.map(|(_, node)| node).or_else(|| preempt(control, &pod)) {
         set(&mut new, &["spec", "nodeName"], json!(node));
         pod::set_condition(&mut new["status"], "PodScheduled", "True", "", "", control.now);
         let bound = control.store.commit(&resource, Some(pod), Some(new));
@@ -62,9 +64,34 @@ pub(crate) fn sync(control: &mut Control<'_>, place: &Place) {
     }
 }
 
+/// Deletes pods of a lower priority until this one fits on their node. Returns that node.
+fn preempt(control: &mut Control<'_>, pod: &Value) -> Option<String> {
+    control.store.list(PRIORITY_CLASSES, "").next()?;
+    let priority = |pod: &Value| number(pod, &["spec", "priority"]).unwrap_or(0);
+    let pods = control.store.list("pods", "");
+    let lower: Vec<Arc<Value>> = pods.filter(|one| priority(one) < priority(pod) && !is_deleting(one)).cloned().collect();
+    let (node, victims) = control.store.list("nodes", "").find_map(|node| {
+        let (mut used, mut victims) = (control.work.used(object::name(node)), Vec::new());
+        for one in lower.iter().filter(|one| text(one, &["spec", "nodeName"]) == object::name(node)) {
+            let (cpu, memory) = quantity::requests(one);
+            used = Used { cpu: used.cpu - cpu, memory: used.memory - memory, pods: used.pods - 1 };
+            victims.push(one.clone());
+            if fits(pod, node, used).is_ok() {
+                return Some((object::name(node).to_owned(), victims));
+            }
+        }
+        None
+    })?;
+    let (resource, options) = (control.resource("pods"), crate::delete::Options::default());
+    for one in victims {
+        let _ = control.store.delete(&resource, object::namespace(&one), object::name(&one), &options);
+    }
+    Some(node)
+}
+
 /// Returns the utilisation of the node including this pod, from 0 to 1.
 /// If the pod does not fit, returns the reason.
-fn fits(control: &Control<'_>, pod: &Value, node: &Value) -> Result<f64, String> {
+fn fits(pod: &Value, node: &Value, used: Used) -> Result<f64, String> {
     if !holds(node, "Ready") {
         return Err("node(s) were not ready".into());
     }
@@ -88,7 +115,6 @@ fn fits(control: &Control<'_>, pod: &Value, node: &Value) -> Result<f64, String>
     if !wanted.matches(object::labels(node)) {
         return Err("node(s) didn't match Pod's node affinity/selector".into());
     }
-    let used = control.work.used(object::name(node));
     let (cpu, memory) = quantity::requests(pod);
     let has = |resource: &str, fallback: f64| {
         quantity::parse(at(node, &["status", "allocatable", resource])).unwrap_or(fallback)

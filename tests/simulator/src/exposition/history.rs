@@ -44,6 +44,7 @@ struct PastPod {
 struct PastWorkload {
     /// `None` if all pods have always run. Otherwise the first ones ran.
     size: Option<PastSize>,
+    last_size: Option<usize>,
     pods: Vec<PastPod>,
     /// The series of a Deployment's replicas.
     replicas: Option<String>,
@@ -90,7 +91,7 @@ impl PastWorkload {
             let replicas =
                 (owner["kind"] == "Deployment").then(|| Sample::new(REPLICAS, &labels, 0.0).series(more));
             let pods = pods.iter().map(|pod| PastPod::of(store, pod, begin, more)).collect();
-            PastWorkload { size, pods, replicas }
+            PastWorkload { size, last_size: None, pods, replicas }
         };
         by_owner.into_values().map(workload).collect()
     }
@@ -98,8 +99,10 @@ impl PastWorkload {
     fn write(&mut self, at: i64, with_slow: bool, out: &mut impl Write) -> io::Result<()> {
         let second = at as f64;
         let size = self.size.as_ref().map(|size| size.at(second).min(self.pods.len()));
+        let before = std::mem::replace(&mut self.last_size, size);
         for (index, pod) in self.pods.iter_mut().enumerate() {
             let runs = size.is_none_or(|size| index < size);
+            let is_new = before.is_some_and(|size| index >= size);
             for PastContainer { running, count, series } in &mut pod.containers {
                 if !runs {
                     *count = Count::from(second);
@@ -114,7 +117,7 @@ impl PastWorkload {
                     writeln!(out, "{series} {} {at}", rounded(value))?;
                 }
             }
-            for (series, value) in pod.constant.iter().filter(|_| runs && with_slow) {
+            for (series, value) in pod.constant.iter().filter(|_| runs && (with_slow || is_new)) {
                 writeln!(out, "{series} {value} {at}")?;
             }
         }

@@ -4,12 +4,13 @@
 //! `practice.petrel.dev/operator`. The definitions from [`definitions`] have it. The products' own
 //! definitions also work if this annotation is added.
 //!
-//! These annotations with the prefix `practice.petrel.dev/` simulate problems:
+//! These annotations with the prefix `practice.petrel.dev/` simulate problems, or more of a product:
 //!
 //! | kind | annotation | value |
 //! |---|---|---|
 //! | Kafka | `rebalance` | `fail`: Cruise Control makes no proposal. `stuck`: the rebalance stops after 35 % of the data. `restart`: Cruise Control restarts during the rebalance |
 //! | Elasticsearch | `copies` | The number of nodes that the copies of an index need. ECK does not remove nodes below this number |
+//! | NodePool | `autoscale` | Any value: a pool without `replicas` gets nodes for the pending pods that select it, and loses empty ones |
 //! | Rollout | `analysis` | `inconclusive`: each analysis step pauses the release. `running`: it goes on. Otherwise it succeeds at once |
 
 mod cluster_api;

@@ -12,11 +12,11 @@ const POOL_LABEL: &str = "node.cluster.x-k8s.io/pool";
 
 /// Adds them to a cluster that has the sample shop.
 pub async fn seed(cluster: &Practice) {
-    let products = [Product::Keda, Product::ArgoRollouts, Product::ClusterApi];
+    let products = [Product::Keda, Product::ArgoRollouts, Product::ClusterApi, Product::Karpenter];
     for definition in products.into_iter().flat_map(definitions) {
         cluster.apply(definition);
     }
-    let objects = [spiky(), with_keda(), oversized_rollout(), starved(), growing_pool(), unused_volumes()];
+    let objects = [spiky(), with_keda(), oversized_rollout(), starved(), growing_pool(), autoscaled_pool(), unused_volumes()];
     for object in objects.concat() {
         cluster.apply(object);
     }
@@ -88,6 +88,27 @@ fn growing_pool() -> Vec<Value> {
     template["metadata"]["annotations"] = json!({CPU: "2500m"});
     template["spec"]["nodeSelector"] = labels;
     vec![pool, indexer]
+}
+
+/// A pool of Karpenter, and a workload that needs more nodes from the third minute of each hour on.
+fn autoscaled_pool() -> Vec<Value> {
+    let taint = json!({"key": "reports", "effect": "NoSchedule"});
+    let pool = json!({"apiVersion": "karpenter.sh/v1", "kind": "NodePool",
+        "metadata": {"name": "reports", "annotations": {"practice.petrel.dev/autoscale": "on"}},
+        "spec": {"limits": {"cpu": "160"}, "template": {"spec": {"taints": [taint]}}}});
+    let mut reporter = deployment(DATA, "reporter", 3, ["4", "256Mi"]);
+    reporter["metadata"]["annotations"] = json!({LOAD: "3000", "practice.petrel.dev/hourly-spike": "4"});
+    let pod = &mut reporter["spec"]["template"]["spec"];
+    pod["nodeSelector"] = json!({"karpenter.sh/nodepool": "reports"});
+    pod["tolerations"] = json!([{"key": "reports", "operator": "Exists"}]);
+    let cpu = json!({"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 70}});
+    // The pods of the generated history also come two minutes after their load.
+    let behavior = json!({"scaleUp": {"stabilizationWindowSeconds": 120}});
+    let hpa = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+        "metadata": {"name": "reporter", "namespace": DATA},
+        "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "reporter"},
+            "minReplicas": 2, "maxReplicas": 12, "behavior": behavior, "metrics": [{"type": "Resource", "resource": cpu}]}});
+    vec![pool, reporter, hpa]
 }
 
 /// A claim that nothing mounts, and a disk whose claim was deleted six weeks ago.

@@ -26,6 +26,7 @@ Two weeks of metrics are ready. Type as ann
   nodes forecast -c prod-eu
   objectives                                                                 (the error budgets of the shop)
   hpa propose deploy/offers -n shop -c prod-eu --why \"hourly spikes\"         (bob or cat approves)
+  spare-nodes pool/reports -n data -c prod-eu --why \"hourly reports\"        (nodes come at each full hour)
   prepare ns/shop --load 3x --for 10m --lead 1m -c prod-eu --why \"a sale\"
   kafka scale-out events --add 2 -n kafka -c staging                         (asks before data moves)
 ";
