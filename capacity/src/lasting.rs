@@ -2,19 +2,20 @@
 //! plans read these, so that a `prepare` changes none of them.
 
 use actions::nodes::Layout;
-use cluster::views::core::PodSpec;
-use cluster::views::{ReplicaRange, Scaler, View, WithJson, typed};
+use actions::size::container_size;
+use cluster::views::apps::{Deployment, DeploymentSpec};
+use cluster::views::core::{Container, PodSpec, PodTemplateSpec, ResourceRequirements};
+use cluster::views::{Amounts, QuantityText, ReplicaRange, Replicas, Scaler, View, WithJson, typed};
 use cluster::{Cluster, ClusterError, footprint};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ledger, LedgerError};
 use model::{
-    AlikePods, ContainerSize, LayeredObject, Layers, MaskedEffect, ObjectRef, Request, Resource,
+    AlikePods, Allowance, ContainerSize, LayeredObject, Layers, MaskedEffect, ObjectRef, Request, Resource,
     ScalerSetting, WorkloadSize,
 };
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use std::ops::Range;
 
-const REPLICAS: &str = "/spec/replicas";
 /// After the end of a temporary change, an autoscaler needs this long to remove its pods.
 const SCALE_DOWN: SignedDuration = SignedDuration::from_mins(10);
 
@@ -41,25 +42,25 @@ impl Lasting {
     /// A `live` count that no layer has set is somebody else's, and lasts.
     fn count(&self, object: &ObjectRef, pointer: &str, live: u32, unset: u32) -> u32 {
         let is_due =
-            |layers: &&Layers| layers.active().next_back().is_some_and(|newest| newest.value == live);
+            |layers: &&Layers| layers.active().next_back().is_some_and(|newest| typed::<Option<u32>>(&newest.value) == Some(live));
         let layers = self.field(object, pointer).filter(is_due);
         layers.map_or(live, |layers| typed::<Option<u32>>(layers.lasting()).unwrap_or(unset))
     }
 
     pub fn replicas(&self, workload: &ObjectRef, live: u32) -> u32 {
-        self.count(workload, REPLICAS, live, 1)
+        self.count(workload, Replicas::POINTER, live, 1)
     }
 
     /// Returns the replicas that a temporary change holds, or 0. A standing plan never has fewer.
     pub fn held_replicas(&self, workload: &ObjectRef) -> u32 {
-        self.field(workload, REPLICAS).map_or(0, |layers| layers.least_for_plan(0))
+        self.field(workload, Replicas::POINTER).map_or(0, |layers| layers.least_for_plan(0))
     }
 
     /// Returns the bounds of an HPA, which gets them from `scaler`: itself, or its ScaledObject.
     pub fn range(&self, scaler: &ObjectRef, live: ReplicaRange) -> ReplicaRange {
-        let [min, max] = bounds_of(scaler);
-        let min = self.count(scaler, min, live.min, 1).max(1);
-        ReplicaRange { min, max: self.count(scaler, max, live.max, 100).max(min) }
+        let [min, max] = Scaler::range_pointers(&scaler.kind);
+        let min = self.count(scaler, &min, live.min, 1).max(1);
+        ReplicaRange { min, max: self.count(scaler, &max, live.max, 100).max(min) }
     }
 
     pub fn setting(&self, scaler: &WithJson<Scaler>) -> ScalerSetting {
@@ -117,13 +118,6 @@ impl Lasting {
     }
 }
 
-fn bounds_of(scaler: &ObjectRef) -> [&'static str; 2] {
-    match scaler.kind == Scaler::KINDS[0] {
-        true => ["/spec/minReplicas", "/spec/maxReplicas"],
-        false => ["/spec/minReplicaCount", "/spec/maxReplicaCount"],
-    }
-}
-
 /// Returns the pods without a temporary minimum. If there are more than it holds, the load needs them.
 fn unraised(pods: u32, held: u32, lasting: u32) -> u32 {
     if pods <= held { pods.min(lasting) } else { pods }
@@ -131,21 +125,22 @@ fn unraised(pods: u32, held: u32, lasting: u32) -> u32 {
 
 /// Gives a container the requests and limits that it has without a temporary change.
 fn restore_amounts(layered: &LayeredObject, container: &mut ContainerSize) {
-    let amounts = |is_limit: bool| -> Map<String, Value> {
+    let amounts = |bound: fn(Allowance) -> Option<f64>| -> Amounts {
         let amount = |resource: Resource| {
-            let own = container.of(resource);
-            let amount = if is_limit { own.limit } else { own.request }?;
-            Some((resource.name().to_string(), resource.quantity(amount).into()))
+            Some((resource.name().to_string(), QuantityText(resource.quantity(bound(container.of(resource))?))))
         };
-        Resource::ALL.into_iter().filter_map(amount).collect()
+        Some(Resource::ALL.into_iter().filter_map(amount).collect())
     };
-    let resources = json!({"requests": amounts(false), "limits": amounts(true)});
-    let pod = json!({"containers": [{"name": container.name, "resources": resources}]});
-    let lasting = footprint::lasting(layered, &json!({"spec": {"template": {"spec": pod}}}));
-    let lasting = &lasting["spec"]["template"]["spec"];
-    if lasting["containers"][0]["resources"] != resources
-        && let Some(own) = typed::<PodSpec>(lasting).containers.first().map(actions::size::container_size)
-    {
+    let (requests, limits) = (amounts(|own| own.request), amounts(|own| own.limit));
+    let resources = Some(ResourceRequirements { requests, limits, ..ResourceRequirements::default() });
+    let live = Container { name: container.name.clone(), resources, ..Container::default() };
+    // All workloads with sizes have their template where a Deployment has it.
+    let pod = PodSpec { containers: vec![live.clone()], ..PodSpec::default() };
+    let template = PodTemplateSpec { spec: Some(pod), metadata: None };
+    let spec = Some(DeploymentSpec { template, ..DeploymentSpec::default() });
+    let lasting: Deployment = typed(&footprint::lasting(layered, &json!(Deployment { spec, ..Deployment::default() })));
+    let pod = lasting.spec.and_then(|spec| spec.template.spec).unwrap_or_default();
+    if let Some(own) = pod.containers.first().filter(|own| own.resources != live.resources).map(container_size) {
         (container.cpu, container.memory) = (own.cpu, own.memory);
     }
 }
@@ -191,12 +186,13 @@ async fn raised_workloads(ledger: &Ledger, cluster: &Cluster) -> Result<Vec<Rais
             true => {
                 let is_own =
                     |effect: &&MaskedEffect| effect.object.as_ref().is_some_and(|one| one.is_same(object));
-                (effects().find(is_own)?.workload.clone()?, bounds_of(object)[0])
+                let [min, _] = Scaler::range_pointers(&object.kind);
+                (effects().find(is_own)?.workload.clone()?, min)
             }
-            false => (object.clone(), REPLICAS),
+            false => (object.clone(), Replicas::POINTER.to_string()),
         };
-        let held = layers.field(object, pointer)?.least_for_plan(0);
-        Some(RaisedWorkload { workload, held, lasting: layers.count(object, pointer, held, 1) })
+        let held = layers.field(object, &pointer)?.least_for_plan(0);
+        Some(RaisedWorkload { workload, held, lasting: layers.count(object, &pointer, held, 1) })
     };
     Ok(layers.0.iter().filter_map(raised).collect())
 }

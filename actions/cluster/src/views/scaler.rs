@@ -143,6 +143,12 @@ impl Scaler {
         format!("{} {}", if self.is_keda { KEDA.1 } else { "HPA" }, self.name())
     }
 
+    /// Returns the JSON pointers of the minimum and the maximum in an autoscaler of this kind.
+    pub fn range_pointers(kind: &str) -> [String; 2] {
+        let fields = if kind == KEDA.1 { KEDA_RANGE } else { HPA_RANGE };
+        fields.map(|field| format!("/spec/{field}"))
+    }
+
     /// Returns the names of the minimum and the maximum in the `spec`.
     pub fn range_fields(&self) -> [&'static str; 2] {
         if self.is_keda { KEDA_RANGE } else { HPA_RANGE }
