@@ -41,8 +41,12 @@ impl Lasting {
 
     /// A `live` count that no layer has set is somebody else's, and lasts.
     fn count(&self, object: &ObjectRef, pointer: &str, live: u32, unset: u32) -> u32 {
-        let is_due =
-            |layers: &&Layers| layers.active().next_back().is_some_and(|newest| typed::<Option<u32>>(&newest.value) == Some(live));
+        let is_due = |layers: &&Layers| {
+            layers
+                .active()
+                .next_back()
+                .is_some_and(|newest| typed::<Option<u32>>(&newest.value) == Some(live))
+        };
         let layers = self.field(object, pointer).filter(is_due);
         layers.map_or(live, |layers| typed::<Option<u32>>(layers.lasting()).unwrap_or(unset))
     }
@@ -127,7 +131,10 @@ fn unraised(pods: u32, held: u32, lasting: u32) -> u32 {
 fn restore_amounts(layered: &LayeredObject, container: &mut ContainerSize) {
     let amounts = |bound: fn(Allowance) -> Option<f64>| -> Amounts {
         let amount = |resource: Resource| {
-            Some((resource.name().to_string(), QuantityText(resource.quantity(bound(container.of(resource))?))))
+            Some((
+                resource.name().to_string(),
+                QuantityText(resource.quantity(bound(container.of(resource))?)),
+            ))
         };
         Some(Resource::ALL.into_iter().filter_map(amount).collect())
     };
@@ -138,9 +145,12 @@ fn restore_amounts(layered: &LayeredObject, container: &mut ContainerSize) {
     let pod = PodSpec { containers: vec![live.clone()], ..PodSpec::default() };
     let template = PodTemplateSpec { spec: Some(pod), metadata: None };
     let spec = Some(DeploymentSpec { template, ..DeploymentSpec::default() });
-    let lasting: Deployment = typed(&footprint::lasting(layered, &json!(Deployment { spec, ..Deployment::default() })));
+    let lasting: Deployment =
+        typed(&footprint::lasting(layered, &json!(Deployment { spec, ..Deployment::default() })));
     let pod = lasting.spec.and_then(|spec| spec.template.spec).unwrap_or_default();
-    if let Some(own) = pod.containers.first().filter(|own| own.resources != live.resources).map(container_size) {
+    if let Some(own) =
+        pod.containers.first().filter(|own| own.resources != live.resources).map(container_size)
+    {
         (container.cpu, container.memory) = (own.cpu, own.memory);
     }
 }

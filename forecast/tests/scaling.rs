@@ -174,6 +174,22 @@ fn spare_nodes_end_most_waiting_for_little_money() {
 }
 
 #[test]
+fn the_nodes_of_a_trial_agree_with_its_replay() {
+    let plan = pool_plan();
+    assert_eq!(plan.trial(&load(1, job)), None);
+    let (tried, decisions) = plan.trial(&load(4, |minute| 3.0 * job(minute))).unwrap();
+    let [planned, usual] = [decisions.as_slice(), &[]].map(|decisions| {
+        let (outcome, (_, usage)) =
+            (plan.replay(&tried, decisions.iter().copied()), plan.nodes(&tried, days(2), decisions));
+        assert_eq!(f64::from(usage.short_minutes), outcome.under_minutes);
+        assert!((usage.pod_hours * plan.pool.node_cores - outcome.requested).abs() < 1e-6, "{usage:?}");
+        usage
+    });
+    assert!(planned.short_minutes < usual.short_minutes, "{planned:?} {usual:?}");
+    assert_eq!(plan.nodes(&tried, days(1), &[]).1.minutes, 1440);
+}
+
+#[test]
 fn spare_nodes_cover_the_forecast_or_the_plans_of_the_workloads_within_the_bound() {
     let latest = load(4, |minute| 3.0 * job(minute));
     let forecast = spare_before_job(&pool_plan(), &latest, 0.0);

@@ -261,8 +261,8 @@ async fn the_other_kinds_of_signed_rows_get_a_valid_new_signature() {
 async fn a_standing_plan_goes_on() {
     let (_, ledger) = with_rows(FORMAT_3, include_str!("format_3.sql")).await.upgrade().await;
     let plans = ledger.standing().active(Some("prod")).await.unwrap();
-    let [StandingPlan { terms, state, .. }] = &plans[..] else { panic!("{plans:?}") };
-    assert_eq!((terms.rest.min, state.written.min, &state.ending), (4, 9, &None));
+    let [StandingPlan::Pods(plan)] = &plans[..] else { panic!("{plans:?}") };
+    assert_eq!((plan.terms.rest.min, plan.state.written.min, &plan.progress.ending), (4, 9, &None));
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ pub struct ObjectChanges {
 /// Returns the objects that a plan changes, with their fields. Fails unless the plan only changes
 /// fields, and each object once. A standing plan removes the field that it moves.
 pub fn of_plan(plan: &MaskedPlan) -> Result<Vec<ObjectChanges>> {
-    if let [terms] = plan.flow.standing.as_slice() {
+    if let [model::StandingTerms::Pods(terms)] = plan.flow.standing.as_slice() {
         let (object, field) = terms.moved_field();
         let change =
             ManifestChange { path: vec!["spec".into(), field.into()], old: Value::Null, new: Value::Null };

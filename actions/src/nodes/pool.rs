@@ -2,6 +2,7 @@
 
 use super::layout::{ClusterNode, Layout};
 use forecast::capacity::nodes::Size;
+use model::ObjectRef;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
@@ -98,6 +99,20 @@ impl<'a> Pool<'a> {
     /// Returns the node that the next new one probably looks like.
     pub fn template(&self) -> &ClusterNode {
         &self.layout.nodes[self.templates[0]]
+    }
+
+    /// Returns how many pods of a workload run in the pool, how many run anywhere, and how many are pending.
+    pub fn pods_of(&self, workload: &ObjectRef) -> [u32; 3] {
+        let owner = format!("{}/{}", workload.kind, workload.name);
+        let mut counts = [0; 3];
+        for group in &self.layout.groups {
+            if group.shape.owner == owner && workload.namespace.as_ref() == Some(&group.shape.namespace) {
+                counts[0] += group.nodes.iter().filter(|place| self.has(**place)).count() as u32;
+                counts[1] += group.nodes.len() as u32;
+                counts[2] += group.pending;
+            }
+        }
+        counts
     }
 
     pub fn requested(&self) -> Size {

@@ -174,7 +174,7 @@ impl App {
         Ok(requests.iter().filter_map(entry).collect())
     }
 
-    /// Returns the standing plans, each with its bounds and the minimum that it has set.
+    /// Returns the standing plans, each with its bounds and what it has set.
     async fn standing_plans(
         &self,
         who: &Principal,
@@ -184,20 +184,35 @@ impl App {
         if active.is_empty() {
             return Ok(Vec::new());
         }
-        let ids = Some(active.iter().map(|plan| plan.request).collect());
+        let ids = Some(active.iter().map(StandingPlan::request).collect());
         let filter = RequestFilter { ids, limit: MAX_REQUESTS, ..RequestFilter::default() };
         let requests = self.requests_for(who, filter, now).await?.rows;
         let entry = |plan: &StandingPlan| {
-            let request = requests.iter().find(|request| request.id == plan.request)?;
-            let (workload, rest, min) = (plan.workload(), plan.state.rest, plan.state.written.min);
-            let (kind, name) = (&workload.kind, &workload.name);
+            let request = requests.iter().find(|request| request.id == plan.request())?;
+            let target = plan.target();
+            let (bounds, began_at, ends_at) = match plan {
+                StandingPlan::Pods(plan) => {
+                    let (rest, min) = (plan.state.rest, plan.state.written.min);
+                    (
+                        format!("{} to {} pods, now at least {min}", rest.min, rest.max),
+                        plan.began_at,
+                        plan.ends_at(),
+                    )
+                }
+                StandingPlan::Pool(plan) => {
+                    let (most, spare) = (plan.terms.max_nodes, plan.state.written.nodes());
+                    (format!("0 to {most} spare nodes, now {spare}"), plan.began_at, plan.ends_at())
+                }
+            };
+            let entry = CalendarEntry::of_request("plan", request, began_at, ends_at);
             Some(CalendarEntry {
-                text: format!(
-                    "Standing plan of {kind} {name}: {} to {} pods, now at least {min}",
-                    rest.min, rest.max
-                ),
-                link: address::target(&workload),
-                ..CalendarEntry::of_request("plan", request, plan.began_at, plan.ends_at())
+                text: format!("Standing plan of {} {}: {bounds}", target.kind, target.name),
+                link: if matches!(plan, StandingPlan::Pods(_)) {
+                    address::target(&target)
+                } else {
+                    entry.link.clone()
+                },
+                ..entry
             })
         };
         Ok(active.iter().filter_map(entry).collect())

@@ -7,9 +7,9 @@ use app::cards::plan_chart::PlanChart;
 use app::cards::sketch::Sketch;
 use app::cards::{draw, visible};
 use app::commands::inventory::capacity::card;
-use app::fleet::{Cents, FleetRow, Order};
+use app::fleet::{Cents, FleetPool, FleetRow, Order};
 use capacity::load::{LoadSource, LoadSurvey};
-use capacity::standing::{PlanReview, advise_plan, plan_candidates};
+use capacity::standing::{PlanReview, advise_plan, advise_pools, plan_candidates};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use jiff::tz::TimeZone;
 use model::{ObjectRef, Prices};
@@ -92,19 +92,34 @@ impl CapacityArgs {
         }
         drop(bar);
 
+        let mut pools = Vec::new();
+        if self.namespace.is_none() {
+            match Box::pin(advise_pools(LoadSource { cluster: &cluster, ledger: None })).await {
+                Ok(all) => pools.extend(
+                    all.into_iter().map(|advice| FleetPool { cluster: cluster.name().into(), advice }),
+                ),
+                Err(error) => eprintln!(
+                    "{}",
+                    visible::line(&format!("cannot replay the standing plans of pools: {error}"))
+                ),
+            }
+        }
+
         Order::named(&self.by).sort(&mut rows);
         if let Some((path, format)) = self.out.as_ref().zip(format) {
             let records = rows.iter().map(|row| FleetRecord::of(row, prices));
             let bytes = match format {
                 FileFormat::Csv => as_csv(records)?,
                 FileFormat::Json => serde_json::to_vec_pretty(&Vec::from_iter(records))?,
-                FileFormat::Html => file(cluster.name(), &rows, prices, &charts(&rows, &survey, &plans)?)
-                    .into_string()
-                    .into_bytes(),
+                FileFormat::Html => {
+                    file(cluster.name(), &rows, &pools, prices, &charts(&rows, &survey, &plans)?)
+                        .into_string()
+                        .into_bytes()
+                }
             };
             std::fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))?;
         }
-        print(&draw::text(&card(&rows, MAX_SHOWN, prices), str::to_string))?;
+        print(&draw::text(&card(&rows, &pools, MAX_SHOWN, prices), str::to_string))?;
         let Prices { core_hour, gib_hour, currency, .. } = prices;
         let source = if *prices == Prices::default() { "typical of large clouds" } else { "from OpenCost" };
         print(&format!("Prices per hour, {source}: {core_hour:.4} {currency} a core, {gib_hour:.4} a GiB\n"))
@@ -131,7 +146,7 @@ fn charts(
         };
         let (name, points) = (format!("{} {}", row.namespace(), row.owner()), survey.cpu(&workload));
         if let Some((_, review)) = plans.iter().find(|(planned, _)| is_own(planned)) {
-            let chart = PlanChart::of(&workload, review.clone(), TimeZone::UTC);
+            let chart = PlanChart::of(&row.target, review.clone(), TimeZone::UTC);
             all.push(FleetChart { title: format!("{name}: {}", PlanChart::ALT), svg: chart.adaptive_svg()? });
         } else if points.len() > 1 {
             let (title, bound) = (format!("{name}: used and requested cores"), Some(row.requested.cores));

@@ -6,6 +6,7 @@ mod git;
 mod manifests;
 mod outdated;
 mod plans;
+mod pool_plans;
 mod releases;
 mod runbook;
 mod schedule;

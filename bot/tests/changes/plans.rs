@@ -10,7 +10,7 @@ use capacity::plans::PlanFollower;
 use jiff::{SignedDuration, Timestamp};
 use ledger::testing::eventually;
 use ledger::{Lease, RequestFilter};
-use model::{PreviousScaling, Request, RequestId, RequestState, StandingPlan};
+use model::{PodPlan, PreviousScaling, Request, RequestId, RequestState};
 use serde_json::{Value, json};
 use simulator::Product;
 use std::collections::HashMap;
@@ -131,8 +131,8 @@ impl Planned {
             .await;
     }
 
-    async fn plan(&self) -> StandingPlan {
-        self.env.app.ledger.standing().active(None).await.unwrap().remove(0)
+    async fn plan(&self) -> PodPlan {
+        self.env.app.ledger.standing().active(None).await.unwrap().remove(0).of_pods().unwrap()
     }
 
     /// Follows the plans at this time after the start.
@@ -189,7 +189,7 @@ async fn one_request_covers_every_step_the_report_and_the_way_back() {
     for words in ["So far", "End the plan", "The standing plan set the minimum from 3 to "] {
         assert!(page.contains(words), "{words}: {page}");
     }
-    let saved = shop.plan().await.state.saved.expect("a saving");
+    let saved = shop.plan().await.progress.saved.expect("a saving");
     // The previous autoscaler has about 4 more pods of 250m in these hours.
     assert!(
         (1070..1080).contains(&saved.minutes) && (15.0..25.0).contains(&saved.request_hours.cores),
@@ -301,7 +301,7 @@ async fn a_plan_is_not_charged_for_a_prepare() {
     shop.env.app.ledger.clock().advance(Duration::from_hours(2));
     shop.end_early(prepare).await;
     shop.look(3, 0).await;
-    let minutes = shop.plan().await.state.saved.expect("a saving").minutes;
+    let minutes = shop.plan().await.progress.saved.expect("a saving").minutes;
     assert!((40..=50).contains(&minutes), "the last hour, after the pods have gone: {minutes}");
 }
 
@@ -411,7 +411,7 @@ async fn under_argo_cd_a_plan_keeps_the_target_and_offers_a_pull_request() {
     tracked["metadata"]["annotations"] = json!({"argocd.argoproj.io/tracking-id": id});
     shop.env.apply(tracked);
     let plan = shop.ask("hpa propose deploy/checkout --at \"in 1h\"").await.plan;
-    assert_eq!(plan.flow.standing[0].targets, None);
+    assert_eq!(plan.flow.standing[0].of_pods().unwrap().targets, None);
     let notes = plan.blast.note_lines().join("; ");
     assert!(plan.blast.in_manifests && notes.contains("spec.minReplicas, Argo CD"), "{notes}");
 }

@@ -257,7 +257,8 @@ pub(super) fn sizings_of(
     }
     let sizing = |(key, object): (&(Option<String>, String), &KnownObject)| {
         let KnownObject { kind, namespace, name, labels, details, .. } = object;
-        let kind = Kind::of_workload("", kind)?;
+        // Placeholders are idle on purpose, so they count as idle nodes and get no advice.
+        let kind = Kind::of_workload("", kind).filter(|_| !name.starts_with(actions::nodes::SPARE_PREFIX))?;
         let workload = ObjectRef::new(kind.api_version(), kind.name(), namespace.as_deref(), name.as_str());
         let load = summaries.get(&pod_group(&workload)).cloned().unwrap_or_default();
         let holder =

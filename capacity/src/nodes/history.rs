@@ -5,15 +5,15 @@ use actions::nodes::{Layout, POOL_LABELS, Pool, SPARE_PREFIX, UNNAMED_POOL};
 use cluster::Cluster;
 use connect::metric::{Prometheus, Range, Sample, TimeSeries, declared_amounts};
 use jiff::Timestamp;
-use ledger::Ledger;
+use ledger::{Ledger, LedgerError};
 use model::{Request, action_name};
 use std::collections::HashMap;
 use std::time::Duration;
 
-const BACK_DAYS: u64 = 28;
+const BACK: Duration = Duration::from_hours(28 * 24);
 pub(super) const STEP: Duration = Duration::from_secs(3600);
-/// An hour is unknown if nodes without a known pool had more than this share of the requests.
-const MAX_UNATTRIBUTED: f64 = 0.05;
+/// A time is unknown if nodes without a known pool had more than this share of the cluster.
+pub(crate) const MAX_UNATTRIBUTED: f64 = 0.05;
 
 /// The requested cpu and memory of a pool in each hour, oldest first. NaN is unknown.
 #[derive(Clone, Debug, Default)]
@@ -34,18 +34,17 @@ impl PoolHistory {
         now: Timestamp,
     ) -> Result<Vec<PoolHistory>, String> {
         let prometheus = cluster.prometheus().map_err(|error| error.to_string())?;
-        let range = Range::before(now, Duration::from_secs(BACK_DAYS * 86_400), STEP);
+        let range = Range::before(now, BACK, STEP);
         let (cpu, memory, deleted) = tokio::join!(
             requests(prometheus, "cpu", range),
             requests(prometheus, "memory", range),
-            deleted_nodes(prometheus, ledger, now)
+            deleted_nodes(prometheus, ledger, now, BACK)
         );
         let owners = Owners { layout, pools, deleted };
         let end = Timestamp::from_second(range.end()).unwrap_or(now);
         let both = owners.sums(&cpu?, range).into_iter().zip(owners.sums(&memory?, range));
         let (settings, since) = (cluster.capacity(), Timestamp::from_second(range.start()).unwrap_or(now));
-        let is_prepare = |request: &Request| request.ask.action == action_name::PREPARE;
-        let prepared = TemporaryTimes::read(ledger, cluster.name(), since, is_prepare).await;
+        let prepared = prepared_times(ledger, cluster.name(), since).await;
         let prepared = prepared.map_err(|error| error.to_string())?;
         let is_special = |at: i64| settings.calendar.is_special(at) || prepared.contain(at);
         Ok(both.map(|(cpu, memory)| PoolHistory { cpu, memory, end }.ordinary(is_special)).collect())
@@ -62,6 +61,16 @@ impl PoolHistory {
         }
         self
     }
+}
+
+/// Reads the times of `prepare`, from which no forecast must learn.
+pub(crate) async fn prepared_times(
+    ledger: Option<&Ledger>,
+    cluster: &str,
+    since: Timestamp,
+) -> Result<TemporaryTimes, LedgerError> {
+    let is_prepare = |request: &Request| request.ask.action == action_name::PREPARE;
+    TemporaryTimes::read(ledger, cluster, since, is_prepare).await
 }
 
 async fn requests(prometheus: &Prometheus, resource: &str, range: Range) -> Result<Vec<TimeSeries>, String> {
@@ -81,16 +90,18 @@ async fn requests(prometheus: &Prometheus, resource: &str, range: Range) -> Resu
 
 /// Returns the pool of each deleted node, from its labels. The inventory has them since Petrel's
 /// installation. kube-state-metrics has older ones, if its allowlist names the label of the pool.
-async fn deleted_nodes(
+pub(crate) async fn deleted_nodes(
     prometheus: &Prometheus,
     ledger: Option<&Ledger>,
     now: Timestamp,
+    back: Duration,
 ) -> HashMap<String, String> {
     let exported = POOL_LABELS.map(|label| format!("label_{}", label.replace(['.', '/', '-'], "_")));
     let query = format!(
-        "max by (node, {}) (last_over_time(kube_node_labels{{{}}}[{BACK_DAYS}d]))",
+        "max by (node, {}) (last_over_time(kube_node_labels{{{}}}[{}s]))",
         exported.join(", "),
-        prometheus.labels()
+        prometheus.labels(),
+        back.as_secs()
     );
     let samples = prometheus.instant(&query, now).await.map(|answer| answer.data).unwrap_or_default();
     let pool = |sample: &Sample| {

@@ -7,7 +7,7 @@ mod outlook;
 mod tests;
 pub mod volume;
 
-pub(crate) use history::PoolHistory;
+pub(crate) use history::{MAX_UNATTRIBUTED, PoolHistory, deleted_nodes, prepared_times};
 pub(crate) use outlook::{NodeForecast, PoolOutlook};
 pub use outlook::{PoolShortage, pools_that_run_out, pools_that_still_run_out, removable};
 

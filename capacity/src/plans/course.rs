@@ -1,9 +1,10 @@
 //! Decides what a standing plan writes next, and what it leaves to others (G3, G7). Does no I/O.
 
-use cluster::footprint::FieldState;
+use super::written::PlanWrites;
+use cluster::footprint::Comparison;
 use forecast::capacity::scaling::HpaSettings;
 use jiff::{SignedDuration, Timestamp};
-use model::{ObjectRef, PlannedFrom, PreviousScaling, Request, ScalerSetting, StandingPlan};
+use model::{Keys, ObjectRef, PlannedFrom, PodPlan, PreviousScaling, Request, ScalerSetting};
 
 /// This long before the planned start of a request, a plan makes way for it.
 const MAKE_WAY: SignedDuration = SignedDuration::from_mins(5);
@@ -22,28 +23,32 @@ pub(super) enum ChangeAuthor {
     Other,
 }
 
-type Field = fn(&ScalerSetting) -> Option<u32>;
-const MIN: Field = |setting| Some(setting.min);
-const MAX: Field = |setting| Some(setting.max);
-const TARGET: Field = |setting| setting.target;
-const WINDOW: Field = |setting| setting.down_window_s;
+const MIN: &str = "/min";
+const MAX: &str = "/max";
+const TARGET: &str = "/target";
+const WINDOW: &str = "/down_window_s";
+
+fn setting(scaling: PreviousScaling) -> Option<ScalerSetting> {
+    match scaling {
+        PreviousScaling::Autoscaler(setting) => Some(setting),
+        PreviousScaling::Fixed(_) => None,
+    }
+}
 
 /// Takes note of the `live` setting. A value that somebody else has set overrides the plan, and its
 /// way back too. A tool that only applies the previous values again overrides nothing.
-pub(super) fn adopt(plan: &mut StandingPlan, live: ScalerSetting, author: ChangeAuthor) {
+pub(super) fn adopt(keys: &Keys, plan: &mut PodPlan, live: ScalerSetting, author: ChangeAuthor) {
     let (terms, state) = (&plan.terms, &mut plan.state);
-    let setting = |scaling: PreviousScaling| match scaling {
-        PreviousScaling::Autoscaler(setting) => Some(setting),
-        PreviousScaling::Fixed(_) => None,
-    };
-    let (own, old) = ([Some(state.written), state.intended], [Some(state.rest), setting(state.previous)]);
-    let state_of = |field: Field| {
-        let [own, old] = [own, old].map(|all| Vec::from_iter(all.iter().flatten().map(field)));
-        FieldState::of(&field(&live), &own, &old)
-    };
-    let is_reverted = |field: Field| state_of(field) == FieldState::Old && author == ChangeAuthor::Other;
-    let overrides = |field: Field| state_of(field) != FieldState::Written && !is_reverted(field);
-    state.reverts = if [MIN, TARGET, WINDOW].into_iter().any(is_reverted) { state.reverts + 1 } else { 0 };
+    let writes = [
+        (setting(state.previous).unwrap_or(state.rest), state.written),
+        (state.rest, state.intended.unwrap_or(state.written)),
+    ];
+    let own = PlanWrites { keys, request: plan.request, writes };
+    let is_reverted =
+        |field: &str| own.compare(field, &live) == Comparison::Restored && author == ChangeAuthor::Other;
+    let overrides = |field: &str| own.compare(field, &live) != Comparison::Intact && !is_reverted(field);
+    plan.progress.reverts =
+        if [MIN, TARGET, WINDOW].into_iter().any(is_reverted) { plan.progress.reverts + 1 } else { 0 };
 
     let hands_back = author == ChangeAuthor::HandBack;
     // A lower maximum takes the minimum with it.
@@ -86,7 +91,7 @@ pub(super) fn adopt(plan: &mut StandingPlan, live: ScalerSetting, author: Change
 }
 
 /// Returns the setting for a decision, within the plan's bounds.
-pub(super) fn within_bounds(plan: &StandingPlan, decision: HpaSettings) -> ScalerSetting {
+pub(super) fn within_bounds(plan: &PodPlan, decision: HpaSettings) -> ScalerSetting {
     let rest = plan.state.rest;
     // KEDA starts the first pod itself. An idle pod must not keep itself running.
     let min = if rest.min == 0 && decision.min == 1 { 0 } else { decision.min };
@@ -103,7 +108,7 @@ pub(super) fn within_bounds(plan: &StandingPlan, decision: HpaSettings) -> Scale
 }
 
 /// Returns the setting with at least the replicas that a temporary change holds, within the plan's bounds.
-pub(super) fn at_least(plan: &StandingPlan, setting: ScalerSetting, held: u32) -> ScalerSetting {
+pub(super) fn at_least(plan: &PodPlan, setting: ScalerSetting, held: u32) -> ScalerSetting {
     ScalerSetting { min: setting.min.max(held.min(plan.terms.rest.max).min(setting.max)), ..setting }
 }
 
@@ -130,11 +135,7 @@ pub(super) fn changes(request: &Request, scaler: &ObjectRef) -> bool {
 
 /// Notes the setting from which each new request was planned. Returns the oldest request to which
 /// the plan must make way now.
-pub(super) fn note_requests(
-    plan: &mut StandingPlan,
-    open: &[Request],
-    now: Timestamp,
-) -> Option<OtherRequest> {
+pub(super) fn note_requests(plan: &mut PodPlan, open: &[Request], now: Timestamp) -> Option<OtherRequest> {
     let others = open.iter().filter(|one| one.id != plan.request && changes(one, &plan.terms.scaler));
     let state = &mut plan.state;
     let note = |one: &Request| {
@@ -152,7 +153,12 @@ pub(super) fn note_requests(
 
 /// Returns the step that makes way for a request: the plan's own values after it, and the setting
 /// to send. Fields that somebody else has changed stay as they are.
-pub(super) fn make_way(plan: &StandingPlan, live: ScalerSetting, other: OtherRequest) -> [ScalerSetting; 2] {
+pub(super) fn make_way(
+    keys: &Keys,
+    plan: &PodPlan,
+    live: ScalerSetting,
+    other: OtherRequest,
+) -> [ScalerSetting; 2] {
     let (own, rest) = (plan.state.written, plan.state.rest);
     let wanted = if other.is_long {
         ScalerSetting { min: other.planned_from.min, ..rest }
@@ -160,10 +166,12 @@ pub(super) fn make_way(plan: &StandingPlan, live: ScalerSetting, other: OtherReq
         other.planned_from
     };
     let (mut own_after, mut sent) = (own, live);
-    if live.min == own.min && wanted.min <= live.max {
+    let writes = PlanWrites { keys, request: plan.request, writes: [(rest, own); 2] };
+    let is_own = |field: &str| writes.compare(field, &live) == Comparison::Intact;
+    if is_own(MIN) && wanted.min <= live.max {
         (own_after.min, sent.min) = (wanted.min, wanted.min);
     }
-    if (live.target, live.down_window_s) == (own.target, own.down_window_s) {
+    if is_own(TARGET) && is_own(WINDOW) {
         (own_after.target, own_after.down_window_s) = (wanted.target, wanted.down_window_s);
         (sent.target, sent.down_window_s) = (wanted.target, wanted.down_window_s);
     }
@@ -174,7 +182,7 @@ pub(super) fn make_way(plan: &StandingPlan, live: ScalerSetting, other: OtherReq
 mod tests {
     use super::ChangeAuthor::{EndOfCap, HandBack, Other, Request as ByRequest};
     use super::*;
-    use model::{RequestId, SafetyLevel, StandingTerms};
+    use model::{PodTerms, RequestId, SafetyLevel};
     use proptest::prelude::*;
     use std::time::Duration;
 
@@ -185,9 +193,13 @@ mod tests {
     const REST: ScalerSetting = set(2, 40, 60, None);
     const MOVED: ScalerSetting = set(7, 40, 90, Some(60));
 
+    fn keys() -> Keys {
+        Keys::parse(&Keys::generate()).unwrap()
+    }
+
     /// Returns a plan that has written [`MOVED`].
-    fn plan() -> StandingPlan {
-        let terms = StandingTerms {
+    fn plan() -> PodPlan {
+        let terms = PodTerms {
             workload: ObjectRef::new("apps/v1", "Deployment", Some("shop"), "web"),
             scaler: ObjectRef::new("autoscaling/v2", "HorizontalPodAutoscaler", Some("shop"), "web"),
             rest: REST,
@@ -200,7 +212,7 @@ mod tests {
             external: None,
             previous: PreviousScaling::Autoscaler(REST),
         };
-        let mut plan = StandingPlan::begin(RequestId::new(), "prod", terms, Timestamp::UNIX_EPOCH);
+        let mut plan = PodPlan::begin(RequestId::new(), "prod", terms, Timestamp::UNIX_EPOCH);
         plan.state.written = MOVED;
         plan
     }
@@ -218,10 +230,10 @@ mod tests {
             ("kubectl sets a window", set(7, 40, 90, Some(900)), Other, set(2, 40, 60, Some(900)), false, 0),
         ] {
             let mut plan = plan();
-            adopt(&mut plan, live, author);
+            adopt(&keys(), &mut plan, live, author);
             let state = &plan.state;
             assert_eq!(
-                (state.rest, state.moves_target, state.reverts),
+                (state.rest, state.moves_target, plan.progress.reverts),
                 (rest, moves_target, reverts),
                 "{case}"
             );
@@ -239,7 +251,7 @@ mod tests {
             (MOVED, HandBack, 6),
             (set(4, 4, 90, Some(60)), ByRequest, 4),
         ] {
-            adopt(&mut plan, live, author);
+            adopt(&keys(), &mut plan, live, author);
             assert_eq!(plan.state.previous, PreviousScaling::Fixed(pods), "{live:?}");
         }
     }
@@ -248,15 +260,15 @@ mod tests {
     fn a_step_whose_answer_is_lost_is_the_plans_own() {
         let (mut plan, step) = (plan(), set(9, 40, 80, Some(300)));
         plan.state.intended = Some(step);
-        adopt(&mut plan, step, Other);
+        adopt(&keys(), &mut plan, step, Other);
         assert_eq!((plan.state.rest, plan.state.moves_target, plan.state.intended), (REST, true, None));
     }
 
     #[test]
     fn an_undo_hands_the_fields_back() {
         let mut plan = plan();
-        adopt(&mut plan, set(12, 40, 50, Some(60)), ByRequest);
-        adopt(&mut plan, MOVED, HandBack);
+        adopt(&keys(), &mut plan, set(12, 40, 50, Some(60)), ByRequest);
+        adopt(&keys(), &mut plan, MOVED, HandBack);
         assert_eq!((plan.state.rest, plan.state.moves_target), (REST, true));
         assert_eq!(plan.state.previous, PreviousScaling::Autoscaler(REST));
     }
@@ -271,7 +283,7 @@ mod tests {
             ("a temporary minimum", set(20, 40, 90, Some(60)), MOVED, true, set(20, 40, 60, None)),
             ("a temporary target", set(7, 40, 50, Some(60)), MOVED, true, set(7, 40, 50, Some(60))),
         ] {
-            let [own, found] = make_way(&plan(), live, OtherRequest { planned_from, is_long });
+            let [own, found] = make_way(&keys(), &plan(), live, OtherRequest { planned_from, is_long });
             assert_eq!(found, sent, "{case}");
             assert!(plan().covers(&own), "{case}");
         }
@@ -285,7 +297,7 @@ mod tests {
             author in prop::sample::select(vec![ByRequest, EndOfCap, HandBack, Other]),
         ) {
             let mut plan = plan();
-            adopt(&mut plan, set(min, min + more, target, None), author);
+            adopt(&keys(), &mut plan, set(min, min + more, target, None), author);
             let decision = HpaSettings { min: decided.0, target: decided.1, down_window: Duration::from_mins(1) };
             let wanted = within_bounds(&plan, decision);
             prop_assert!(plan.covers(&wanted) && wanted.min <= wanted.max, "{wanted:?} {plan:?}");

@@ -9,13 +9,13 @@ use connect::metric::WatchTimes;
 use forecast::capacity::scaling::{LOOK_BACK, ScalingModel};
 use forecast::capacity::watch::{Bounds, PlanHarm, WATCHED, WatchRecord};
 use jiff::Timestamp;
-use model::{Health, ObjectRef, PlanEnd, ServiceSignal, SignalFigures, StandingPlan, WatchedWorkload};
+use model::{Health, ObjectRef, PlanEnd, PodPlan, ServiceSignal, SignalFigures, WatchedWorkload};
 use std::ops::Range;
 
 /// Returns the harm that a plan has done in the latest part of `period`.
 pub(super) async fn check(
     source: LoadSource<'_>,
-    plan: &StandingPlan,
+    plan: &PodPlan,
     (workload, model): (&PlannedWorkload, &ScalingModel),
     bounds: &Bounds,
     period: Range<Timestamp>,

@@ -6,29 +6,29 @@ use cluster::views::{PlanMark, Replicas, Scaler, WithJson};
 use cluster::{Cluster, ClusterError, DataConsent, Permit, WriteCondition};
 use jiff::Timestamp;
 use ledger::{Lease, Ledger, LedgerError};
-use model::{ObjectRef, PatchKind, PreviousScaling, ScalerSetting, StandingPlan, Step};
+use model::{ActivePlan, ObjectRef, PatchKind, PlanTerms, PodPlan, PreviousScaling, ScalerSetting, Step};
 use serde_json::{Value, json};
 
 /// A step, and the version of its object on which it is based.
-pub(super) struct ScalerStep {
+pub(super) struct PlanStep {
     step: Step,
     seen: Value,
 }
 
-impl ScalerStep {
-    pub fn to(scaler: &WithJson<Scaler>, setting: &ScalerSetting) -> ScalerStep {
+impl PlanStep {
+    pub fn to(scaler: &WithJson<Scaler>, setting: &ScalerSetting) -> PlanStep {
         let spec = merge_patch(scaler.spec(), &scaler.spec_with(setting));
-        ScalerStep::patch(&scaler.json, json!({"spec": spec}))
+        PlanStep::patch(&scaler.json, json!({"spec": spec}))
     }
 
-    fn patch(seen: &Value, body: Value) -> ScalerStep {
+    pub fn patch(seen: &Value, body: Value) -> PlanStep {
         let step = Step::Patch { object: ObjectRef::of(seen), kind: PatchKind::Merge, body };
-        ScalerStep { step, seen: seen.clone() }
+        PlanStep { step, seen: seen.clone() }
     }
 
-    fn delete(seen: &Value) -> ScalerStep {
+    pub fn delete(seen: &Value) -> PlanStep {
         let step = Step::Delete { object: ObjectRef::of(seen), grace_period_seconds: None };
-        ScalerStep { step, seen: seen.clone() }
+        PlanStep { step, seen: seen.clone() }
     }
 
     pub async fn send(&self, permit: &Permit, cluster: &Cluster) -> Result<(), ClusterError> {
@@ -44,10 +44,10 @@ impl ScalerStep {
 }
 
 /// Stores the intent of the plan's next step. Returns `None` if it must not be sent.
-pub(super) async fn permit(
+pub(super) async fn permit<T: PlanTerms>(
     ledger: &Ledger,
     lease: &Lease,
-    plan: &StandingPlan,
+    plan: &ActivePlan<T>,
     now: Timestamp,
 ) -> Result<Option<Permit>, LedgerError> {
     Ok(ledger.standing().intend_step(lease, plan, now).await?.then(Permit::for_approved_step))
@@ -57,10 +57,10 @@ pub(super) async fn permit(
 /// the replicas that a temporary change has `held`.
 pub(super) async fn way_back(
     cluster: &Cluster,
-    plan: &StandingPlan,
+    plan: &PodPlan,
     scaler: Option<&WithJson<Scaler>>,
     held: u32,
-) -> Result<Vec<ScalerStep>, ClusterError> {
+) -> Result<Vec<PlanStep>, ClusterError> {
     match plan.state.previous {
         PreviousScaling::Autoscaler(previous) => {
             let restore = |scaler: &WithJson<Scaler>| {
@@ -69,22 +69,22 @@ pub(super) async fn way_back(
                     None => scaler.spec_with(&previous),
                 };
                 let is_done = spec == *scaler.spec() && PlanMark::of(scaler).is_none();
-                (!is_done).then(|| ScalerStep::patch(&scaler.json, marked_patch(scaler, &spec, None)))
+                (!is_done).then(|| PlanStep::patch(&scaler.json, marked_patch(scaler, &spec, None)))
             };
             Ok(scaler.and_then(restore).into_iter().collect())
         }
         // Without the plan's mark, somebody has made the HPA their own.
         PreviousScaling::Fixed(_) if scaler.is_some_and(|scaler| PlanMark::of(scaler).is_none()) => {
             let resting = scaler.filter(|scaler| scaler.setting() != plan.state.rest);
-            Ok(resting.map(|scaler| ScalerStep::to(scaler, &plan.state.rest)).into_iter().collect())
+            Ok(resting.map(|scaler| PlanStep::to(scaler, &plan.state.rest)).into_iter().collect())
         }
         PreviousScaling::Fixed(replicas) => {
             let replicas = replicas.max(held);
-            let mut steps = Vec::from_iter(scaler.map(|scaler| ScalerStep::delete(&scaler.json)));
+            let mut steps = Vec::from_iter(scaler.map(|scaler| PlanStep::delete(&scaler.json)));
             // A workload that somebody has stopped stays stopped.
             let differs = |live: &Value| ![0, replicas].contains(&Replicas::of(live).or_default());
             let workload = cluster.find(&plan.terms.workload).await?.filter(differs);
-            steps.extend(workload.map(|live| ScalerStep::patch(&live, Replicas::patch(replicas))));
+            steps.extend(workload.map(|live| PlanStep::patch(&live, Replicas::patch(replicas))));
             Ok(steps)
         }
     }

@@ -1,15 +1,23 @@
-//! Finds the workloads for which a standing plan would save money.
+//! Finds the workloads for which a standing plan would save money, and the pools in which it would
+//! save waiting.
 
+use super::pool::PlannedPool;
+use super::pool_node::measure_node;
 use super::propose::proposal;
 use super::review::PlanReview;
 use crate::load::{LoadSource, Sizing};
+use crate::nodes::MAX_SPARE_NODES;
 use actions::catalogue::{PlanContext, PlanError};
+use actions::nodes::{Layout, providers};
+use connect::metric::SETTLED;
 use forecast::capacity::watch::WatchRecord;
-use model::{ObjectRef, Person, Prices, RequestId, Risk, Target, action_name};
+use model::{ObjectRef, Person, Prices, RequestId, Risk, SafetyLevel, Target, action_name};
 use serde_json::json;
 
 /// A replay takes seconds, so only this many workloads of a cluster get one.
 const MAX_REPLAYED: usize = 20;
+/// The same for its largest pools.
+const MAX_REPLAYED_POOLS: usize = 5;
 /// A plan is worth its approval if it saves this share of the pods.
 const LEAST_SAVING: f64 = 0.05;
 /// How many more minutes a day an advised plan may be short of CPU.
@@ -56,6 +64,45 @@ pub async fn advise_plan(
         Err(PlanError::Invalid(_) | PlanError::NotFound(_)) => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// A pool in which a standing plan is worth its spare nodes.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PoolAdvice {
+    pub pool: String,
+    /// The minutes a day with pending pods, with the plan and without it.
+    pub pending_minutes: (u32, u32),
+    /// What its nodes cost more in a month.
+    pub extra: f64,
+}
+
+/// Replays the plans that `spare-nodes` would make without options. Only reads.
+pub async fn advise_pools(source: LoadSource<'_>) -> Result<Vec<PoolAdvice>, PlanError> {
+    let (cluster, mut advised) = (source.cluster, Vec::new());
+    let layout = Box::pin(Layout::read(cluster, source.ledger)).await?;
+    let (providers, mut pools) = (Box::pin(providers(cluster, &layout)).await?, layout.pools());
+    pools.retain(|pool| providers.get(&pool.name).is_some_and(|provider| provider.adds_nodes()));
+    pools.sort_by(|a, b| b.capacity().cpu.total_cmp(&a.capacity().cpu));
+    pools.truncate(MAX_REPLAYED_POOLS);
+    for pool in &pools {
+        let (node, limit) = (Box::pin(measure_node(cluster, pool)).await?, providers[&pool.name].max_nodes);
+        let planned = PlannedPool { name: pool.name.clone(), layout: layout.clone(), node, limit };
+        let trial = planned.trial(source, MAX_SPARE_NODES, SafetyLevel::default(), cluster.now() - SETTLED);
+        let review = match Box::pin(trial).await {
+            Ok(trial) if trial.gains => trial.review,
+            Ok(_) | Err(PlanError::Invalid(_)) => continue,
+            Err(error) => return Err(error),
+        };
+        let WatchRecord { planned, previous, .. } = review.record;
+        let daily =
+            |minutes: u32| (1440.0 * f64::from(minutes) / f64::from(planned.minutes.max(1))).round() as u32;
+        advised.push(PoolAdvice {
+            pool: pool.name.clone(),
+            pending_minutes: (daily(planned.short_minutes), daily(previous.short_minutes)),
+            extra: -review.saved_per_month(&cluster.capacity().prices),
+        });
+    }
+    Ok(advised)
 }
 
 fn is_worth_it(record: &WatchRecord) -> bool {

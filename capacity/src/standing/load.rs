@@ -4,12 +4,12 @@ use crate::load::LoadSource;
 use actions::catalogue::Result;
 use forecast::capacity::scaling::MinuteLoad;
 use jiff::Timestamp;
-use model::{ObjectRef, StandingTerms};
+use model::{ObjectRef, PodTerms};
 use std::time::Duration;
 
 pub async fn planned_load(
     source: LoadSource<'_>,
-    terms: &StandingTerms,
+    terms: &PodTerms,
     end: Timestamp,
     length: Duration,
 ) -> Result<MinuteLoad> {
@@ -21,7 +21,7 @@ pub async fn planned_load(
 /// Like [`planned_load`], without the special days, from which a model must not learn.
 pub async fn learned_load(
     source: LoadSource<'_>,
-    terms: &StandingTerms,
+    terms: &PodTerms,
     end: Timestamp,
     length: Duration,
 ) -> Result<MinuteLoad> {

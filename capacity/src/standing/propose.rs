@@ -1,6 +1,7 @@
 //! `hpa propose`: completes the terms of a standing plan from the load, and tries them on the last week.
 
 use super::load::{cpu, learned_load};
+use super::pool::PlannedPool;
 use super::review::{LEARNED, PlanReview, PlannedWorkload, compute};
 use crate::catalogue::{ProposalEvidence, ProposalSubject, scaling_in_words};
 use crate::load::LoadSource;
@@ -13,7 +14,9 @@ use forecast::capacity::scaling::{
 };
 use forecast::capacity::watch::Bounds;
 use jiff::Timestamp;
-use model::{LoadMetric, Plan, PreviousScaling, Prices, Request, RequestId, StandingPlan, StandingTerms};
+use model::{
+    LoadMetric, Plan, PodPlan, PodTerms, PreviousScaling, Prices, Request, RequestId, StandingTerms,
+};
 use std::time::Duration;
 use text::duration::show;
 
@@ -25,7 +28,7 @@ const COMPARED: Duration = Duration::from_hours(7 * 24);
 /// The terms of a standing plan, with their replay.
 pub(super) struct Proposal {
     subject: ProposalSubject,
-    terms: StandingTerms,
+    terms: PodTerms,
     pub review: PlanReview,
     /// See [`trial`].
     alone: PodUsage,
@@ -79,10 +82,18 @@ pub(super) async fn proposal(context: PlanContext<'_>) -> Result<Proposal, PlanE
 
 /// Repeats the replay behind a request that proposes one standing plan, for its picture.
 pub async fn replay_of(source: LoadSource<'_>, request: &Request) -> Result<Option<PlanReview>, PlanError> {
-    let ([terms], cluster) = (request.plan.flow.standing.as_slice(), source.cluster) else { return Ok(None) };
+    let (cluster, at) = (source.cluster, request.created_at - SETTLED);
+    let terms = match request.plan.flow.standing.as_slice() {
+        [StandingTerms::Pods(terms)] => terms,
+        [StandingTerms::Pool(terms)] => {
+            let pool = Box::pin(PlannedPool::of_plan(source, terms)).await?;
+            return Ok(Some(Box::pin(pool.trial(source, terms.max_nodes, terms.safety, at)).await?.review));
+        }
+        _ => return Ok(None),
+    };
     let workload =
         PlannedWorkload::read(cluster, PlannedWorkload::view(cluster, &terms.workload).await?).await?;
-    let history = learned_load(source, terms, request.created_at - SETTLED, LEARNED).await?;
+    let history = learned_load(source, terms, at, LEARNED).await?;
     Ok(Some(trial(cluster, terms, workload, history).await?.0))
 }
 
@@ -90,11 +101,11 @@ pub async fn replay_of(source: LoadSource<'_>, request: &Request) -> Result<Opti
 /// plan's target and its lowest minimum.
 async fn trial(
     cluster: &Cluster,
-    terms: &StandingTerms,
+    terms: &PodTerms,
     workload: PlannedWorkload,
     history: MinuteLoad,
 ) -> Result<(PlanReview, PodUsage), PlanError> {
-    let plan = StandingPlan::begin(RequestId::new(), cluster.name(), terms.clone(), Timestamp::UNIX_EPOCH);
+    let plan = PodPlan::begin(RequestId::new(), cluster.name(), terms.clone(), Timestamp::UNIX_EPOCH);
     let (shape, has) = (workload.shape(&plan, cluster), Duration::from_mins(known(&history).count() as u64));
     let tried = compute(move || {
         let PlanTrial { load, pods, settings } =
@@ -160,12 +171,7 @@ fn relate(
     Ok(LoadMetric { name: name.into(), cores_per_unit: rounded(relation.per_load), idle_cores })
 }
 
-fn facts(
-    prices: &Prices,
-    terms: &StandingTerms,
-    review: &PlanReview,
-    alone: PodUsage,
-) -> Vec<(String, String)> {
+fn facts(prices: &Prices, terms: &PodTerms, review: &PlanReview, alone: PodUsage) -> Vec<(String, String)> {
     let (rest, planned, previous) = (terms.rest, review.record.planned, review.record.previous);
     let (before, resting) =
         (scaling_in_words(&terms.previous), scaling_in_words(&PreviousScaling::Autoscaler(rest)));

@@ -11,13 +11,13 @@ use forecast::capacity::Replica;
 use forecast::capacity::scaling::{LOOK_BACK, MinuteLoad, PodUsage, within_reach};
 use forecast::capacity::watch::{Bounds, WatchRecord};
 use jiff::Timestamp;
-use model::{Kind, ObjectRef, PlanSaving, Prices, Request, Resources, StandingPlan};
+use model::{Kind, ObjectRef, PlanSaving, PodPlan, Prices, Request, Resources};
 use std::ops::Range;
 use std::time::Duration;
 
 const HOURS_PER_MONTH: f64 = 730.0;
 /// The replay of the previous autoscaler begins this much earlier, so that it has settled.
-const LEAD_IN: Duration = Duration::from_hours(1);
+pub(super) const LEAD_IN: Duration = Duration::from_hours(1);
 /// How much history the model of a report or a proposal learns from.
 pub(super) const LEARNED: Duration = Duration::from_hours(14 * 24);
 
@@ -45,7 +45,7 @@ impl PlannedWorkload {
         PlannedWorkload::of(&view, &view.pods::<Pod>(cluster).await?.items)
     }
 
-    pub async fn of_plan(cluster: &Cluster, plan: &StandingPlan) -> Result<PlannedWorkload> {
+    pub async fn of_plan(cluster: &Cluster, plan: &PodPlan) -> Result<PlannedWorkload> {
         PlannedWorkload::read(cluster, PlannedWorkload::view(cluster, &plan.terms.workload).await?).await
     }
 
@@ -63,12 +63,13 @@ impl PlannedWorkload {
         self.declared == shape::replica(view, &[]).ok()
     }
 
-    pub fn shape(&self, plan: &StandingPlan, cluster: &Cluster) -> PlanShape {
+    pub fn shape(&self, plan: &PodPlan, cluster: &Cluster) -> PlanShape {
         PlanShape::new(plan, self.pod, cluster.capacity().calendar.clock())
     }
 }
 
 /// The load of a period, with the pods of a plan and those of the previous autoscaler.
+/// For a pool, its nodes take the place of the pods, and a shortage means pending pods.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PlanReview {
     pub load: MinuteLoad,
@@ -114,7 +115,7 @@ impl PlanReview {
     /// not the plan's.
     pub async fn measure(
         source: LoadSource<'_>,
-        plan: &StandingPlan,
+        plan: &PodPlan,
         workload: &PlannedWorkload,
         bounds: &Bounds,
         period: Range<Timestamp>,
@@ -139,7 +140,7 @@ impl PlanReview {
     /// before the period.
     pub async fn with_error(
         source: LoadSource<'_>,
-        plan: &StandingPlan,
+        plan: &PodPlan,
         bounds: &Bounds,
         period: Range<Timestamp>,
     ) -> Result<PlanReview> {
@@ -169,7 +170,14 @@ impl PlanReview {
     /// Adds this period, which ends at `until`, to what the plan had saved before it.
     pub fn added_to(&self, before: PlanSaving, until: Timestamp) -> PlanSaving {
         let minutes = before.minutes + self.record.planned.minutes;
-        PlanSaving { until, minutes, request_hours: before.request_hours.plus(self.saved_hours()) }
+        let relieved =
+            i64::from(self.record.previous.short_minutes) - i64::from(self.record.planned.short_minutes);
+        PlanSaving {
+            until,
+            minutes,
+            request_hours: before.request_hours.plus(self.saved_hours()),
+            relieved_minutes: before.relieved_minutes + relieved,
+        }
     }
 
     fn saved_hours(&self) -> Resources {

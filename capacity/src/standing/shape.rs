@@ -7,7 +7,7 @@ use forecast::capacity::scaling::{
     HIGHEST_TARGET, HpaSettings, LocalClock, MinuteLoad, Safety, ScalingModel, ScalingPlan, SteadyScaling,
     USUAL_TARGET,
 };
-use model::{PreviousScaling, SafetyLevel, ScalerSetting, StandingPlan};
+use model::{PodPlan, PreviousScaling, SafetyLevel, ScalerSetting};
 use std::time::Duration;
 
 /// The start-up time to assume if no pod shows it.
@@ -29,7 +29,7 @@ pub struct PlanShape {
 }
 
 impl PlanShape {
-    pub(super) fn new(plan: &StandingPlan, pod: Replica, clock: LocalClock) -> PlanShape {
+    pub(super) fn new(plan: &PodPlan, pod: Replica, clock: LocalClock) -> PlanShape {
         let (terms, state) = (&plan.terms, &plan.state);
         let percent =
             |setting: &ScalerSetting| setting.target.or(terms.usual_percent).unwrap_or(USUAL_TARGET);
@@ -48,11 +48,7 @@ impl PlanShape {
             PreviousScaling::Autoscaler(setting) => setting,
             PreviousScaling::Fixed(pods) => ScalerSetting { min: pods, max: pods, ..state.rest },
         };
-        let safety = match terms.safety {
-            SafetyLevel::Low => Safety::Low,
-            SafetyLevel::Normal => Safety::Normal,
-            SafetyLevel::High => Safety::High,
-        };
+        let safety = safety(terms.safety);
         let min = state.rest.min.min(terms.rest.min);
         PlanShape {
             scaling: ScalingPlan { pod, min, max: state.rest.max, safety, clock },
@@ -81,6 +77,14 @@ impl PlanShape {
     pub fn can_have_fewer_pods(&self) -> bool {
         let (rest, previous) = (self.rest, self.previous);
         self.moves_target || rest.settings.min < previous.settings.min || rest.max < previous.max
+    }
+}
+
+pub(super) fn safety(level: SafetyLevel) -> Safety {
+    match level {
+        SafetyLevel::Low => Safety::Low,
+        SafetyLevel::Normal => Safety::Normal,
+        SafetyLevel::High => Safety::High,
     }
 }
 

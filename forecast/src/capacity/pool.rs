@@ -29,7 +29,17 @@ impl AutoscaledPool {
     pub(super) fn simulate(
         &self,
         requests: ArrayView1<'_, f64>,
+        spare: impl FnMut(usize) -> f64,
+    ) -> ReplayOutcome {
+        self.observe(requests, spare, |_, _| ())
+    }
+
+    /// Like [`AutoscaledPool::simulate`]. `see` gets the ready nodes and all nodes of each minute.
+    pub(super) fn observe(
+        &self,
+        requests: ArrayView1<'_, f64>,
         mut spare: impl FnMut(usize) -> f64,
+        mut see: impl FnMut(u32, u32),
     ) -> ReplayOutcome {
         const HOURS: f64 = 1.0 / 60.0;
         let first = requests.iter().find(|cores| !cores.is_nan());
@@ -53,6 +63,7 @@ impl AutoscaledPool {
             }
             outcome.requested += f64::from(fleet.all()) * self.node_cores * HOURS;
             outcome.peak = outcome.peak.max(fleet.all());
+            see(fleet.ready, fleet.all());
         }
         let used = outcome.demand - outcome.missing;
         outcome.slack = if outcome.idle > 0.0 { outcome.idle / (outcome.idle + used) } else { 0.0 };

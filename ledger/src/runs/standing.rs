@@ -9,7 +9,7 @@ use crate::replicas::lease::lock_lease;
 use crate::signed::{Document, Signed};
 use crate::{Lease, Ledger, Result, StandingPlans, sql};
 use jiff::Timestamp;
-use model::{Request, RequestId, StandingPlan, Target};
+use model::{ActivePlan, PlanProgress, PlanTerms, Request, RequestId, StandingPlan, StandingTerms, Target};
 use serde::Serialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -36,27 +36,44 @@ impl Document for StandingColumns {
     }
 }
 
+/// The column `state`.
+#[derive(Serialize)]
+struct StoredPlanState<'a, S> {
+    #[serde(flatten)]
+    state: &'a S,
+    #[serde(flatten)]
+    progress: &'a PlanProgress,
+}
+
 impl StandingColumns {
-    fn of(plan: &StandingPlan, ended_at: Option<Timestamp>) -> StandingColumns {
+    fn of<T: PlanTerms>(plan: &ActivePlan<T>, ended_at: Option<Timestamp>) -> StandingColumns {
         StandingColumns {
             request: plan.request.0,
-            workload: plan.workload().key(),
+            workload: plan.target().key(),
             cluster: plan.cluster.clone(),
             began_at: Time::of(plan.began_at),
             terms: JsonText::of(&plan.terms),
-            state: JsonText::of(&plan.state),
+            state: JsonText::of(&StoredPlanState { state: &plan.state, progress: &plan.progress }),
             ended_at: ended_at.map(Time::of),
         }
     }
 
     fn open(self, ledger: &Ledger) -> Option<StandingPlan> {
-        Some(StandingPlan {
+        match ledger.parse_or_ignore::<StandingTerms>(Self::KIND, &self.terms.0)? {
+            StandingTerms::Pods(terms) => self.open_with(ledger, terms),
+            StandingTerms::Pool(terms) => self.open_with(ledger, terms),
+        }
+    }
+
+    fn open_with<T: PlanTerms>(self, ledger: &Ledger, terms: T) -> Option<StandingPlan> {
+        Some(T::any(ActivePlan {
             request: RequestId(self.request),
             cluster: self.cluster,
             began_at: self.began_at.get(),
-            terms: ledger.parse_or_ignore(Self::KIND, &self.terms.0)?,
+            terms,
             state: ledger.parse_or_ignore(Self::KIND, &self.state.0)?,
-        })
+            progress: ledger.parse_or_ignore(Self::KIND, &self.state.0)?,
+        }))
     }
 }
 
@@ -86,7 +103,7 @@ impl StandingPlans<'_> {
         Ok(self.verified(rows).into_iter().filter_map(|columns| columns.open(&self)).collect())
     }
 
-    /// Returns the newest active plan of a workload.
+    /// Returns the newest active plan of a workload or a pool.
     pub async fn of_workload(self, workload: &Target) -> Result<Option<StandingPlan>> {
         let query = sqlx::query_scalar!(
             r#"select s as "columns!: Signed<StandingColumns>" from standing_plan s
@@ -98,10 +115,10 @@ impl StandingPlans<'_> {
         Ok(self.verified(rows).into_iter().find_map(|columns| columns.open(&self)))
     }
 
-    pub async fn store(
+    pub async fn store<T: PlanTerms>(
         self,
         lease: &Lease,
-        plan: &StandingPlan,
+        plan: &ActivePlan<T>,
         entry: Option<StandingEntry>,
         now: Timestamp,
     ) -> Result<()> {
@@ -111,16 +128,21 @@ impl StandingPlans<'_> {
     /// Stores the intent of a step in the audit log, if this replica has the lease (G5, G10). The step
     /// is `intended`, or the way back of a plan that ends. Returns false if the approval does not
     /// cover the step (G3), and during a hold.
-    pub async fn intend_step(self, lease: &Lease, plan: &StandingPlan, now: Timestamp) -> Result<bool> {
-        let state = &plan.state;
-        let entry = match (state.intended, &state.ending) {
-            (Some(wanted), None) if plan.covers(&wanted) => {
-                StandingEntry { kind: "plan.step", body: json!({"from": state.written, "to": wanted}) }
-            }
+    pub async fn intend_step<T: PlanTerms>(
+        self,
+        lease: &Lease,
+        plan: &ActivePlan<T>,
+        now: Timestamp,
+    ) -> Result<bool> {
+        let entry = match (T::covered_step(plan), &plan.progress.ending) {
             (_, Some(why)) => {
-                StandingEntry { kind: "plan.giving_back", body: json!({"why": why, "to": state.previous}) }
+                let body = json!({"why": why, "to": T::way_back(&plan.state)});
+                StandingEntry { kind: "plan.giving_back", body }
             }
-            (_, None) => return Ok(false),
+            (Some([from, to]), None) => {
+                StandingEntry { kind: "plan.step", body: json!({"from": from, "to": to}) }
+            }
+            (None, None) => return Ok(false),
         };
         if self.replicas().hold().await?.is_some() {
             return Ok(false);
@@ -129,15 +151,15 @@ impl StandingPlans<'_> {
     }
 
     /// Ends a plan that has nothing more to give back.
-    pub async fn end(self, lease: &Lease, plan: &StandingPlan, now: Timestamp) -> Result<()> {
-        let entry = StandingEntry { kind: "plan.ended", body: json!({"why": plan.state.ending}) };
+    pub async fn end<T: PlanTerms>(self, lease: &Lease, plan: &ActivePlan<T>, now: Timestamp) -> Result<()> {
+        let entry = StandingEntry { kind: "plan.ended", body: json!({"why": plan.progress.ending}) };
         self.write_as_holder(lease, plan, Some(now), Some(entry), now).await
     }
 
-    async fn write_as_holder(
+    async fn write_as_holder<T: PlanTerms>(
         self,
         lease: &Lease,
-        plan: &StandingPlan,
+        plan: &ActivePlan<T>,
         ended_at: Option<Timestamp>,
         entry: Option<StandingEntry>,
         now: Timestamp,
@@ -156,18 +178,30 @@ impl StandingPlans<'_> {
 /// Starts the standing plans of a locked request that has just succeeded.
 pub(crate) async fn begin(tx: &mut DbConnection, ledger: &Ledger, request: &Request) -> Result<()> {
     for terms in &request.plan.flow.standing {
-        let (cluster, now) = (&request.plan.target.cluster, request.updated_at);
-        let plan = StandingPlan::begin(request.id, cluster, terms.clone(), now);
-        write(tx, ledger, &plan, None).await?;
-        record(tx, &plan, StandingEntry { kind: "plan.begun", body: json!({"terms": terms}) }, now).await?;
+        match terms.clone() {
+            StandingTerms::Pods(terms) => begin_one(tx, ledger, request, terms).await?,
+            StandingTerms::Pool(terms) => begin_one(tx, ledger, request, terms).await?,
+        }
     }
     Ok(())
 }
 
-async fn write(
+async fn begin_one<T: PlanTerms>(
     tx: &mut DbConnection,
     ledger: &Ledger,
-    plan: &StandingPlan,
+    request: &Request,
+    terms: T,
+) -> Result<()> {
+    let entry = StandingEntry { kind: "plan.begun", body: json!({"terms": terms}) };
+    let plan = ActivePlan::begin(request.id, &request.plan.target.cluster, terms, request.updated_at);
+    write(tx, ledger, &plan, None).await?;
+    record(tx, &plan, entry, request.updated_at).await
+}
+
+async fn write<T: PlanTerms>(
+    tx: &mut DbConnection,
+    ledger: &Ledger,
+    plan: &ActivePlan<T>,
     ended_at: Option<Timestamp>,
 ) -> Result<()> {
     let columns = StandingColumns::of(plan, ended_at);
@@ -191,13 +225,13 @@ async fn write(
 }
 
 /// Writes an entry without redrawing the request's card, because a plan has hundreds a day.
-async fn record(
+async fn record<T: PlanTerms>(
     tx: &mut DbConnection,
-    plan: &StandingPlan,
+    plan: &ActivePlan<T>,
     StandingEntry { kind, mut body }: StandingEntry,
     now: Timestamp,
 ) -> Result<()> {
-    body["workload"] = plan.workload().key().into();
+    body["workload"] = plan.target().key().into();
     let query = sqlx::query!(
         "insert into entry (at, kind, actor, request, body) values ($1, $2, 'petrel', $3, $4::text::json)",
         utc(now),

@@ -1,10 +1,10 @@
 //! Creates and replaces objects, with the defaults and checks of a real server.
 
-use crate::controllers::scheduler::PRIORITY_CLASSES;
 use crate::admit::defaults;
 use crate::admit::limits;
 use crate::admit::quota;
 use crate::admit::validate;
+use crate::controllers::scheduler::PRIORITY_CLASSES;
 use crate::controllers::volume::may_resize;
 use crate::failure::{Cause, Failure};
 use crate::managed;

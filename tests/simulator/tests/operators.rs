@@ -269,7 +269,8 @@ async fn an_autoscaled_pool_follows_its_pods_which_take_the_place_of_lower_ones(
     };
     let has = async |nodes: usize, name: &str, ready: u64| {
         let found = practice.get("apps/v1", "Deployment", Some("default"), name).unwrap();
-        karpenter.nodes("web-").await.len() == nodes && found["status"]["readyReplicas"].as_u64().unwrap_or(0) == ready
+        karpenter.nodes("web-").await.len() == nodes
+            && found["status"]["readyReplicas"].as_u64().unwrap_or(0) == ready
     };
     practice.apply(json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": "low"}, "value": -10}));
     let class = json!({"group": "karpenter.k8s.aws", "kind": "EC2NodeClass", "name": "default"});

@@ -48,7 +48,7 @@ pub async fn start(client: Client, speed: Duration, nodes: u32, port: u16) -> Re
     Ok(())
 }
 
-async fn renew(leases: &Api<Lease>, node: &str) -> kube::Result<Lease> {
+pub(super) async fn renew(leases: &Api<Lease>, node: &str) -> kube::Result<Lease> {
     let spec = json!({"holderIdentity": node, "leaseDurationSeconds": 40, "renewTime": MicroTime(jiff::Timestamp::now())});
     let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": node}, "spec": spec});
     leases.patch(node, &PatchParams::apply("kubelet").force(), &Patch::Apply(lease)).await

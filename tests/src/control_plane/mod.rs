@@ -2,6 +2,7 @@
 //! and kube-scheduler. Its nodes and containers are simulated. `./dev cluster` starts it.
 
 mod account;
+pub mod autoscaler;
 mod kubelet;
 mod kubelet_api;
 mod metrics_api;

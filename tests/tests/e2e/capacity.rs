@@ -1,6 +1,7 @@
 //! Tests a standing plan from the metrics to its report, with one approval under the chart's policy.
 
 mod owners;
+mod pools;
 
 use ledger::{EntryFilter, RequestFilter};
 use serde_json::{Value, json};

@@ -96,24 +96,10 @@ pub struct ForeignField {
 
 /// Whose value a field has now.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum FieldState {
+enum FieldState {
     Written,
     Old,
     Foreign,
-}
-
-impl FieldState {
-    /// Compares plain values, for a standing plan, which writes one field again and again. It has
-    /// several `written` values while a step may or may not have arrived.
-    pub fn of<T: PartialEq>(live: &T, written: &[T], old: &[T]) -> FieldState {
-        if written.contains(live) {
-            FieldState::Written
-        } else if old.contains(live) {
-            FieldState::Old
-        } else {
-            FieldState::Foreign
-        }
-    }
 }
 
 impl Footprint {
@@ -139,6 +125,11 @@ impl Footprint {
             !path.is_in("/metadata") && !path.is_in("/status") || named.iter().any(|one| one.overlaps(path))
         });
         self.with_fields(keys, paths, before, stored, false)
+    }
+
+    /// Adds one field that the request looks after, even if it has left its value as it was.
+    pub fn with_field(self, keys: &Keys, path: FieldPath, before: &Value, after: &Value) -> Footprint {
+        self.with_fields(keys, vec![path], before, after, false)
     }
 
     /// Adds the fields of `live` that an earlier request has written, and that `undo` restores.

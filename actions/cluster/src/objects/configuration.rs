@@ -81,10 +81,15 @@ pub fn comparable_configuration(cluster: &str, object: &Value, keys: &Keys, earl
     variant_with_same_key(earlier, doc, others)
 }
 
-/// Returns the configuration including its secrets, or `None` for kinds without versions.
+/// The label that selects Petrel's placeholder pods.
+pub const SPARE_LABEL: &str = "petrel.dev/spare";
+
+/// Returns the configuration including its secrets, or `None` for objects without versions.
 pub fn versioned(kind: &str, object: &Value) -> Option<Value> {
     let is_made_by_cron_job = kind == "Job" && controller(object).is_some();
-    (VERSIONED.contains(kind) && !is_made_by_cron_job).then(|| plain(object))
+    // A standing plan scales its placeholders every minute, and the audit log has these steps.
+    let is_placeholder = object["spec"]["selector"]["matchLabels"][SPARE_LABEL].is_string();
+    (VERSIONED.contains(kind) && !is_made_by_cron_job && !is_placeholder).then(|| plain(object))
 }
 
 /// Returns an object's configuration and who changed it. Set `is_new_step` if the object's

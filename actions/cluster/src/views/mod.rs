@@ -41,7 +41,7 @@ pub use keda::KedaReport;
 pub use lenient::typed;
 pub use node::Node;
 pub use pod::{Container, Pod, Resources, limits, millis, pod_spec, requests, short_lived_volumes};
-pub use pool::{KarpenterPool, Machine, MachineDeployment, NodeGroup};
+pub use pool::{KarpenterPool, Machine, MachineDeployment, NodeClaim, NodeGroup};
 pub use read::Listing;
 pub use scaler::{ReplicaRange, Scaler};
 pub use scaler_setting::PlanMark;

@@ -3,6 +3,7 @@
 use super::core::ConfigMap;
 use super::{Amounts, Listing, Node, ObjectMeta, OfKind, Replicas, Unreadable, View, typed, units};
 use crate::{Cluster, Result};
+use jiff::SignedDuration;
 use model::{Kind, ObjectRef};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -124,6 +125,8 @@ pub struct KarpenterPool {
     pub limits: BTreeMap<String, f64>,
     /// The capacity of all its nodes. It includes what the nodes reserve for their system.
     pub provisioned: BTreeMap<String, f64>,
+    /// How long a node must be unneeded until Karpenter removes it. `None` if it never does.
+    pub consolidate_after: Option<SignedDuration>,
 }
 
 impl KarpenterPool {
@@ -154,6 +157,11 @@ impl From<&Value> for KarpenterPool {
             replicas: Replicas::of(object).count(),
             limits: amounts(&object["spec"]["limits"]),
             provisioned: amounts(&object["status"]["resources"]),
+            consolidate_after: object["spec"]["disruption"]["consolidateAfter"]
+                .as_str()
+                .unwrap_or("0s")
+                .parse()
+                .ok(),
         }
     }
 }
@@ -171,6 +179,28 @@ impl View for KarpenterPool {
 impl OfKind for KarpenterPool {
     const API_VERSION: &'static str = "karpenter.sh/v1";
     const KIND: &'static str = "NodePool";
+}
+
+/// Karpenter's order for a machine.
+pub struct NodeClaim {
+    pub metadata: ObjectMeta,
+    /// Empty until the machine has become a node.
+    pub node: String,
+}
+
+impl View for NodeClaim {
+    fn read(object: &Value) -> Result<NodeClaim, Unreadable> {
+        Ok(NodeClaim { metadata: typed(&object["metadata"]), node: typed(&object["status"]["nodeName"]) })
+    }
+
+    fn meta(&self) -> &ObjectMeta {
+        &self.metadata
+    }
+}
+
+impl OfKind for NodeClaim {
+    const API_VERSION: &'static str = "karpenter.sh/v1";
+    const KIND: &'static str = "NodeClaim";
 }
 
 /// A group of machines in a cloud that the Cluster Autoscaler sizes.

@@ -83,13 +83,14 @@ async fn a_proposal_starts_a_standing_plan_and_a_second_one_keeps_its_way_back()
     let id = env.ask(line).await;
     env.ends(id, RequestState::Succeeded).await;
     let plans = env.ledger.standing().active(None).await.unwrap();
-    let [StandingPlan { request, terms, .. }] = plans.as_slice() else { panic!("{plans:?}") };
+    let [StandingPlan::Pods(standing)] = plans.as_slice() else { panic!("{plans:?}") };
+    let (request, terms) = (&standing.request, &standing.terms);
     assert_eq!((*request, terms.safety, terms.hours), (id, SafetyLevel::High, None));
     assert_eq!(terms.rest, ScalerSetting { min: 4, max: 30, target: Some(40), down_window_s: None });
     assert!(env.refused(line).await.contains("already has this standing plan"));
 
     let second = env.planned("hpa propose deploy/checkout --hours 8", |_| {}).await.plan;
-    assert_eq!(second.flow.standing[0].previous, terms.previous);
+    assert_eq!(second.flow.standing[0].of_pods().expect("a plan of pods").previous, terms.previous);
     env.ends(env.ask("hpa rollback deploy/checkout").await, RequestState::Succeeded).await;
     assert_eq!(spec(&env, "checkout-hpa"), Some(before));
     assert!(env.refused("hpa rollback deploy/checkout").await.contains("has no standing plan"));
@@ -290,6 +291,7 @@ async fn an_autoscaler_with_other_metrics_keeps_them_and_a_missing_prometheus_is
     shop(&env, Some(memory)).await;
     let at = "2026-11-21T12:00:00Z";
     let terms = plan(&env, "hpa propose deploy/checkout", at).await.expect("a plan").flow.standing.remove(0);
+    let terms = terms.of_pods().expect("a plan of pods");
     // Twelve pods have served three cores on average.
     assert_eq!((terms.targets, terms.rest.target), (None, None));
     assert!((Some(45)..=Some(60)).contains(&terms.usual_percent), "{terms:?}");

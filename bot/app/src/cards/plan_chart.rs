@@ -1,11 +1,11 @@
-//! Draws the load of a workload with the capacity under its standing plan, and with the capacity
+//! Draws the load of a workload or a pool with the capacity under its standing plan, and with the capacity
 //! under the previous autoscaler.
 
 use super::chart::canvas::{self, ChartError, Colours, Drawing, Drawn, Theme, caption};
 use capacity::standing::PlanReview;
 use forecast::capacity::scaling::MinuteLoad;
 use jiff::tz::TimeZone;
-use model::ObjectRef;
+use model::Target;
 use plotters::coord::Shift;
 use plotters::prelude::*;
 
@@ -19,11 +19,12 @@ pub struct PlanChart {
 }
 
 impl PlanChart {
-    pub const ALT: &str = "The CPU usage, the capacity with the standing plan, and the capacity without it";
+    pub const ALT: &str =
+        "The load in cores, the capacity with the standing plan, and the capacity without it";
 
-    pub fn of(workload: &ObjectRef, review: PlanReview, zone: TimeZone) -> PlanChart {
+    pub fn of(target: &Target, review: PlanReview, zone: TimeZone) -> PlanChart {
         PlanChart {
-            title: format!("{} {}: load and capacity in cores", workload.kind, workload.name),
+            title: format!("{} {}: load and capacity in cores", target.kind, target.name),
             review,
             zone,
         }

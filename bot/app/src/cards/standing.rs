@@ -5,7 +5,9 @@ use crate::App;
 use crate::shown::Shown;
 use capacity::catalogue::scaling_in_words;
 use ledger::{Entry, LedgerError};
-use model::{PlanEnd, PreviousScaling, Prices, Request, RequestState, ScalerSetting, StandingPlan};
+use model::{
+    Placeholders, PlanEnd, PreviousScaling, Prices, Request, RequestState, ScalerSetting, StandingPlan,
+};
 use serde::Deserialize;
 
 /// Adds what the running plan of a request has saved, and the button that ends it.
@@ -14,10 +16,11 @@ pub(super) async fn describe(app: &App, request: &Request, card: &mut Card) -> R
         return Ok(());
     }
     let plan = app.ledger.standing().of_workload(&request.plan.target).await?;
-    let Some(plan) = plan.filter(|plan| plan.request == request.id && plan.state.ending.is_none()) else {
+    let Some(plan) = plan.filter(|plan| plan.request() == request.id && plan.progress().ending.is_none())
+    else {
         return Ok(());
     };
-    if let Some(field) = saved_so_far(&plan, &app.prices_in(&plan.cluster)) {
+    if let Some(field) = saved_so_far(&plan, &app.prices_in(&request.plan.target.cluster)) {
         card.fields.insert(0, field);
     }
     if let Some(undo) = card.buttons.iter_mut().find(|button| button.is(ButtonAction::Undo)) {
@@ -27,8 +30,11 @@ pub(super) async fn describe(app: &App, request: &Request, card: &mut Card) -> R
 }
 
 pub fn saved_so_far(plan: &StandingPlan, prices: &Prices) -> Option<CardField> {
-    let saved = plan.state.saved.filter(|saved| saved.minutes > 0)?;
-    let result = result(prices.of_hours(saved.request_hours), saved.minutes, prices);
+    let saved = plan.progress().saved.filter(|saved| saved.minutes > 0)?;
+    let mut result = result(prices.of_hours(saved.request_hours), saved.minutes, prices);
+    if matches!(plan, StandingPlan::Pool(_)) {
+        result += &format!("; pods were pending for {} min less, by a replay", saved.relieved_minutes.max(0));
+    }
     Some(CardField::key("So far", Shown::own(result)))
 }
 
@@ -39,7 +45,11 @@ pub fn result(saved: f64, minutes: u32, prices: &Prices) -> String {
 }
 
 pub fn end_command(plan: &StandingPlan) -> String {
-    format!("hpa rollback {}", plan.workload().command_arguments())
+    let arguments = plan.target().command_arguments();
+    match plan {
+        StandingPlan::Pods(_) => format!("hpa rollback {arguments}"),
+        StandingPlan::Pool(_) => format!("spare-nodes {}", arguments.replacen(' ', " 0 ", 1)),
+    }
 }
 
 pub fn end_button(plan: &StandingPlan) -> Button {
@@ -53,6 +63,7 @@ pub fn why_it_ends(end: &PlanEnd) -> String {
         PlanEnd::Replaced => "A newer plan replaces it.".into(),
         PlanEnd::Gone => "Somebody has deleted its autoscaler.".into(),
         PlanEnd::Reverted => "Something, such as Argo CD or Flux, keeps reverting its steps.".into(),
+        PlanEnd::Overridden => "Somebody else has scaled its placeholders.".into(),
         PlanEnd::Shortage { minutes, previous_minutes } => format!(
             "The pods were short of CPU for {minutes} min, instead of {previous_minutes} min without the plan."
         ),
@@ -67,11 +78,18 @@ pub fn why_it_ends(end: &PlanEnd) -> String {
 pub fn sentence(entry: &Entry) -> Option<String> {
     let body = &entry.body;
     let setting = |name: &str| ScalerSetting::deserialize(&body[name]).ok();
+    let spare = |name: &str| Placeholders::deserialize(&body[name]).ok().map(Placeholders::nodes);
     Some(match entry.kind.as_str() {
         "plan.begun" => "The standing plan began.".into(),
-        "plan.step" => format!("The standing plan {}.", step(setting("from")?, setting("to")?)),
+        "plan.step" => match spare("from").zip(spare("to")) {
+            Some((from, to)) => format!("The standing plan set the spare nodes from {from} to {to}."),
+            None => format!("The standing plan {}.", step(setting("from")?, setting("to")?)),
+        },
         "plan.step_failed" => "A step of the standing plan failed.".into(),
         "plan.step_unknown" => "The result of a step of the standing plan is unknown.".into(),
+        "plan.giving_back" if body["to"].is_null() => {
+            "The standing plan began to delete its placeholders.".into()
+        }
         "plan.giving_back" => {
             let previous = PreviousScaling::deserialize(&body["to"]).ok()?;
             format!("The standing plan began to restore {}.", scaling_in_words(&previous))

@@ -2,9 +2,11 @@
 //! `rightsize`. The command `capacity`, its page and `cost` all show these rows.
 
 mod money;
+mod pool;
 mod row;
 
 pub use money::Cents;
+pub use pool::FleetPool;
 pub use row::{FleetRow, Order, Totals};
 
 use crate::App;
@@ -16,12 +18,14 @@ use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
 use jiff::Timestamp;
 use ledger::LedgerError;
-use model::{LoadSummary, Prices, Target};
+use model::{Kind, LoadSummary, Prices, StandingPlan, Target};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub struct Fleet {
     pub rows: Vec<FleetRow>,
+    /// The pools for which a standing plan is worth it.
+    pub pools: Vec<FleetPool>,
     /// Why rows or their advice may be missing.
     pub notes: Vec<InventoryNote>,
     /// What a reader of the rows and the notes must be allowed to see.
@@ -49,12 +53,17 @@ impl App {
         clusters.retain(|name| cluster.is_none_or(|named| named == name));
         let mut fleet = self.fleet_of(who, &clusters, namespace, now).await?;
         fleet.notes.extend(self.inventory_notes(&clusters, now).await?);
-        self.add_plans(&mut fleet, patience).await;
+        let pools = self.add_plans(&mut fleet, patience).await;
+        if namespace.is_none() {
+            Box::pin(self.add_pools(&mut fleet, who, pools, now)).await?;
+        }
         Ok(fleet)
     }
 
-    /// Adds the advice of a standing plan to the rows whose usage the reader may see.
-    async fn add_plans(&self, fleet: &mut Fleet, patience: Duration) {
+    /// Adds the advice of a standing plan to the rows whose usage the reader may see. Returns that
+    /// for the pools of their clusters.
+    async fn add_plans(&self, fleet: &mut Fleet, patience: Duration) -> Vec<FleetPool> {
+        let mut pools = Vec::new();
         let measured = fleet.rows.iter().filter(|row| row.finding.is_some());
         let names: BTreeSet<&str> = measured.map(|row| row.target.cluster.as_str()).collect();
         let clusters: Vec<_> = names.into_iter().filter_map(|name| self.clusters.get(name).ok()).collect();
@@ -65,10 +74,49 @@ impl App {
             for (workload, saving) in &found.advised {
                 FleetRow::add_plan(&mut fleet.rows, cluster.name(), workload, *saving);
             }
+            pools.extend(
+                found
+                    .pools
+                    .iter()
+                    .map(|one| FleetPool { cluster: cluster.name().into(), advice: one.clone() }),
+            );
             if !found.is_complete {
                 fleet.notes.push(InventoryNote::PlansMissing { cluster: cluster.name().into() });
             }
         }
+        pools
+    }
+
+    /// Adds the pools that `who` may see, and that have no plan yet.
+    async fn add_pools(
+        &self,
+        fleet: &mut Fleet,
+        who: &Principal,
+        pools: Vec<FleetPool>,
+        now: Timestamp,
+    ) -> Result<(), LedgerError> {
+        for pool in pools {
+            let access = Access {
+                query: permission::NODES_FORECAST.into(),
+                cluster: pool.cluster.clone(),
+                scope: Scope::Cluster,
+            };
+            if self.may_query(who, &access, now).is_err()
+                || !self.may_get(who, &pool.cluster, Kind::Node.name(), None, "", now).await
+            {
+                continue;
+            }
+            let plans = self.ledger.standing().active(Some(&pool.cluster)).await?;
+            if plans
+                .into_iter()
+                .filter_map(StandingPlan::of_pool)
+                .all(|plan| plan.terms.pool != pool.advice.pool)
+            {
+                fleet.guard = Guard::all([fleet.guard.clone(), Guard::from(access)]);
+                fleet.pools.push(pool);
+            }
+        }
+        Ok(())
     }
 
     /// Like [`App::fleet_for`], for clusters that `who` may know, without plans and notes on the inventory.
@@ -87,7 +135,7 @@ impl App {
             notes.extend(one.notes);
             guards.push(one.guard);
         }
-        Ok(Fleet { rows, notes, guard: Guard::all(guards) })
+        Ok(Fleet { rows, pools: Vec::new(), notes, guard: Guard::all(guards) })
     }
 
     async fn workloads_of(
@@ -137,6 +185,7 @@ impl App {
         };
         Ok(Fleet {
             rows,
+            pools: Vec::new(),
             notes: note.into_iter().collect(),
             guard: Guard::all(needs.into_iter().map(Guard::from)),
         })

@@ -1,7 +1,7 @@
-//! Replays standing plans for the largest workloads of a cluster.
+//! Replays standing plans for the largest workloads and pools of a cluster.
 
 use capacity::load::{LoadSource, sizings};
-use capacity::standing::{advise_plan, plan_candidates};
+use capacity::standing::{PoolAdvice, advise_plan, advise_pools, plan_candidates};
 use cluster::Cluster;
 use ledger::Ledger;
 use model::ObjectRef;
@@ -10,6 +10,7 @@ use model::ObjectRef;
 pub struct PlanSavings {
     /// The workloads for which a plan is worth it, each with its monthly saving.
     pub advised: Vec<(ObjectRef, f64)>,
+    pub pools: Vec<PoolAdvice>,
     pub is_complete: bool,
 }
 
@@ -27,5 +28,13 @@ pub async fn read(cluster: &Cluster, ledger: &Ledger) -> PlanSavings {
             }
         }
     }
-    PlanSavings { advised, is_complete }
+    let pools = match Box::pin(advise_pools(LoadSource { cluster, ledger: Some(ledger) })).await {
+        Ok(pools) => pools,
+        Err(error) => {
+            tracing::warn!(%error, cluster = cluster.name(), "cannot replay the standing plans of pools");
+            is_complete = false;
+            Vec::new()
+        }
+    };
+    PlanSavings { advised, pools, is_complete }
 }

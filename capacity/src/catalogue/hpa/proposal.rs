@@ -11,7 +11,7 @@ use actions::catalogue::workload::bounds::{ScalerChange, why_not_zero};
 use cluster::views::{Budget, Hpa, Listing, OfKind, PlanMark, Pod, Scaler, WithJson, Workload};
 use cluster::{ClusterError, gitops};
 use forecast::capacity::scaling::{HIGHEST_TARGET, LOWEST_TARGET, USUAL_TARGET};
-use model::{PreviousScaling, SafetyLevel, ScalerSetting, StandingPlan, StandingTerms};
+use model::{PodPlan, PodTerms, PreviousScaling, SafetyLevel, ScalerSetting, StandingTerms};
 
 /// The options of `hpa propose`.
 #[derive(Clone, Debug, Deserialize)]
@@ -31,7 +31,7 @@ pub struct ProposalSubject {
     pub pods: Vec<Pod>,
     subject: LiveTarget,
     scaler: Option<WithJson<Scaler>>,
-    earlier: Option<StandingPlan>,
+    earlier: Option<PodPlan>,
     lasting: Lasting,
     /// The fewest pods with which the disruption budgets allow an eviction.
     least_for_budgets: u32,
@@ -96,7 +96,7 @@ impl ProposalSubject {
 
     /// Returns the terms, without those that come from the load. `new_max` is the maximum for a
     /// workload that has no autoscaler.
-    pub fn terms(&self, new_max: u32) -> Result<StandingTerms> {
+    pub fn terms(&self, new_max: u32) -> Result<PodTerms> {
         let ProposalSubject { options, subject, lasting, .. } = self;
         let new = ScalerSetting { min: 1, max: new_max, target: Some(USUAL_TARGET), down_window_s: None };
         let (present, previous) = match &self.scaler {
@@ -129,7 +129,7 @@ impl ProposalSubject {
         let own = subject.reference.namespace.as_deref();
         let new_hpa = || ObjectRef::new(Hpa::API_VERSION, Hpa::KIND, own, subject.reference.name.as_str());
         let scaler = self.scaler.as_ref().map_or_else(new_hpa, |scaler| scaler.reference());
-        Ok(StandingTerms {
+        Ok(PodTerms {
             workload: ObjectRef { uid: None, ..subject.reference.clone() },
             scaler: ObjectRef { uid: None, ..scaler },
             rest: ScalerSetting { min, max, target, down_window_s: base.down_window_s },
@@ -149,12 +149,12 @@ impl ProposalSubject {
     pub async fn plan(
         &self,
         context: PlanContext<'_>,
-        terms: StandingTerms,
+        terms: PodTerms,
         evidence: ProposalEvidence,
     ) -> Result<Plan> {
         let (subject, rest) = (&self.subject, terms.rest);
         let (name, replicas) = (subject.kind_and_name(), subject.replicas());
-        let is_same = |earlier: &StandingPlan| earlier.terms == terms && earlier.state.rest == rest;
+        let is_same = |earlier: &PodPlan| earlier.terms == terms && earlier.state.rest == rest;
         if terms.hours.is_none() && self.earlier.as_ref().is_some_and(is_same) {
             return Err(PlanError::Nothing(format!("{name} already has this standing plan")));
         }
@@ -185,11 +185,11 @@ impl ProposalSubject {
             self.verify_external(&mut plan, &terms.scaler, metric, &spec).await?;
         }
         self.warn_of_gitops(&context, &mut plan.blast, &terms).await;
-        plan.flow.standing = vec![terms];
+        plan.flow.standing = vec![StandingTerms::Pods(terms)];
         Ok(plan)
     }
 
-    fn add_notes(&self, terms: &StandingTerms, blast: &mut BlastRadius) {
+    fn add_notes(&self, terms: &PodTerms, blast: &mut BlastRadius) {
         let (min, replicas) =
             (terms.rest.min, self.lasting.replicas(&terms.workload, self.subject.replicas()));
         if min == self.least_for_budgets && min > 0 {
@@ -264,12 +264,7 @@ impl ProposalSubject {
 
     /// Says whether a tool would revert the plan's minimums, or the replicas that a new HPA sets. The
     /// card then offers the pull request that removes the field from the manifest.
-    async fn warn_of_gitops(
-        &self,
-        context: &PlanContext<'_>,
-        blast: &mut BlastRadius,
-        terms: &StandingTerms,
-    ) {
+    async fn warn_of_gitops(&self, context: &PlanContext<'_>, blast: &mut BlastRadius, terms: &PodTerms) {
         let (object, field) = terms.moved_field();
         let later = reverts(context, object.clone(), json!({field: terms.rest.max.saturating_add(1)})).await;
         // After a release, the plan sets its minimum again. The old replicas would remove pods at once.
@@ -292,7 +287,7 @@ async fn reverts(context: &PlanContext<'_>, object: ObjectRef, spec: Value) -> B
 }
 
 /// Returns the HPA metric that reads Petrel's forecast of the workload's load.
-fn by_forecast(name: &str, terms: &StandingTerms, load_per_pod: f64) -> Value {
+fn by_forecast(name: &str, terms: &PodTerms, load_per_pod: f64) -> Value {
     let load = terms.load.as_ref().map_or("cpu", |load| load.name.as_str());
     let labels = json!({"workload": terms.workload.name, "kind": terms.workload.kind, "metric": load});
     let value = format!("{}m", (load_per_pod * 1000.0).max(1.0) as u64);
@@ -302,8 +297,8 @@ fn by_forecast(name: &str, terms: &StandingTerms, load_per_pod: f64) -> Value {
     }})
 }
 
-fn new_hpa(terms: &StandingTerms, mark: PlanMark, forecast: Option<Value>) -> Value {
-    let StandingTerms { workload, scaler, rest, .. } = terms;
+fn new_hpa(terms: &PodTerms, mark: PlanMark, forecast: Option<Value>) -> Value {
+    let PodTerms { workload, scaler, rest, .. } = terms;
     let target = json!({"type": "Utilization", "averageUtilization": rest.target});
     let cpu = json!({"type": "Resource", "resource": {"name": "cpu", "target": target}});
     let metrics: Vec<Value> = [cpu].into_iter().chain(forecast).collect();

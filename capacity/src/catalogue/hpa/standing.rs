@@ -3,7 +3,7 @@
 use actions::catalogue::change::merge_patch;
 use actions::catalogue::prelude::*;
 use cluster::views::{PlanMark, Scaler, WithJson};
-use model::{PreviousScaling, StandingPlan};
+use model::{PodPlan, PreviousScaling, StandingPlan};
 
 /// A proposal with a daily schedule has left these annotations: the `spec` before it, or `null` for
 /// a new HPA, and its minimums.
@@ -27,16 +27,17 @@ pub(super) async fn active_plan(
     context: &PlanContext<'_>,
     subject: &LiveTarget,
     scaler: &Scaler,
-) -> Result<Option<StandingPlan>> {
+) -> Result<Option<PodPlan>> {
     let Some((ledger, mark)) = context.ledger.zip(PlanMark::of(scaler)) else { return Ok(None) };
-    Ok(ledger.standing().of_workload(&subject.target).await?.filter(|plan| plan.request == mark.request))
+    let plan = ledger.standing().of_workload(&subject.target).await?.and_then(StandingPlan::of_pods);
+    Ok(plan.filter(|plan| plan.request == mark.request))
 }
 
 /// Returns how the workload scaled before Petrel's first plan, or `None` if it has had none.
 pub(super) fn way_back(
     subject: &LiveTarget,
     scaler: &WithJson<Scaler>,
-    plan: Option<&StandingPlan>,
+    plan: Option<&PodPlan>,
 ) -> Option<PreviousScaling> {
     let before_schedule = || {
         let spec: Value = serde_json::from_str(scaler.annotation(PREVIOUS_SPEC)?).ok()?;

@@ -1,8 +1,10 @@
 //! Actions on pools of nodes.
 
 mod owner;
+mod placeholders;
 pub(super) mod scale_nodes;
 pub(super) mod spare_nodes;
+mod spare_plan;
 
 use actions::catalogue::prelude::*;
 use actions::nodes::{Layout, providers};

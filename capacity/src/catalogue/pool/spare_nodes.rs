@@ -1,18 +1,17 @@
-//! `spare-nodes` keeps empty nodes in an autoscaled pool for some time. Placeholder pods make the
-//! autoscaler add the nodes, and give way at once to other pods. This needs no feature of the autoscaler.
+//! `spare-nodes` keeps empty nodes in an autoscaled pool: a number of them for some time, or as many as
+//! the forecast needs, with a standing plan.
 
 use super::owner::named_pool;
+use super::placeholders;
+use super::spare_plan::{self, SpareOptions};
 use crate::nodes::MAX_SPARE_NODES;
-use actions::catalogue::effect::{self, Diff, Effect};
+use actions::catalogue::effect;
 use actions::catalogue::{POOL, prelude::*};
-use actions::nodes::{ClusterNode, Layout, PROVIDERS, SPARE_PREFIX, providers};
-use cluster::{CONFIG_MAPS, NODES, PERSISTENT_VOLUMES, PRIORITY_CLASSES, is_dns_label};
-use model::{Flow, Kind, Quantity};
+use actions::nodes::{Layout, PROVIDERS};
+use cluster::{CAPACITY_BUFFERS, CONFIG_MAPS, NODE_CLAIMS, NODES, PERSISTENT_VOLUMES, PRIORITY_CLASSES};
+use model::{Quantity, Target};
+use std::time::Duration;
 
-const PRIORITY_CLASS: &str = "petrel-spare";
-/// The lowest priority for which the Cluster Autoscaler adds nodes by default.
-const PRIORITY: i32 = -10;
-const IMAGE: &str = "registry.k8s.io/pause:3.10";
 const MAX_AMOUNT_BYTES: usize = 20;
 
 pub struct SpareNodes;
@@ -22,21 +21,41 @@ const DEFINITION: Definition = Definition {
     about: "Keep empty nodes ready in an autoscaled pool for some time",
     targets: Targets { kinds: &[POOL], refusal: "is not a node pool", many: false },
     parameters: &[
-        Parameter::after_target("nodes", ValueKind::Count(1..=MAX_SPARE_NODES), "Number of empty nodes"),
-        Parameter { help: "How long, such as 2h", ..TEMPORARY.required() },
+        Parameter::after_target(
+            "nodes",
+            ValueKind::Count(0..=MAX_SPARE_NODES),
+            "Number of empty nodes; by default a standing plan follows the forecast, and 0 ends it",
+        )
+        .optional(),
+        Parameter { help: "With a number: how long, such as 2h", ..TEMPORARY },
         Parameter::option(
             "cpu",
             ValueKind::Text,
             "Cores to reserve for each node, such as 3; by default most of a node",
         ),
         Parameter::option("memory", ValueKind::Text, "Memory to reserve for each node, such as 12Gi"),
+        Parameter::option(
+            "max",
+            ValueKind::Count(1..=MAX_SPARE_NODES),
+            "The most spare nodes of a plan; by default what the last week needed",
+        ),
+        Parameter::option(
+            "safety",
+            ValueKind::Choice(&["low", "normal", "high"]),
+            "More safety costs more nodes, and pods wait less often; by default normal",
+        ),
+        Parameter::option(
+            "hours",
+            ValueKind::Count(1..=8760),
+            "How long the plan lasts; by default it has no end",
+        ),
     ],
     example: "spare-nodes pool/web 2 --for 3h -n default -c prod-eu --why \"the sale starts\"",
     risk: Risk::Medium,
     rights: &[
-        (&[Get, Create, Patch, Delete], &[DEPLOYMENTS]),
+        (&[Get, Create, Patch, Delete], &[DEPLOYMENTS, CAPACITY_BUFFERS]),
         (&[Get, Create], &[PRIORITY_CLASSES]),
-        (&[List], &[NODES, PODS, PERSISTENT_VOLUMES]),
+        (&[List], &[NODES, PODS, PERSISTENT_VOLUMES, NODE_CLAIMS]),
         (&[List], &PROVIDERS),
         (&[Get], &[CONFIG_MAPS]),
     ],
@@ -44,7 +63,8 @@ const DEFINITION: Definition = Definition {
 
 #[derive(Deserialize)]
 struct Parameters {
-    nodes: u32,
+    nodes: Option<u32>,
+    for_s: Option<u32>,
     cpu: Option<String>,
     memory: Option<String>,
 }
@@ -55,7 +75,22 @@ impl Action for SpareNodes {
     }
 
     fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
-        let Parameters { cpu, memory, .. } = read_parameters(parameters)?;
+        let Parameters { nodes, for_s, cpu, memory } = read_parameters(parameters)?;
+        let is_fixed = for_s.is_some() || cpu.is_some() || memory.is_some();
+        let options: SpareOptions = read_parameters(parameters)?;
+        let wrong = match nodes {
+            None | Some(0) if is_fixed => {
+                Some("--for, --cpu and --memory need a number of nodes above 0; a standing plan has --hours")
+            }
+            Some(_) if options != SpareOptions::default() => {
+                Some("--max, --safety and --hours are for a standing plan; leave out the number")
+            }
+            Some(1..) if for_s.is_none() => Some("a number of nodes needs --for, such as --for 2h"),
+            _ => None,
+        };
+        if let Some(why) = wrong {
+            return Err(ArgumentError::from(why.to_string()));
+        }
         let is_valid = |text: &str| {
             text.len() <= MAX_AMOUNT_BYTES && text.parse::<Quantity>().is_ok_and(|amount| amount.millis() > 0)
         };
@@ -67,78 +102,43 @@ impl Action for SpareNodes {
         }
     }
 
+    /// A proposal reads two weeks of requests by the minute, learns from them, and replays them.
+    fn planning_needs(&self, _: &Target) -> Duration {
+        Duration::from_secs(45)
+    }
+
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(plan(context))
+        Box::pin(async move {
+            let Parameters { nodes, cpu, memory, .. } = read_parameters(context.parameters)?;
+            match nodes {
+                None => Box::pin(spare_plan::propose(context)).await,
+                Some(0) => Box::pin(spare_plan::end(context)).await,
+                Some(nodes) => Box::pin(for_some_time(context, nodes, cpu, memory)).await,
+            }
+        })
     }
 }
 
-async fn plan(context: PlanContext<'_>) -> Result<Plan> {
-    let PlanContext { cluster, target, .. } = context;
-    let Parameters { nodes, cpu, memory } = read_parameters(context.parameters)?;
-    let layout = Layout::read(cluster, context.ledger).await?;
-    let pool = named_pool(&layout, &target.name)?;
+async fn for_some_time(
+    context: PlanContext<'_>,
+    nodes: u32,
+    cpu: Option<String>,
+    memory: Option<String>,
+) -> Result<Plan> {
+    let layout = Layout::read(context.cluster, context.ledger).await?;
+    let pool = named_pool(&layout, &context.target.name)?;
     let mut blast = effect::scaled(0, nodes);
-    match providers(cluster, &layout).await?.get(&pool.name) {
-        Some(provider) if !provider.adds_nodes() => {
-            return Err(PlanError::Invalid(format!(
-                "pool {} has no autoscaler; use `scale-nodes`",
-                pool.name
-            )));
-        }
-        Some(provider) if pool.size() + nodes > provider.max_nodes => {
-            blast.notes.push(Note::PoolLimit);
-        }
-        Some(_) => {}
-        None => blast.notes.push(Note::NoPoolAutoscaler),
+    if pool.size() + nodes > placeholders::autoscaled_limit(context, &layout, &pool.name, &mut blast).await? {
+        blast.notes.push(Note::PoolLimit);
     }
-    // The id of the request lets the spare nodes of two peaks overlap.
-    let own =
-        Some(pool.name.as_str()).filter(|name| is_dns_label(name) && name.len() <= 32).unwrap_or("nodes");
-    let name = format!("{SPARE_PREFIX}{own}-{}", context.request.short());
-    let class = ObjectRef::new("scheduling.k8s.io/v1", "PriorityClass", None, PRIORITY_CLASS);
-    let object = Kind::Deployment.object(target.namespace.as_deref(), &name);
+    let object = placeholders::reference(context, &pool.name);
     let [usual_cpu, usual_memory] = pool.template().placeholder();
     let amounts = json!({"cpu": cpu.unwrap_or(usual_cpu), "memory": memory.unwrap_or(usual_memory)});
-    let mut new = vec![(object.clone(), placeholders(&object, pool.template(), nodes, &amounts))];
-    if cluster.find(&class).await?.is_none() {
-        let body = json!({"apiVersion": class.api_version, "kind": class.kind, "metadata": {"name": PRIORITY_CLASS},
-            "value": PRIORITY, "preemptionPolicy": "Never"});
-        new.insert(0, (class, body));
-        blast.notes.push(Note::PriorityClassStays { name: PRIORITY_CLASS });
-    }
-    let (mut diff, mut steps) = (Diff::default(), Vec::new());
-    for (object, body) in new {
-        let created = cluster.try_create(&object, &body).await?;
-        diff.append(Diff::of(&Effect::creation(&object, &created)));
-        steps.push(Step::Create { object, body });
-    }
+    let body = placeholders::deployment(&object, pool.template(), nodes, &amounts);
     let summary =
         format!("keep {nodes} spare {} in pool {}", if nodes == 1 { "node" } else { "nodes" }, pool.name);
-    let plan = Plan {
-        steps,
-        blast,
-        undo: vec![Step::Delete { object, grace_period_seconds: None }],
-        flow: Flow { policy_per_object: true, ..Flow::default() },
-        ..diff.added_to(context.blank_plan(summary))
-    };
-    apply_time_limit(context, plan).await
-}
-
-/// Returns a Deployment whose pods request `amounts` on nodes like this one.
-fn placeholders(object: &ObjectRef, like: &ClusterNode, nodes: u32, amounts: &Value) -> Value {
-    let labels = json!({"petrel.dev/spare": object.name});
-    let selector: serde_json::Map<String, Value> =
-        like.pool_label().into_iter().map(|(key, value)| (key.to_string(), value.into())).collect();
-    let tolerations: Vec<Value> =
-        like.state.taints.iter().map(|taint| json!({"key": taint.key, "operator": "Exists"})).collect();
-    let security = json!({"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]}, "runAsNonRoot": true,
-        "runAsUser": 65535, "seccompProfile": {"type": "RuntimeDefault"}});
-    let container = json!({"name": "pause", "image": IMAGE, "securityContext": security,
-        "resources": {"requests": amounts, "limits": amounts}});
-    let pod = json!({"priorityClassName": PRIORITY_CLASS, "terminationGracePeriodSeconds": 0,
-        "automountServiceAccountToken": false, "nodeSelector": selector, "tolerations": tolerations, "containers": [container]});
-    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": object.name, "namespace": object.namespace},
-        "spec": {"replicas": nodes, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}})
+    apply_time_limit(context, placeholders::create(context, vec![(object, body)], blast, summary).await?)
+        .await
 }
 
 #[cfg(test)]
@@ -152,6 +152,25 @@ mod tests {
         assert!(read("--for 1h --cpu 2500m --memory 12Gi").is_ok());
         for wrong in ["--cpu 3", "--for 1h --cpu 0", "--for 1h --memory much"] {
             assert!(read(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_plan_and_a_number_have_their_own_options() {
+        for (rest, is_valid) in [
+            ("", true),
+            ("--max 4 --safety high --hours 8", true),
+            ("0", true),
+            ("--for 1h", false),
+            ("--cpu 3", false),
+            ("0 --for 1h", false),
+            ("2 --for 1h --max 4", false),
+        ] {
+            assert_eq!(
+                typed(&SpareNodes, format!("spare-nodes pool/web {rest}").trim()).is_ok(),
+                is_valid,
+                "{rest}"
+            );
         }
     }
 }

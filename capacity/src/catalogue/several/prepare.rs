@@ -211,6 +211,8 @@ async fn choose(
         Some(ledger) => ledger.standing().active(Some(context.cluster.name())).await?,
         None => Vec::new(),
     };
+    let standing: Vec<model::PodPlan> =
+        standing.into_iter().filter_map(model::StandingPlan::of_pods).collect();
     let asked_for: Vec<_> = chosen.iter().map(|member| usual_load(context, member)).collect();
     let history = in_batches(asked_for).await?;
     let (mut raises, mut unchanged, mut without_history) = (Vec::new(), Vec::new(), Vec::new());

@@ -3,7 +3,8 @@
 use super::load::MINUTE;
 use super::peak::PeakModel;
 use super::provisioning::{Lever, Provisioning};
-use super::{HINDSIGHT, LocalClock, MinuteLoad, Safety, Steering};
+use super::review::TRIAL;
+use super::{HINDSIGHT, LOOK_BACK, LocalClock, MinuteLoad, PodUsage, Safety, Steering};
 use crate::capacity::AutoscaledPool;
 use crate::capacity::replay::ReplayOutcome;
 use std::time::Duration;
@@ -27,6 +28,59 @@ pub struct PoolPlan {
 }
 
 impl PoolPlan {
+    /// Returns the last week, or the second half of a shorter history, with the decisions of a model
+    /// that has learned only from the time before it. Returns `None` if that is too short to forecast.
+    pub fn trial(&self, history: &MinuteLoad) -> Option<(MinuteLoad, Vec<(i64, f64)>)> {
+        let recorded = history.recorded()?;
+        let load = history.last((recorded / 2).min(TRIAL));
+        let model = PoolModel::learn(&history.before(load.start(), recorded - load.length()), self);
+        if !model.forecasts() {
+            return None;
+        }
+        let decide = |now: i64| (now, model.decide(&history.before(now, LOOK_BACK), 0.0));
+        let decisions = (0..load.values().len()).map(|minute| decide(load.time_at(minute))).collect();
+        Some((load, decisions))
+    }
+
+    /// Like [`Steering::replay`], but returns the ready nodes in the `counted` time at the end of `load`.
+    /// Their usage has the hours of all nodes, and the minutes with pending pods.
+    pub fn nodes(
+        &self,
+        load: &MinuteLoad,
+        counted: Duration,
+        decisions: &[(i64, f64)],
+    ) -> (MinuteLoad, PodUsage) {
+        let mut nodes = Vec::new();
+        let spare = self.spare_by_minute(load, decisions.iter().copied());
+        self.pool.observe(load.values(), spare, |ready, all| nodes.push((f64::from(ready), f64::from(all))));
+        let (first, mut usage) =
+            (nodes.len().saturating_sub((counted.as_secs() / 60) as usize), PodUsage::default());
+        for (&(ready, all), &cores) in nodes.iter().zip(load.values()).skip(first) {
+            if !cores.is_nan() {
+                usage.minutes += 1;
+                usage.pod_hours += all / 60.0;
+                usage.short_minutes += u32::from(cores - ready * self.pool.node_cores > 1e-9 * cores);
+            }
+        }
+        let ready: Vec<f64> = nodes[first..].iter().map(|(ready, _)| *ready).collect();
+        (MinuteLoad::new(load.time_at(first), ready).where_known(load), usage)
+    }
+
+    /// Returns the spare cores as a function of the minute, which must not go back.
+    fn spare_by_minute(
+        &self,
+        load: &MinuteLoad,
+        decisions: impl IntoIterator<Item = (i64, f64)>,
+    ) -> impl FnMut(usize) -> f64 {
+        let (mut decisions, mut spare) = (decisions.into_iter().peekable(), self.usual());
+        move |minute| {
+            while let Some((_, due)) = decisions.next_if(|(at, _)| *at <= load.time_at(minute)) {
+                spare = due;
+            }
+            spare
+        }
+    }
+
     fn most_spare_cores(&self) -> f64 {
         f64::from(self.max_spare.min(self.pool.limit)) * self.pool.node_cores
     }
@@ -102,13 +156,7 @@ impl Steering for PoolPlan {
     }
 
     fn replay(&self, load: &MinuteLoad, decisions: impl IntoIterator<Item = (i64, f64)>) -> ReplayOutcome {
-        let (mut decisions, mut spare) = (decisions.into_iter().peekable(), self.usual());
-        self.pool.simulate(load.values(), |minute| {
-            while let Some((_, due)) = decisions.next_if(|(at, _)| *at <= load.time_at(minute)) {
-                spare = due;
-            }
-            spare
-        })
+        self.pool.simulate(load.values(), self.spare_by_minute(load, decisions))
     }
 
     fn shortage_price(&self) -> f64 {

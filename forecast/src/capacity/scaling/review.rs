@@ -6,10 +6,10 @@ use crate::capacity::Replica;
 use ndarray::Zip;
 use std::time::Duration;
 
-/// The longest time that [`PlanTrial`] replays.
-const TRIAL: Duration = Duration::from_hours(7 * 24);
+/// The longest time that the trial of a plan replays.
+pub(super) const TRIAL: Duration = Duration::from_hours(7 * 24);
 
-/// What a number of pods has cost, in the minutes in which both load and pods are known.
+/// What a number of pods, or of the nodes of a pool, has cost, in the minutes in which both load and pods are known.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct PodUsage {
     pub minutes: u32,

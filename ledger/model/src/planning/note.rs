@@ -312,6 +312,8 @@ pub enum Note {
     UnreadyNodes { count: usize },
     #[error("the limit of the pool allows fewer nodes; `scale-nodes` raises it")]
     PoolLimit,
+    #[error("this replaces the plan of request {}", .request.short())]
+    ReplacesPoolPlan { request: RequestId },
     #[error("Petrel has found no autoscaler for this pool, so the nodes may not come")]
     NoPoolAutoscaler,
     #[error("the new PriorityClass {name} stays for later requests")]

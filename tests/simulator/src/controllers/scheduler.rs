@@ -69,7 +69,8 @@ fn preempt(control: &mut Control<'_>, pod: &Value) -> Option<String> {
     control.store.list(PRIORITY_CLASSES, "").next()?;
     let priority = |pod: &Value| number(pod, &["spec", "priority"]).unwrap_or(0);
     let pods = control.store.list("pods", "");
-    let lower: Vec<Arc<Value>> = pods.filter(|one| priority(one) < priority(pod) && !is_deleting(one)).cloned().collect();
+    let lower: Vec<Arc<Value>> =
+        pods.filter(|one| priority(one) < priority(pod) && !is_deleting(one)).cloned().collect();
     let (node, victims) = control.store.list("nodes", "").find_map(|node| {
         let (mut used, mut victims) = (control.work.used(object::name(node)), Vec::new());
         for one in lower.iter().filter(|one| text(one, &["spec", "nodeName"]) == object::name(node)) {

@@ -44,7 +44,8 @@ pub(super) fn pool(control: &mut Control<'_>, place: &Key, pool: &Arc<Value>) {
 
 fn order(control: &mut Control<'_>, pool: &Value) {
     let (name, template) = (object::name(pool), &pool["spec"]["template"]["spec"]);
-    let mut spec = json!({"nodeClassRef": template["nodeClassRef"], "requirements": template["requirements"]});
+    let mut spec =
+        json!({"nodeClassRef": template["nodeClassRef"], "requirements": template["requirements"]});
     if template["taints"].is_array() {
         spec["taints"] = template["taints"].clone();
     }
@@ -63,9 +64,13 @@ fn follow_pods(control: &mut Control<'_>, pool: &Value, claims: &[Arc<Value>]) {
             }
         }
     }
-    let empty: Vec<&str> =
-        claims.iter().map(|claim| object::name(claim)).filter(|name| !busy.iter().any(|node| node == name)).collect();
-    let limit = quantity::parse(&pool["spec"]["limits"]["cpu"]).map_or(usize::MAX, |cores| (cores / NODE_CORES) as usize);
+    let empty: Vec<&str> = claims
+        .iter()
+        .map(|claim| object::name(claim))
+        .filter(|name| !busy.iter().any(|node| node == name))
+        .collect();
+    let limit = quantity::parse(&pool["spec"]["limits"]["cpu"])
+        .map_or(usize::MAX, |cores| (cores / NODE_CORES) as usize);
     let wanted = (claims.len() - empty.len() + (pending / NODE_CORES).ceil() as usize).max(1);
     (claims.len()..wanted.min(limit)).for_each(|_| order(control, pool));
     for name in empty.into_iter().take(claims.len().saturating_sub(wanted)) {

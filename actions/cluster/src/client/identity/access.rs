@@ -67,6 +67,8 @@ pub const WEBHOOKS: RbacResource =
     RbacResource("admissionregistration.k8s.io", "validatingwebhookconfigurations");
 pub const VIRTUAL_SERVICES: RbacResource = RbacResource("networking.istio.io", "virtualservices");
 pub const MACHINE_DEPLOYMENTS: RbacResource = RbacResource("cluster.x-k8s.io", "machinedeployments");
+pub const CAPACITY_BUFFERS: RbacResource = RbacResource("autoscaling.x-k8s.io", "capacitybuffers");
+pub const NODE_CLAIMS: RbacResource = RbacResource("karpenter.sh", "nodeclaims");
 pub const NODE_POOLS: RbacResource = RbacResource("karpenter.sh", "nodepools");
 pub const PERSISTENT_VOLUMES: RbacResource = RbacResource("", "persistentvolumes");
 pub const PRIORITY_CLASSES: RbacResource = RbacResource("scheduling.k8s.io", "priorityclasses");

@@ -4,7 +4,7 @@ use crate::cards::note::InventoryNote;
 use crate::cards::{Button, Card, Table, Tone};
 use crate::commands::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use crate::commands::reply::{Caller, CommandResult, Reply};
-use crate::fleet::{Cents, FleetRow, Order, Selection, Totals};
+use crate::fleet::{Cents, FleetPool, FleetRow, Order, Selection, Totals};
 use crate::settings::Prices;
 use crate::shown::Shown;
 use crate::{App, address};
@@ -25,7 +25,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let mut fleet = app.fleet_for(&caller.who, cluster, namespace, PATIENCE, caller.now).await?;
     let order = Order::named(command.text("by").unwrap_or_default());
     order.sort(&mut fleet.rows);
-    let card = card(&fleet.rows, MAX_ROWS, &app.config.prices);
+    let card = card(&fleet.rows, &fleet.pools, MAX_ROWS, &app.config.prices);
     let filter = [("cluster", cluster), ("namespace", namespace), ("by", Some(order.name()))];
     let query = address::query(filter.map(|(name, value)| (name, value.unwrap_or_default())));
     let link = Some(format!("/capacity?{query}"));
@@ -34,7 +34,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
 }
 
 /// Draws the first `max_rows`, and sums up the others.
-pub fn card(rows: &[FleetRow], max_rows: usize, prices: &Prices) -> Card {
+pub fn card(rows: &[FleetRow], pools: &[FleetPool], max_rows: usize, prices: &Prices) -> Card {
     if rows.is_empty() {
         return Card::titled(Tone::Neutral, "There are no workloads here");
     }
@@ -59,10 +59,12 @@ pub fn card(rows: &[FleetRow], max_rows: usize, prices: &Prices) -> Card {
         format!("{} workloads cost", totals.workloads)
     };
     let tone = if totals.at_risk > 0 { Tone::Waiting } else { Tone::Neutral };
+    let mut sentences = vec![describe(totals, prices)];
+    sentences.extend(pools.iter().take(MAX_BUTTONS).map(|pool| pool.in_words(prices)));
     Card {
-        text: Some(Shown::own(describe(totals, prices))),
+        text: Some(Shown::own(sentences.join(" "))),
         table: Table::new(&header, shown.iter().map(cells).chain(others), links),
-        buttons: [resize_buttons(shown), plan_buttons(shown)].concat(),
+        buttons: [resize_buttons(shown), plan_buttons(shown), pool_buttons(pools)].concat(),
         ..Card::titled(tone, format!("{subject} {} per month", money(totals.cost)))
     }
 }
@@ -105,6 +107,17 @@ fn plan_buttons(rows: &[FleetRow]) -> Vec<Button> {
     rows.iter().filter(|row| row.plan_saving.is_some()).take(MAX_BUTTONS).enumerate().map(button).collect()
 }
 
+fn pool_buttons(pools: &[FleetPool]) -> Vec<Button> {
+    let button = |(number, pool): (usize, &FleetPool)| {
+        Button::command(
+            &format!("pool-{number}"),
+            &format!("Plan for pool {}", pool.advice.pool),
+            pool.command(),
+        )
+    };
+    pools.iter().take(MAX_BUTTONS).enumerate().map(button).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -116,7 +129,7 @@ mod tests {
             plan_saving: Some(Cents::of(plan)),
             ..FleetRow::example(name, SizeFinding::Oversized, 100.0, 70.0)
         };
-        let shown = card(&[row("web", 50.0), row("cart", 10.0)], MAX_ROWS, &Prices::default());
+        let shown = card(&[row("web", 50.0), row("cart", 10.0)], &[], MAX_ROWS, &Prices::default());
         assert_eq!(
             shown.text.as_deref(),
             Some("Lower requests would save 60.00 USD per month. Standing plans would save 20.00 USD more.")
@@ -125,10 +138,29 @@ mod tests {
     }
 
     #[test]
+    fn the_plan_of_a_pool_has_a_button_and_changes_no_total() {
+        let advice =
+            capacity::standing::PoolAdvice { pool: "web".into(), pending_minutes: (2, 40), extra: 12.0 };
+        let (rows, pools) = (
+            [FleetRow::example("web", SizeFinding::Oversized, 100.0, 70.0)],
+            [FleetPool { cluster: "prod-eu".into(), advice }],
+        );
+        let shown = card(&rows, &pools, MAX_ROWS, &Prices::default());
+        assert_eq!(
+            shown.text.as_deref(),
+            Some(
+                "Lower requests would save 30.00 USD per month. With a standing plan for pool web in prod-eu, pods \
+                 would be pending for 2 min a day instead of 40, for 12.00 USD more per month."
+            )
+        );
+        assert_eq!(shown.buttons[1].line.as_deref(), Some("spare-nodes pool/web -n default -c prod-eu"));
+    }
+
+    #[test]
     fn the_rows_and_the_row_of_the_others_add_up_to_the_totals() {
         let row =
             |number: u32| FleetRow::example(&format!("app-{number}"), SizeFinding::Oversized, 30.254, 10.0);
-        let shown = card(&(0..1000).map(row).collect::<Vec<_>>(), MAX_ROWS, &Prices::default());
+        let shown = card(&(0..1000).map(row).collect::<Vec<_>>(), &[], MAX_ROWS, &Prices::default());
         assert_eq!(shown.title, "1000 workloads cost 30250.00 USD per month");
         assert_eq!(shown.text.as_deref(), Some("Lower requests would save 20250.00 USD per month."));
         let rows = shown.table.unwrap().rows;

@@ -6,7 +6,7 @@ use super::parts::tone;
 use crate::console::auth::viewer::Viewer;
 use app::address;
 use app::cards::visible;
-use app::fleet::{Fleet, FleetRow, Order, Totals};
+use app::fleet::{Fleet, FleetPool, FleetRow, Order, Totals};
 use app::settings::Prices;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use maud::{DOCTYPE, Html, html};
@@ -46,6 +46,9 @@ impl CapacityPage<'_> {
                         }
                     }
                 }
+            }
+            @for pool in &self.fleet.pools {
+                p { (visible::line(&pool.in_words(self.prices))) " " a.button href=(pool_form(pool)) { "Propose a plan…" } }
             }
             div.fleet-full { (capacity(self.full)) }
         };
@@ -159,8 +162,24 @@ fn plan_form(Target { cluster, namespace, kind, name, .. }: &Target) -> String {
     address::command("hpa", cluster, namespace.as_deref(), &workload, &[("do", "propose")])
 }
 
+fn pool_form(FleetPool { cluster, advice }: &FleetPool) -> String {
+    address::command(
+        "spare-nodes",
+        cluster,
+        Some(FleetPool::NAMESPACE),
+        &format!("pool/{}", advice.pool),
+        &[],
+    )
+}
+
 /// Draws the rows and SVG charts as a standalone HTML file.
-pub fn file(cluster: &str, rows: &[FleetRow], prices: &Prices, charts: &[FleetChart]) -> Html {
+pub fn file(
+    cluster: &str,
+    rows: &[FleetRow],
+    pools: &[FleetPool],
+    prices: &Prices,
+    charts: &[FleetChart],
+) -> Html {
     let table = FleetTable { rows, prices, is_page: false };
     html! {
         (DOCTYPE)
@@ -175,6 +194,7 @@ pub fn file(cluster: &str, rows: &[FleetRow], prices: &Prices, charts: &[FleetCh
                 h1 { "Capacity of " (visible::line(cluster)) }
                 (table.totals())
                 div.fleet { (table.table()) }
+                @for pool in pools { p { (visible::line(&pool.in_words(prices))) } }
                 @for FleetChart { title, svg } in charts {
                     p { img alt=(visible::line(title)) src={ "data:image/svg+xml;base64," (STANDARD.encode(svg)) }; }
                 }

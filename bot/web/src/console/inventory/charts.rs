@@ -158,7 +158,7 @@ async fn plan(
     let KindAndName { kind, name } = parse_target(&subject.target)?;
     let target = Target::new(&subject.cluster, Some(&subject.namespace), &kind, &name);
     let plan = app.ledger.standing().of_workload(&target).await.map_err(|error| error.to_string())?;
-    let plan = plan.ok_or("This workload has no standing plan.")?;
+    let plan = plan.and_then(model::StandingPlan::of_pods).ok_or("This workload has no standing plan.")?;
     let shown = plan.sized_since().max(now - period(&subject)?)..now;
     let review = async {
         let workload = PlannedWorkload::of_plan(&cluster, &plan).await?;
@@ -166,7 +166,7 @@ async fn plan(
         PlanReview::measure(source, &plan, &workload, &app.config.watch, shown).await
     };
     let review = in_page_queue(&viewer.who(), Box::pin(review)).await.map_err(|error| error.to_string())?;
-    Ok(PageChart::Plan(Box::new(PlanChart::of(&plan.terms.workload, review, zone))))
+    Ok(PageChart::Plan(Box::new(PlanChart::of(&target, review, zone))))
 }
 
 async fn usage(

@@ -16,7 +16,15 @@ pub async fn seed(cluster: &Practice) {
     for definition in products.into_iter().flat_map(definitions) {
         cluster.apply(definition);
     }
-    let objects = [spiky(), with_keda(), oversized_rollout(), starved(), growing_pool(), autoscaled_pool(), unused_volumes()];
+    let objects = [
+        spiky(),
+        with_keda(),
+        oversized_rollout(),
+        starved(),
+        growing_pool(),
+        autoscaled_pool(),
+        unused_volumes(),
+    ];
     for object in objects.concat() {
         cluster.apply(object);
     }

@@ -7,7 +7,7 @@ use crate::cards::plan_chart::PlanChart;
 use crate::cards::{Card, draw, picture};
 use capacity::load::LoadSource;
 use capacity::plans::{PlanFollower, PlanNotice};
-use capacity::standing::PlanReview;
+use capacity::standing::{PlanReview, review_pool};
 use cluster::Cluster;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -119,23 +119,29 @@ pub async fn turn(
         if began.elapsed() > REPORT_FOR {
             break;
         }
-        let (PlanNotice::Report(plan) | PlanNotice::Refused(plan)) = &notice;
-        let request = app.ledger.requests().view(plan.request).await?.map(|view| view.request);
-        let key = format!("plan/{}/{}", plan.request, plan.workload().key());
+        let (PlanNotice::Report(plan) | PlanNotice::Refused(plan) | PlanNotice::Cramped(plan, _)) = &notice;
+        let request = app.ledger.requests().view(plan.request()).await?.map(|view| view.request);
+        let key = format!("plan/{}/{}", plan.request(), plan.target().key());
         match (notice, request) {
             (PlanNotice::Refused(plan), Some(request)) => {
                 let key = format!("{key}/refused/{}", now.strftime("%F"));
                 post(app, &request, &key, &report::refused(&request, &plan)).await?;
             }
+            (PlanNotice::Cramped(plan, near), Some(request)) => {
+                // Once for each limit, between two reports.
+                let key =
+                    format!("{key}/limit/{}/{}", near.limit, plan.progress().reported_until.as_second());
+                post(app, &request, &key, &report::cramped(&request, &plan, near)).await?;
+            }
             (PlanNotice::Report(plan), Some(request)) => {
-                let part = if plan.state.ending.is_some() { "end" } else { "report" };
-                let key = format!("{key}/{part}/{}", plan.state.reported_until.as_second());
+                let part = if plan.progress().ending.is_some() { "end" } else { "report" };
+                let key = format!("{key}/{part}/{}", plan.progress().reported_until.as_second());
                 let card = Box::pin(report_card(app, cluster, &request, &plan, now)).await;
                 post(app, &request, &key, &card).await?;
                 follower.reported(plan, now).await?;
             }
             (PlanNotice::Report(plan), None) => follower.reported(plan, now).await?,
-            (PlanNotice::Refused(_), None) => {}
+            (PlanNotice::Refused(_) | PlanNotice::Cramped(..), None) => {}
         }
     }
     Ok(())
@@ -149,15 +155,26 @@ async fn report_card(
     now: Timestamp,
 ) -> Card {
     let source = LoadSource { cluster, ledger: Some(&app.ledger) };
-    let period = plan.state.reported_until.max(plan.sized_since()).max(now - LONGEST_PERIOD)..now;
-    let review = PlanReview::with_error(source, plan, &app.config.watch, period).await;
+    let since = plan.progress().reported_until.max(now - LONGEST_PERIOD);
+    let review = match plan {
+        StandingPlan::Pods(plan) => {
+            Box::pin(PlanReview::with_error(
+                source,
+                plan,
+                &app.config.watch,
+                since.max(plan.sized_since())..now,
+            ))
+            .await
+        }
+        StandingPlan::Pool(plan) => Box::pin(review_pool(source, plan, since..now)).await,
+    };
     let review =
         review.inspect_err(|error| tracing::warn!(%error, "cannot measure what a standing plan has done"));
     let review = review.ok().filter(|review| review.record.planned.minutes > 0);
     let mut card =
         report::card(&cluster.capacity().prices, &app.config.watch, request, plan, review.as_ref());
     if let Some(review) = review {
-        let chart = PlanChart::of(&plan.terms.workload, review, TimeZone::UTC);
+        let chart = PlanChart::of(&plan.target(), review, TimeZone::UTC);
         card.picture = picture::store_review(PictureId::new(), &app.ledger, chart, &card.guard, now).await;
     }
     card

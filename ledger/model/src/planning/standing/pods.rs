@@ -1,9 +1,11 @@
-//! Standing plans: one approval for all steps of an autoscaler within bounds, and for the way back
-//! (G3, G6).
+//! The standing plan that moves the autoscaler of a workload.
 
-use crate::{Kind, ObjectRef, RequestId, Resources, SignalFigures, Target};
-use jiff::{SignedDuration, Timestamp};
+use super::{ActivePlan, PlanTerms, SafetyLevel, StandingPlan};
+use crate::{Kind, ObjectRef, RequestId, Target};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+
+pub type PodPlan = ActivePlan<PodTerms>;
 
 /// The fields of an HPA or a ScaledObject that a standing plan looks after.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,17 +27,6 @@ pub enum PreviousScaling {
     Fixed(u32),
 }
 
-names! {
-    /// The trade-off between idle pods and shortages.
-    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-    pub enum SafetyLevel {
-        Low = "low",
-        #[default]
-        Normal = "normal",
-        High = "high",
-    }
-}
-
 /// A metric that drives the CPU usage, such as requests per second.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LoadMetric {
@@ -45,9 +36,8 @@ pub struct LoadMetric {
     pub idle_cores: f64,
 }
 
-/// What people approve. The terms are part of the digest of the request's plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct StandingTerms {
+pub struct PodTerms {
     pub workload: ObjectRef,
     /// The HPA or the ScaledObject.
     pub scaler: ObjectRef,
@@ -70,7 +60,7 @@ pub struct StandingTerms {
     pub previous: PreviousScaling,
 }
 
-impl StandingTerms {
+impl PodTerms {
     /// Returns the object and the field of its `spec` that a manifest must leave to the plan.
     pub fn moved_field(&self) -> (&ObjectRef, &'static str) {
         match self.previous {
@@ -81,18 +71,8 @@ impl StandingTerms {
     }
 }
 
-/// A standing plan that a successful request has started.
-#[derive(Clone, Debug, PartialEq)]
-pub struct StandingPlan {
-    pub request: RequestId,
-    pub cluster: String,
-    pub began_at: Timestamp,
-    pub terms: StandingTerms,
-    pub state: StandingState,
-}
-
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct StandingState {
+pub struct PodState {
     /// The resting setting and the way back of the terms, with what people have overridden since.
     pub rest: ScalerSetting,
     pub previous: PreviousScaling,
@@ -106,29 +86,11 @@ pub struct StandingState {
     pub forecast_min: u32,
     /// The last request that has changed the autoscaler.
     pub last_request: RequestId,
-    /// How many steps in a row somebody has set back to the previous values.
-    pub reverts: u32,
     /// The settings from which the open requests for the autoscaler were planned.
     pub planned_from: Vec<PlannedFrom>,
     /// The CPU request of a pod in millicores, and since when it applies.
     #[serde(default)]
     pub pod_size: Option<(u32, Timestamp)>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub saved: Option<PlanSaving>,
-    /// The end of the period of the last report.
-    pub reported_until: Timestamp,
-    /// Why the plan ends. Once this is set, only the way back and the last report remain.
-    pub ending: Option<PlanEnd>,
-}
-
-/// What a plan has saved since its start, compared with a replay of the previous autoscaler.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct PlanSaving {
-    pub until: Timestamp,
-    /// The minutes in which the load and the pods are known.
-    pub minutes: u32,
-    /// The saved requests, multiplied by their hours. Negative if the plan had more pods.
-    pub request_hours: Resources,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,54 +100,51 @@ pub struct PlannedFrom {
     pub setting: ScalerSetting,
 }
 
-/// Why a standing plan ends.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum PlanEnd {
-    TimeIsOver,
-    /// A rollback, an undo or a person has removed the plan's annotation.
-    TakenBack,
-    Replaced,
-    /// The autoscaler is deleted, or scales something else.
-    Gone,
-    /// Something, such as a GitOps tool, keeps restoring the previous values.
-    Reverted,
-    Shortage {
-        minutes: u32,
-        previous_minutes: u32,
-    },
-    WorseSignals(SignalFigures),
-    ForecastError {
-        percent: u32,
-        limit_percent: u32,
-    },
-}
+impl PlanTerms for PodTerms {
+    type State = PodState;
+    type Setting = ScalerSetting;
 
-impl StandingPlan {
-    pub fn begin(request: RequestId, cluster: &str, terms: StandingTerms, now: Timestamp) -> StandingPlan {
-        let state = StandingState {
-            rest: terms.rest,
-            previous: terms.previous,
-            moves_target: terms.targets.is_some(),
-            written: ScalerSetting { min: terms.first_min.unwrap_or(terms.rest.min), ..terms.rest },
+    fn first_state(&self, request: RequestId) -> PodState {
+        PodState {
+            rest: self.rest,
+            previous: self.previous,
+            moves_target: self.targets.is_some(),
+            written: ScalerSetting { min: self.first_min.unwrap_or(self.rest.min), ..self.rest },
             intended: None,
-            forecast_min: terms.rest.min,
+            forecast_min: self.rest.min,
             last_request: request,
-            reverts: 0,
             planned_from: Vec::new(),
             pod_size: None,
-            saved: None,
-            reported_until: now,
-            ending: None,
-        };
-        StandingPlan { request, cluster: cluster.into(), began_at: now, terms, state }
+        }
     }
 
-    pub fn workload(&self) -> Target {
-        let ObjectRef { namespace, kind, name, .. } = &self.terms.workload;
-        Target::new(&self.cluster, namespace.as_deref(), kind, name)
+    fn target(&self, cluster: &str) -> Target {
+        let ObjectRef { namespace, kind, name, .. } = &self.workload;
+        Target::new(cluster, namespace.as_deref(), kind, name)
     }
 
+    fn hours(&self) -> Option<u32> {
+        self.hours
+    }
+
+    fn covered_step(plan: &PodPlan) -> Option<[ScalerSetting; 2]> {
+        Some([plan.state.written, plan.state.intended.filter(|wanted| plan.covers(wanted))?])
+    }
+
+    fn way_back(state: &PodState) -> Option<PreviousScaling> {
+        Some(state.previous)
+    }
+
+    fn sized_at(state: &PodState) -> Option<Timestamp> {
+        state.pod_size.map(|(_, since)| since)
+    }
+
+    fn any(plan: PodPlan) -> StandingPlan {
+        StandingPlan::Pods(Box::new(plan))
+    }
+}
+
+impl PodPlan {
     /// Takes note of the CPU request of a pod.
     pub fn note_size(&mut self, millis: u32, now: Timestamp) {
         self.state.pod_size = Some(match self.state.pod_size {
@@ -195,19 +154,10 @@ impl StandingPlan {
         });
     }
 
-    /// Returns since when the pods have their present size. Earlier pods cannot be compared with a replay.
-    pub fn sized_since(&self) -> Timestamp {
-        self.state.pod_size.map_or(self.began_at, |(_, since)| since)
-    }
-
-    pub fn ends_at(&self) -> Option<Timestamp> {
-        self.began_at.checked_add(SignedDuration::from_hours(self.terms.hours?.into())).ok()
-    }
-
     /// Returns true if the approval covers a step to this setting (G3).
     pub fn covers(&self, wanted: &ScalerSetting) -> bool {
-        let StandingState { rest, previous, moves_target, ending, .. } = &self.state;
-        if ending.is_some() {
+        let PodState { rest, previous, moves_target, .. } = &self.state;
+        if self.progress.ending.is_some() {
             return *previous == PreviousScaling::Autoscaler(*wanted);
         }
         let highest = self.terms.rest.max.min(rest.max).max(rest.min);
