@@ -130,7 +130,7 @@ pub struct WatchUpdate {
     pub crashing: Vec<Target>,
     /// For [`ledger::Inventory::watch_readers`].
     pub changed_maps: Vec<(String, String)>,
-    /// The namespaces in which workloads were deleted.
+    /// The namespaces in which workloads or Services were deleted.
     pub vacated: BTreeSet<String>,
     /// New events, for [`ledger::Inventory::store_cluster_events`].
     pub events: Vec<ClusterEvent>,
@@ -336,7 +336,8 @@ impl Watcher {
                 sick.map(|sick| self.tracker.end_list(sick)).unwrap_or_default()
             }
             watcher::Event::Delete(object) => {
-                self.vacated.extend(object.metadata.namespace.clone().filter(|_| WORKLOADS.contains(kind)));
+                let can_be_called = WORKLOADS.contains(kind) || kind == Kind::Service;
+                self.vacated.extend(object.metadata.namespace.clone().filter(|_| can_be_called));
                 self.releases.delete(object.metadata.uid.as_deref());
                 self.inventory.delete(kind.name(), object.metadata.uid.as_deref());
                 sick.map(|sick| self.tracker.delete_object(&object_key(sick, &object))).unwrap_or_default()

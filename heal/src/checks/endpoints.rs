@@ -1,4 +1,4 @@
-//! Reports a Service that has lost all its endpoints while something calls it.
+//! Reports a Service that has lost all its endpoints, or was deleted, while something calls it.
 //!
 //! The check reads only the inventory, and only namespaces in which the watcher has seen a change.
 
@@ -14,6 +14,7 @@ use ledger::{InventoryFilter, Result, VersionFilter};
 use model::event::{self, Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject};
 use model::{KnownObject, SeenObjects, Target, WORKLOADS};
 use serde_json::Value;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -27,6 +28,8 @@ const NO_PODS_FOR: SignedDuration = SignedDuration::from_secs(15);
 const UNREADY_FOR: SignedDuration = SignedDuration::from_mins(5);
 /// A Service that has had no pods for longer than this has not lost them.
 const LATELY: SignedDuration = SignedDuration::from_mins(30);
+/// The alert about a deleted Service ends after this time at the latest.
+const DELETED_FOR: SignedDuration = SignedDuration::from_hours(24);
 /// The search for callers can read all configurations of a cluster.
 const CALLERS_STAY: SignedDuration = SignedDuration::from_mins(5);
 const MAX_OBJECTS: u32 = 10_000;
@@ -94,7 +97,7 @@ impl Check<'_> {
     /// Begins and ends the alerts of the namespace. Returns whether it has had any.
     async fn run(&self, outages: &mut BTreeMap<String, Outage>) -> Result<bool> {
         let (ledger, now) = (&self.healer.ledger, self.now);
-        let services = ledger.inventory().with_configurations(&self.filter(&[Service::KIND]), "").await?;
+        let services = self.services().await?;
         let pods = InventoryFilter { gone_since: Some(now - LATELY), ..self.filter(&[Pod::KIND]) };
         let pods = ledger.inventory().list(&pods).await?;
         let (mut found, mut lasting, mut earlier) = (Vec::new(), BTreeSet::new(), std::mem::take(outages));
@@ -102,9 +105,10 @@ impl Check<'_> {
             let Some(selector) = Selector::of_service(&typed(doc)) else { continue };
             let mut outage =
                 earlier.remove(&service.name).unwrap_or(Outage { noticed_at: now, caller: None });
-            let Some(due_at) = outage_due(&selector, &pods, outage.noticed_at) else { continue };
+            let Some(due_at) = outage_due(service, &selector, &pods, outage.noticed_at) else { continue };
             let workload = self.last_workload(service, &selector, &pods).await?;
-            let Some(workload) = workload.filter(|_| pods.len() < MAX_OBJECTS as usize) else {
+            let is_news = service.gone_at.is_none_or(|at| at > now - LATELY);
+            let Some(workload) = workload.filter(|_| is_news && pods.len() < MAX_OBJECTS as usize) else {
                 // An alert stays until the Service has endpoints again, also after its pods are forgotten.
                 lasting.insert(self.fingerprint(&service.name));
                 continue;
@@ -115,7 +119,7 @@ impl Check<'_> {
                     None => (now, self.caller(&service.name, &workload).await?),
                 };
                 let Some(name) = &caller.1 else { continue };
-                found.push(self.event(&service.name, workload, name, outage.noticed_at));
+                found.push(self.event(service, workload, name, outage.noticed_at));
                 outage.caller = Some(caller);
             }
             lasting.insert(self.fingerprint(&service.name));
@@ -125,6 +129,16 @@ impl Check<'_> {
         active.retain(|event| event.subject.namespace.as_deref() == Some(self.namespace));
         own_alerts::report(ledger, self.source, &active, found, &lasting, now).await?;
         Ok(!active.is_empty())
+    }
+
+    /// Returns the Services with their configurations, also the deleted ones that have no successor.
+    async fn services(&self) -> Result<Vec<(KnownObject, Value)>> {
+        let filter =
+            InventoryFilter { gone_since: Some(self.now - DELETED_FOR), ..self.filter(&[Service::KIND]) };
+        let mut all = self.healer.ledger.inventory().with_configurations(&filter, "").await?;
+        all.sort_by_key(|(one, _)| (one.name.clone(), Reverse(one.gone_at.unwrap_or(Timestamp::MAX))));
+        all.dedup_by(|(later, _), (first, _)| later.name == first.name);
+        Ok(all)
     }
 
     fn filter(&self, kinds: &[&str]) -> InventoryFilter {
@@ -220,9 +234,11 @@ impl Check<'_> {
         Fingerprint::new(Origin::Event, NO_ENDPOINTS, self.cluster, labels)
     }
 
-    fn event(&self, service: &str, workload: event::Workload, caller: &str, since: Timestamp) -> Event {
+    fn event(&self, known: &KnownObject, workload: event::Workload, caller: &str, since: Timestamp) -> Event {
+        let service = known.name.as_str();
+        let state = if known.gone_at.is_some() { "was deleted" } else { "has no endpoints" };
         let fingerprint = self.fingerprint(service);
-        let text = format!("Service {service} has no endpoints, and {caller} calls it.");
+        let text = format!("Service {service} {state}, and {caller} calls it.");
         Event {
             id: format!("{fingerprint}/{}", self.now),
             source: self.source.into(),
@@ -248,10 +264,19 @@ impl Check<'_> {
 }
 
 /// Returns when the lack of endpoints becomes a problem, or `None` if the Service has an endpoint.
-fn outage_due(selector: &Selector, pods: &[KnownObject], noticed_at: Timestamp) -> Option<Timestamp> {
+/// A Service that was deleted together with its pods is no problem either.
+fn outage_due(
+    service: &KnownObject,
+    selector: &Selector,
+    pods: &[KnownObject],
+    noticed_at: Timestamp,
+) -> Option<Timestamp> {
     let has_ended = |pod: &KnownObject| matches!(pod.details.phase.as_deref(), Some("Succeeded" | "Failed"));
     let live = pods.iter().filter(|pod| pod.gone_at.is_none() && !has_ended(pod));
     let selected = Vec::from_iter(live.filter(|pod| selector.matches_map(&pod.labels)));
+    if service.gone_at.is_some() {
+        return selected.iter().any(|pod| !pod.details.is_unready).then(|| noticed_at + NO_PODS_FOR);
+    }
     let patience = if selected.is_empty() { NO_PODS_FOR } else { UNREADY_FOR };
     selected.iter().all(|pod| pod.details.is_unready).then(|| noticed_at + patience)
 }

@@ -8,7 +8,7 @@ use super::{Question, ReadRight, scope_of_pod};
 use cluster::views::Workload;
 use cluster::{ClusterError, Missing, is_dns_label};
 use connect::metric::Prometheus;
-use diagnosis::{Fault, ObjectRef, Scope, Snapshot, diagnose};
+use diagnosis::{ChangeKind, Fault, ObjectRef, Scope, Snapshot, diagnose};
 use futures::future::join_all;
 use jiff::Timestamp;
 use model::{Kind, Kinds, WORKLOADS, kinds};
@@ -90,7 +90,7 @@ impl<'a> Gathering<'a> {
         }
         match gathering.snapshot.scope.clone() {
             Scope::Namespace(name) => Box::pin(gathering.read_namespace(name)).await?,
-            Scope::Workload(object) => Box::pin(gathering.read_workload(object)).await?,
+            Scope::Workload(object) => Box::pin(gathering.read_object(object)).await?,
         }
         Ok(gathering)
     }
@@ -113,8 +113,33 @@ impl<'a> Gathering<'a> {
         Ok(())
     }
 
-    async fn read_workload(&mut self, mut object: ObjectRef) -> Result<(), ClusterError> {
-        let mut found = self.require(&object).await?;
+    /// An object whose deletion the inventory has seen is an answer, and no error.
+    async fn read_object(&mut self, object: ObjectRef) -> Result<(), ClusterError> {
+        let found = match self.require(&object).await {
+            Ok(found) => Some(found),
+            Err(ClusterError::NotFound { .. }) if self.was_deleted(&object).await => None,
+            Err(error) => return Err(error),
+        };
+        let is_service = object.kind == Kind::Service;
+        match found {
+            Some(found) if !is_service => Box::pin(self.read_workload(object, found)).await,
+            found => {
+                self.add(Read::Object(object.clone()), Found::all(Vec::from_iter(found)));
+                self.is_evident = !is_service;
+                // Any workload of the namespace can be the one that a Service is meant for.
+                if is_service { Box::pin(self.read_namespace(object.namespace)).await } else { Ok(()) }
+            }
+        }
+    }
+
+    async fn was_deleted(&mut self, object: &ObjectRef) -> bool {
+        if !object.namespace.is_empty() {
+            self.read_changes(&object.namespace).await;
+        }
+        self.snapshot.changes.iter().any(|one| one.object == *object && one.kind == ChangeKind::Deletion)
+    }
+
+    async fn read_workload(&mut self, mut object: ObjectRef, mut found: Value) -> Result<(), ClusterError> {
         if object.kind == Kind::Pod
             && let Scope::Workload(owner) = scope_of_pod(&found)
             && owner != object
@@ -182,13 +207,11 @@ impl<'a> Gathering<'a> {
         let meter = Meter { prometheus, began: self.began(), now, until: Instant::now() + limits.time };
         // A slow Prometheus must leave time for the callees that it has named.
         self.source.until = meter.until + limits.time / 2;
+        let subjects = self.snapshot.subjects();
+        let is_callee = |one: &ObjectRef| !subjects.contains(one);
         for _ in 0..MAX_ROUNDS {
-            let (signals, scope) = (&self.snapshot.signals, &self.snapshot.scope);
+            let signals = &self.snapshot.signals;
             let serves_badly = signals.values().any(|one| one.risen().is_some());
-            let is_callee = |one: &ObjectRef| match scope {
-                Scope::Namespace(name) => one.namespace != *name,
-                Scope::Workload(own) => one != own,
-            };
             let mut next = self.snapshot.workloads();
             next.retain(|one| !signals.contains_key(one) && (serves_badly || !is_callee(one)));
             let room = limits.measured - signals.len();
@@ -422,7 +445,17 @@ impl<'a> Gathering<'a> {
             && self.with_history.insert(namespace.into())
         {
             match history.changes(namespace, self.began()).await {
-                Ok(changes) => self.snapshot.changes.extend(changes),
+                Ok(changes) => {
+                    for change in changes {
+                        if change.kind == ChangeKind::Deletion
+                            && change.object.kind == Kind::Service
+                            && let Some(selector) = history.last_selector(&change.object).await
+                        {
+                            self.snapshot.deleted_services.insert(change.object.clone(), selector);
+                        }
+                        self.snapshot.changes.push(change);
+                    }
+                }
                 Err(_) => _ = self.unread.insert(Unread::new("recent changes", Obstacle::NoAnswer)),
             }
         }

@@ -81,11 +81,13 @@ pub fn scope_of(kind: &str, namespace: &str, name: &str) -> Result<Scope, String
     match kind {
         "Namespace" => Ok(Scope::Namespace(name.into())),
         "Node" => Ok(Scope::Workload(ObjectRef::node(name))),
-        _ if kind == "Pod" || Kind::of_workload("", kind).is_some_and(|kind| kind != Kind::ReplicaSet) => {
+        _ if model::kinds![Pod, Service].contains(kind)
+            || Kind::of_workload("", kind).is_some_and(|kind| kind != Kind::ReplicaSet) =>
+        {
             Ok(Scope::Workload(ObjectRef::new(kind, namespace, name)))
         }
         _ => Err(format!(
-            "name a workload, a pod, a node or a namespace; `ns/{namespace}` also covers {kind} {name}"
+            "name a workload, a pod, a Service, a node or a namespace; `ns/{namespace}` also covers {kind} {name}"
         )),
     }
 }

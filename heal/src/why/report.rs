@@ -2,6 +2,7 @@
 
 use diagnosis::{Evidence, Finding, Fix, ObjectRef, Scope, Snapshot, diagnose};
 use jiff::Timestamp;
+use model::Kind;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use text::mask::redact;
@@ -101,6 +102,11 @@ impl Report {
             (Scope::Workload(node), _) if node.namespace.is_empty() => {
                 "Petrel checked its conditions.".into()
             }
+            (Scope::Workload(service), count) if service.kind == Kind::Service => match count {
+                0 => "Petrel saw no workload behind it.".into(),
+                1 => "Petrel checked it, and the workload behind it.".into(),
+                many => format!("Petrel checked it, and {many} workloads that its requests reach."),
+            },
             (Scope::Namespace(_), 0) => "Name another namespace, as in ns/shop.".into(),
             (Scope::Namespace(_), 1) => "Petrel checked 1 workload.".into(),
             (Scope::Namespace(_), many) => format!("Petrel checked {many} workloads."),

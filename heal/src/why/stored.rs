@@ -146,6 +146,17 @@ impl Stored<'_> {
         Ok(changes)
     }
 
+    /// Returns the last selector of a deleted Service, if it had one.
+    pub async fn last_selector(&self, service: &ObjectRef) -> Option<BTreeMap<String, String>> {
+        let target = Target::new(self.cluster, Some(&service.namespace), &service.kind, &service.name);
+        let inventory = self.ledger.inventory();
+        let last = inventory.versions(&VersionFilter::of(&target, 1)).await.ok()?.pop()?;
+        let mut doc = inventory.configuration(&target, last.number).await.ok()??;
+        let selector: BTreeMap<String, String> =
+            serde_json::from_value(doc.pointer_mut("/spec/selector")?.take()).ok()?;
+        (!selector.is_empty()).then_some(selector)
+    }
+
     async fn reduction(&self, version: &ObjectVersion) -> Result<Option<ChangeKind>> {
         if version.changes.iter().all(|change| change.field != ChangedField::Replicas) {
             return Ok(None);

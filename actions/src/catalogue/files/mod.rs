@@ -8,6 +8,7 @@ mod manifest;
 mod merge;
 mod readers;
 mod restore;
+mod restore_deleted;
 mod restore_readers;
 
 pub use apply::{Apply, restores_settings};

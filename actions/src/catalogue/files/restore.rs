@@ -1,6 +1,6 @@
 //! `restore` returns an object to a version that the inventory has stored.
 
-use super::restore_readers;
+use super::{restore_deleted, restore_readers};
 use crate::catalogue::{change::undo_patch, effect::Impact, prelude::*};
 use crate::watcher;
 use cluster::objects::configured;
@@ -74,6 +74,7 @@ const DEFINITION: Definition = Definition {
                 RbacResource("networking.k8s.io", "networkpolicies"),
             ],
         ),
+        (&[Create, Delete], &[SERVICES]),
         (&[List], ROLLOUT),
         (&[Delete], &[PODS]),
         (&[List], &[AUTOSCALERS, cluster::SCALED_OBJECTS]),
@@ -111,11 +112,14 @@ impl Action for Restore {
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
+    let Parameters { version, only, restart } = read_parameters(context.parameters)?;
+    if !only && let Some(plan) = Box::pin(restore_deleted::plan(context, version)).await? {
+        return Ok(plan);
+    }
     let subject = LiveTarget::read(&context).await?;
     let ledger = context.ledger.ok_or_else(|| {
         PlanError::Invalid("earlier versions are only available with Petrel's database".into())
     })?;
-    let Parameters { version, only, restart } = read_parameters(context.parameters)?;
     let (name, mut wanted) = match version {
         Some(number) => (format!("version {number}"), signed_version(ledger, &subject, number).await?),
         None if only => return Err(PlanError::Invalid("--only needs a version".into())),

@@ -35,6 +35,8 @@ pub enum FieldRole {
     PlannedTime,
     /// The changes that may have caused an incident.
     LikelyCause,
+    /// The label is a heading, and the lines of the value take the whole width below it.
+    Section,
     /// Which rule has requested a fix, and why. The card of its incident begins with the same facts.
     Origin,
 }

@@ -14,8 +14,8 @@ pub use form::form;
 
 use super::interaction::ACTION;
 use app::cards::{
-    Button, ButtonAction, ButtonStyle, Card, CardField, Piece, StepLineState, Table, draw, pieces, quoted,
-    visible,
+    Button, ButtonAction, ButtonStyle, Card, CardField, FieldRole, Piece, StepLineState, Table, draw, pieces,
+    quoted, visible,
 };
 use app::chat::button::ButtonPayload;
 use code::VisiblePart;
@@ -201,6 +201,8 @@ impl Drawing {
     fn fields(&mut self, fields: &[CardField]) {
         let mut room = FIELDS_ROOM.min(self.left);
         let mut drawn = Vec::new();
+        let (sections, fields): (Vec<&CardField>, Vec<&CardField>) =
+            fields.iter().partition(|field| field.has_role(FieldRole::Section));
         for CardField { label, value, .. } in fields {
             if room < 40 || drawn.len() >= MAX_FIELDS {
                 self.cut = true;
@@ -221,6 +223,14 @@ impl Drawing {
         }
         for some in drawn.chunks(limit::FIELDS) {
             self.blocks.push(SlackSectionBlock::new().with_fields(some.to_vec()).into());
+        }
+        for CardField { label, value, .. } in sections {
+            if self.left < FOOTER_ROOM + 40 {
+                self.cut = true;
+                break;
+            }
+            self.blocks.push(SlackDividerBlock::new().into());
+            self.paragraph(&format!("{}\n{}", visible::line(label), quoted(value)), self.left - FOOTER_ROOM);
         }
     }
 

@@ -23,7 +23,7 @@ const MAX_NAMES: u32 = 2_000;
 #[command(after_help = "Examples:\n  petrel why deploy/checkout -n shop\n  petrel why ns/shop --json\n  \
     kubectl cluster-info dump -n shop | petrel why ns/shop --from -")]
 pub struct WhyArgs {
-    /// Such as deploy/checkout, sts/db, pod/web-0, node/n1 or ns/shop [default: the namespace]
+    /// Such as deploy/checkout, sts/db, svc/ledger, pod/web-0, node/n1 or ns/shop [default: the namespace]
     #[arg(value_parser = parse_target)]
     target: Option<KindAndName>,
     /// The namespace [default: the one of your context]

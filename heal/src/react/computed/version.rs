@@ -6,6 +6,7 @@ use crate::healer::Healer;
 use crate::react::shared;
 use crate::why::edits::is_edit;
 use actions::catalogue::PlanError;
+use diagnosis::ChangeKind;
 use ledger::VersionFilter;
 use model::incident::Cause;
 use model::{IncidentId, ObjectVersion, action_name};
@@ -34,6 +35,17 @@ pub(super) async fn restore(
     let change = cause.and_then(|cause| cause.finding.change.as_ref());
     let change = change.filter(|change| change.object.kind == *kind && change.object.name == *name);
     let versions = healer.ledger.inventory().versions(&VersionFilter::of(&at.target, MAX_VERSIONS)).await?;
+    if let Some((deletion, last)) =
+        change.filter(|one| one.kind == ChangeKind::Deletion).zip(versions.first())
+    {
+        let basis = format!("the version before the deletion at {}", model::format_time(deletion.at));
+        return Ok(ComputedStep::new(
+            action_name::RESTORE,
+            &at.target,
+            json!({ "version": last.number }),
+            basis,
+        ));
+    }
     let chosen = match versions.windows(2).find(|pair| change.is_some_and(|change| change.at == pair[0].at)) {
         Some(pair) => Some(pair),
         None => last_edit(healer, &versions).await?,

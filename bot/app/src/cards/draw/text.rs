@@ -3,7 +3,7 @@
 
 use crate::cards::{
     card::{Card, StepLineState},
-    field::CardField,
+    field::{CardField, FieldRole},
     table::{MAX_PADDING, Table},
     visible,
 };
@@ -20,10 +20,16 @@ pub fn text(card: &Card, address: impl Fn(&str) -> String) -> String {
     if let Some(text) = &card.text {
         let _ = writeln!(out, "{text}");
     }
-    let width =
-        card.fields.iter().map(|field| field.label.chars().count()).max().unwrap_or(0).min(MAX_PADDING);
-    for CardField { label, value, .. } in &card.fields {
-        let _ = writeln!(out, "  {label:width$}  {value}");
+    let is_section = |field: &CardField| field.has_role(FieldRole::Section);
+    let labels =
+        card.fields.iter().filter(|field| !is_section(field)).map(|field| field.label.chars().count());
+    let width = labels.max().unwrap_or(0).min(MAX_PADDING);
+    for field in &card.fields {
+        let CardField { label, value, .. } = field;
+        let _ = match is_section(field) {
+            true => writeln!(out, "\n{label}\n  {}", value.replace('\n', "\n  ")),
+            false => writeln!(out, "  {label:width$}  {value}"),
+        };
     }
     let blocks =
         [card.table.as_ref().map(Table::columns), card.code.as_ref().map(|code| code.text.to_string())];
@@ -64,6 +70,13 @@ mod tests {
             ["a".repeat(70_000), "b".into()].map(|label| CardField::own((label, "True".to_string())));
         let card = Card { fields: fields.into(), ..Card::titled(Tone::Neutral, "Node") };
         assert!(text(&card, str::to_string).len() < 71_000);
+    }
+
+    #[test]
+    fn a_section_has_its_lines_below_its_heading() {
+        let fields = vec![CardField::new("Crash", "It fails.\nIt began.").with_role(FieldRole::Section)];
+        let shown = text(&Card { fields, ..Card::titled(Tone::Bad, "1 fault") }, str::to_string);
+        assert_eq!(shown, "1 fault\n\nCrash\n  It fails.\n  It began.\n");
     }
 
     #[test]

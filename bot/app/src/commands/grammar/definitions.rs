@@ -380,7 +380,7 @@ pub(super) const INCIDENT: OwnDefinition = OwnDefinition {
 
 pub(super) const WHY: OwnDefinition = OwnDefinition {
     name: "why",
-    about: "Name the fault of a workload, a namespace or an incident, with its evidence and its fix",
+    about: "Name the fault of a workload, a Service, a namespace or an incident, with its evidence and its fix",
     arguments: || vec![target_or_incident()],
     example: "why deploy/checkout -n shop -c prod-eu",
     wants_target: true,

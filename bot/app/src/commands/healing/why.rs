@@ -1,18 +1,18 @@
-//! The command `why` names the faults of a workload, a namespace or an incident. For an incident,
-//! it also asks the language model of `workers::investigate`, if there is one.
+//! The command `why` names the faults of a workload, a Service, a namespace or an incident. For an
+//! incident, it also asks the language model of `workers::investigate`, if there is one.
 
 use super::incidents::find_id;
 use super::intervene::no_such_incident;
 use crate::App;
 use crate::access::{Guard, permission};
-use crate::cards::{Button, Card, CardField, Code, Tone, draw};
+use crate::cards::{Button, Card, CardField, FieldRole, Tone, draw};
 use crate::commands::grammar::OwnLine;
 use crate::commands::line::target;
 use crate::commands::people::identities;
 use crate::commands::reply::{Caller, CommandResult, Reply, Stop};
 use crate::shown::Shown;
 use actions::policy::{self, Access};
-use diagnosis::{Alert, Fix, Scope};
+use diagnosis::{Alert, ChangeKind, Finding, Fix, Scope};
 use heal::why::{Limits, Question, ReadRight, Report, ask, scope_of};
 use ledger::{Investigation, LedgerError};
 use model::IncidentId;
@@ -132,39 +132,41 @@ async fn diagnose(
 }
 
 fn card(report: &Report, cluster: &str) -> Card {
-    let (mut fields, mut evidence, mut buttons) = (Vec::new(), Vec::new(), Vec::new());
-    for finding in report.findings.iter().take(MAX_FINDINGS) {
-        let words = finding.explain(report.now);
-        let label = format!("{}: {}", report.name(&finding.object), words.title);
-        let mut lines =
-            vec![[Some(words.what), words.since].into_iter().flatten().collect::<Vec<_>>().join(" ")];
-        lines
-            .extend(finding.unsure.then(|| "Petrel is not sure: the evidence fits other faults too.".into()));
-        lines.extend(report.affected(finding).map(|names| format!("Also affected: {names}.")));
-        lines.push(format!("To do: {}", words.advice));
-        if !words.evidence.is_empty() {
-            evidence.extend((report.findings.len() > 1).then(|| format!("# {label}")));
-            evidence.extend(words.evidence.into_iter().map(|line| line.text));
-        }
-        fields.push(CardField::new(&label, Shown::own(lines.join("\n"))));
-        buttons.extend(finding.fix.as_ref().and_then(|fix| button(fix, cluster, buttons.len())));
-    }
-    buttons.truncate(MAX_BUTTONS);
-    let mut text = Vec::from_iter(report.findings.is_empty().then(|| report.coverage()));
-    text.extend(
-        (report.findings.len() > MAX_FINDINGS).then(|| format!("These are the first {MAX_FINDINGS}.")),
-    );
-    text.extend(report.gaps().map(|gaps| format!("Not checked: {}.", plain(&gaps))));
+    let shown = || report.findings.iter().take(MAX_FINDINGS);
+    let mut fields = Vec::from_iter(shown().map(|finding| section(report, finding)));
+    let gaps = report.gaps().map(|gaps| CardField::new("Not checked", Shown::own(plain(&gaps))));
+    fields.extend(gaps.map(|field| field.with_role(FieldRole::Section)));
+    let buttons = shown().enumerate().filter_map(|(position, finding)| button(finding, cluster, position));
+    let text = match report.findings.len() {
+        0 => Some(report.coverage()),
+        count => (count > MAX_FINDINGS).then(|| format!("These are the first {MAX_FINDINGS}.")),
+    };
     Card {
-        text: (!text.is_empty()).then(|| Shown::own(text.join("\n"))),
-        code: (!evidence.is_empty()).then(|| Code::plain(evidence.join("\n"))),
+        text: text.map(Shown::own),
         fields,
-        buttons,
+        buttons: buttons.take(MAX_BUTTONS).collect(),
         ..Card::titled(if report.findings.is_empty() { Tone::Neutral } else { Tone::Bad }, report.headline())
     }
 }
 
-fn button(fix: &Fix, cluster: &str, position: usize) -> Option<Button> {
+/// Says what is wrong and since when, then the evidence, then what to do.
+fn section(report: &Report, finding: &Finding) -> CardField {
+    let words = finding.explain(report.now);
+    let doubt = if finding.unsure { " (not sure)" } else { "" };
+    let heading = format!("{}{doubt}: {}", words.title, report.name(&finding.object));
+    let mut lines = vec![Shown::own(words.what)];
+    lines.extend(words.since.map(Shown::own));
+    lines.extend(words.evidence.into_iter().map(|line| match line.is_private {
+        true => Shown::free(line.text, ""),
+        false => Shown::own(line.text),
+    }));
+    lines.extend(report.affected(finding).map(|names| Shown::own(format!("Also affected: {names}."))));
+    lines.push(Shown::own(format!("To do: {}", words.advice)));
+    CardField::new(&heading, Shown::join(lines, "\n")).with_role(FieldRole::Section)
+}
+
+fn button(finding: &Finding, cluster: &str, position: usize) -> Option<Button> {
+    let fix = finding.fix.as_ref()?;
     let (object, namespace) = Report::typed(fix)?;
     let (label, line) = match fix {
         Fix::Rollback { workload, .. } => {
@@ -172,6 +174,9 @@ fn button(fix: &Fix, cluster: &str, position: usize) -> Option<Button> {
         }
         Fix::Scale { workload, replicas } => {
             (format!("Scale {} to {replicas}", workload.name), format!("scale {object} {replicas}"))
+        }
+        Fix::Revert { object: deleted } if finding.change.as_ref()?.kind == ChangeKind::Deletion => {
+            (format!("Restore {}", deleted.name), format!("restore {object}"))
         }
         Fix::Revert { object: changed } => {
             (format!("Show versions of {}", changed.name), format!("versions {object}"))

@@ -160,7 +160,7 @@ fn fields(fields: &[CardField]) -> Html {
         @if !fields.is_empty() {
             dl {
                 @for field in fields {
-                    div.warning[field.has_role(FieldRole::Warning)] {
+                    div.warning[field.has_role(FieldRole::Warning)].section[field.has_role(FieldRole::Section)] {
                         dt { (visible::line(&field.label)) }
                         dd data-planned[field.has_role(FieldRole::PlannedTime)] { (lines(&field.value)) }
                     }
