@@ -1,10 +1,11 @@
 //! Tests the command `why`, and what a diagnosis costs.
 
 use crate::environment::{Environment, POLICY, ROOM};
-use app::cards::draw;
+use app::cards::{FieldRole, draw};
 use diagnosis::{ObjectRef, Scope};
 use heal::why::{Limits, Question, ReadRight, ask};
-use ledger::testing::eventually;
+use ledger::{VersionFilter, testing::eventually};
+use model::Target;
 use serde_json::json;
 
 /// `checkout` calls `payroll` in the namespace `staff`, whose pods fit on no node.
@@ -53,6 +54,29 @@ async fn why_answers_about_an_incident_without_a_language_model() {
     let id = env.incident().await;
     env.answer("ann", &format!("why {}", id.short()), &["vault=yes"]).await;
     env.answer("ann", &format!("incident {id}"), &["depends on Deployment payroll in staff", "To do:"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn why_answers_about_a_service_and_offers_to_restore_a_deleted_one() {
+    let env = with_failing_callee(POLICY, "why_service").await;
+    let card = env.answer("ann", "why svc/payroll -n staff", &["vault=yes"]).await;
+    assert!(card.fields[0].has_role(FieldRole::Section) && card.code.is_none(), "{card:#?}");
+
+    let selector = env.object("apps/v1", "Deployment", "checkout")["spec"]["selector"]["matchLabels"].take();
+    env.apply(json!({
+        "apiVersion": "v1", "kind": "Service", "metadata": {"name": "till", "namespace": "shop"},
+        "spec": {"selector": selector, "ports": [{"port": 80}]},
+    }));
+    let target = Target::new("prod-eu", Some("shop"), "Service", "till");
+    eventually("a version", async || {
+        !env.app.ledger.inventory().versions(&VersionFilter::of(&target, 1)).await.unwrap().is_empty()
+    })
+    .await;
+    env.delete("v1", "Service", Some("shop"), "till");
+    let card = env.answer("ann", "why svc/till", &["Missing Service", "was deleted"]).await;
+    let request = env.ask(card.buttons[0].line.as_deref().unwrap()).await;
+    env.approve(&request).await;
+    assert_eq!(env.object("v1", "Service", "till")["spec"]["selector"], selector);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -157,6 +157,39 @@ async fn ten_faults_are_named_and_those_with_a_safe_fix_are_repaired() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_service_is_restored_and_a_deleted_workload_is_named() {
+    let front = service("front", &[("LEDGER_URL", "http://ledger:8080"), ("STOCK_URL", "http://stock:8080")]);
+    let Some(shop) = Shop::open(&[service("ledger", &[]), service("stock", &[]), front], 0).await else {
+        return;
+    };
+    let cluster = &shop.env.cluster;
+    for name in ["front", "ledger", "stock"] {
+        cluster.ready("Deployment", name, 1).await;
+    }
+    // The inventory must have seen the pod that the deletion takes away.
+    let pods = ledger::InventoryFilter {
+        clusters: vec!["measured".into()],
+        namespace: Some(cluster.namespace.clone()),
+        owner: Some("Deployment/stock".into()),
+        kinds: vec!["Pod".into()],
+        limit: 1,
+        ..Default::default()
+    };
+    wait::until("a known pod", || async { shop.env.ledger.inventory().list(&pods).await.ok()?.pop() }).await;
+    cluster.delete("v1", "Service", "ledger").await.expect("a deletion");
+    cluster.delete("apps/v1", "Deployment", "stock").await.expect("a deletion");
+
+    let fix = shop.accept_proposal("ledger").await;
+    assert_eq!(fix["state"], "succeeded", "{fix:#}");
+    assert_eq!(cluster.get("v1", "Service", "ledger").await["spec"]["selector"], json!({"app": "ledger"}));
+    let cause = async || shop.incident("stock", |_| true).await.1.cause().cloned();
+    let finding = wait::until("a cause", cause).await.finding;
+    assert_eq!((finding.fault, finding.fix), (diagnosis::Fault::Deleted, None));
+    let answer = why(&cluster.kubeconfig, &["svc/stock", "-n", &cluster.namespace]).await.expect("an answer");
+    assert!(answer.contains("no pod has app=stock") && answer.contains("Deployment front"), "{answer}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_and_a_file_with_its_objects_get_the_same_answer() {
     let folder = tempfile::tempdir().expect("a folder");
     let cluster = Cluster::start("laptop", folder.path(), 1).await.expect("a cluster");
