@@ -29,7 +29,7 @@ pub(super) fn write_the_same(one: &Step, other: &Step) -> bool {
 
 /// Returns true if two steps may overwrite each other. A server-side apply removes fields that it
 /// does not name. So it counts as writing all fields, like Helm, a creation and a deletion.
-pub fn may_overwrite(one: &Step, other: &Step) -> bool {
+pub(super) fn may_overwrite(one: &Step, other: &Step) -> bool {
     let writes_all = |step: &Step| {
         matches!(
             step,

@@ -3,13 +3,21 @@
 //! Once a temporary change is in the cluster, [`model::Layers`] say whose value is due. So it conflicts
 //! with nothing, unless it comes from a runbook or meets `prepare`.
 
+mod correction;
 mod fields;
+mod obsolete;
+mod order;
 #[cfg(test)]
 mod tests;
 
-pub use fields::may_overwrite;
+pub use correction::{is_later, is_taken_back, may_be_corrected, yields_target};
+pub use obsolete::{Replanned, can_make_obsolete, may_be_obsolete, why_obsolete};
+pub use order::{
+    approved_at, is_later_command, is_newer_break_glass, is_other_rebuild, overwrites_since, runs_at_once,
+};
 
 use cluster::footprint::FieldPath;
+use correction::{is_repetition, may_correct};
 use fields::write_the_same;
 use jiff::SignedDuration;
 use ledger::{Relation, RequestView};
@@ -17,10 +25,7 @@ use model::{
     Ask, LayerKind, MaskedEffect, MaskedPlan, ObjectRef, Phase, Plan, Request, RequestState, Step, StepState,
     Timing, UndoWhen, action_name,
 };
-use serde_json::Value;
 
-/// Pairs of actions that set one field to its two values.
-const OPPOSITES: [[&str; 2]; 2] = [[action_name::PAUSE, action_name::RESUME], ["cordon", "uncordon"]];
 /// Planned starts that differ less than this are the same start, typed twice as `in 2h`.
 const SAME_START: SignedDuration = SignedDuration::from_mins(2);
 
@@ -178,63 +183,4 @@ pub fn progress(view: &RequestView) -> Progress {
 pub fn is_writing(view: &RequestView) -> bool {
     let open = view.steps.iter().filter(|record| record.state == StepState::Intended);
     open.filter_map(|record| view.request.plan.step(record.phase, record.index)).any(|step| step.is_change())
-}
-
-/// Returns true if both ask for the same change. Two of `scale +1` add up, and two of `restart`
-/// do not contradict each other.
-pub fn is_repetition(one: &Ask, other: &Ask) -> bool {
-    one.target == other.target && one.is_same_change(other)
-}
-
-/// Returns true if one person has made both requests, for the same time.
-pub fn may_correct(newer: &Ask, older: &Ask) -> bool {
-    let has_same_start = match (newer.not_before, older.not_before) {
-        (Some(one), Some(other)) => one.duration_since(other).abs() < SAME_START,
-        (one, other) => one == other,
-    };
-    newer.person == older.person && !newer.actor.is_agent() && !older.actor.is_agent() && has_same_start
-}
-
-/// Returns true if `newer` is `older` with other values. Use this only for a command that asks for
-/// the present state, and so has no effects to compare.
-pub fn has_only_other_values(newer: &Ask, older: &Ask) -> bool {
-    let actions = [newer.action.as_str(), older.action.as_str()];
-    let are_opposite = OPPOSITES.iter().any(|pair| pair.iter().all(|action| actions.contains(action)));
-    let is_in_older = |(name, value): (&String, &Value)| match (value, &older.parameters[name]) {
-        (Value::Object(ours), Value::Object(theirs)) => ours.keys().any(|key| theirs.contains_key(key)),
-        (ours, theirs) if name == "container" => ours == theirs,
-        (_, theirs) => !theirs.is_null(),
-    };
-    newer.target == older.target
-        && (are_opposite || actions[0] == actions[1])
-        && newer.parameters.as_object().into_iter().flatten().all(is_in_older)
-}
-
-/// Returns true if a plan only patches its target, for good. Planning it again is cheap, and needs
-/// no secret parameter.
-pub fn is_lasting_patch(plan: &MaskedPlan) -> bool {
-    let mut changes = plan.steps.iter().map(AsRef::<Step>::as_ref).filter(|step| step.is_change());
-    action_name::is_built_in(&plan.action)
-        && !plan.flow.policy_per_object
-        && plan.flow.undo != UndoWhen::Always
-        && !plan.is_drill()
-        && changes.all(|step| matches!(step, Step::Patch { .. }))
-}
-
-/// Returns true if `waiting` asks for exactly the change of `done`.
-pub fn is_superseded(waiting: &Request, done: &Request) -> bool {
-    let plan = &waiting.plan;
-    may_cancel(waiting, done)
-        && plan.action == done.plan.action
-        && plan.parameters == done.plan.parameters
-        && plan.steps == done.plan.steps
-}
-
-/// Returns true if `waiting` has the target of `done`, is not automatic and has no planned start.
-pub fn may_cancel(waiting: &Request, done: &Request) -> bool {
-    let ask = &waiting.ask;
-    // Leave requests of healing rules and schedules alone. They withdraw their own requests, and
-    // would mistake a cancellation for a person's refusal.
-    let is_automatic = ask.actor.is_alert() || matches!(ask.actor.kind(), "schedule" | "forecast");
-    !is_automatic && ask.not_before.is_none() && waiting.plan.target == done.plan.target
 }

@@ -1,6 +1,8 @@
+use super::correction::has_only_other_values;
+use super::obsolete::{is_lasting_patch, is_superseded};
 use super::*;
 use model::{MaskedEffect, Person, Secrecy, StepRecord, examples};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Returns an open request by ann that changes `field` of the Deployment `web` to `value`.
 fn setting(field: &str, value: u32, state: RequestState) -> Request {

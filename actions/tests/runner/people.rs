@@ -6,7 +6,7 @@ use actions::catalogue::undo_parameters;
 use app::cards::draw;
 use engine::gate::SubmitOutcome;
 use jiff::SignedDuration;
-use ledger::{DecisionOutcome, Relation, RequestOrigin};
+use ledger::{AfterCancel, DecisionOutcome, Relation, RequestOrigin};
 use model::{Ask, Person, RequestId, action_name, examples};
 use serde::Deserialize;
 use serde_json::Value;
@@ -61,7 +61,8 @@ async fn send(env: &Environment, ask: Ask) -> Result<RequestId, String> {
 pub async fn undo(env: &Environment, id: RequestId) -> Result<Option<RequestId>, String> {
     let request = env.view(id).await.request;
     if !request.state.is_final() {
-        let outcome = env.gate().cancel_and_undo(id, &request.ask.actor, None, env.ledger.now()).await;
+        let outcome =
+            env.gate().cancel_and(AfterCancel::Undo, id, &request.ask.actor, None, env.ledger.now()).await;
         assert!(matches!(outcome, Ok(DecisionOutcome::Accepted(_))), "{outcome:?}");
         return Ok(None);
     }

@@ -34,19 +34,9 @@ impl Gate {
         self.cancel_and(AfterCancel::AsPlanned, request, actor, why, now).await
     }
 
-    /// Like [`Gate::cancel`], and a run that has begun undoes its changes. That needs no approval,
-    /// because the undo is part of the approved plan.
-    pub async fn cancel_and_undo(
-        &self,
-        request: RequestId,
-        actor: &Actor,
-        why: Option<&str>,
-        now: Timestamp,
-    ) -> Result<DecisionOutcome, LedgerError> {
-        self.cancel_and(AfterCancel::Undo, request, actor, why, now).await
-    }
-
-    async fn cancel_and(
+    /// Like [`Gate::cancel`], with a choice for a run that has begun. Its undo needs no approval,
+    /// because that is part of the approved plan.
+    pub async fn cancel_and(
         &self,
         then: AfterCancel,
         request: RequestId,

@@ -1,15 +1,13 @@
-//! A person's last word counts: a new request replaces or follows their older one for the same
-//! fields. Other requests for these fields conflict with it. [`actions::relation`] decides.
+//! Reads the requests that a new one may correct or conflict with, and stores what
+//! [`actions::relation`] decides about them.
 
 use super::plan::Submission;
 use super::{Gate, repeated};
 use actions::policy::Policy;
-use actions::relation::{
-    Progress, has_only_other_values, is_repetition, is_writing, may_correct, progress, relation,
-};
+use actions::relation::{self, Progress, is_later, is_writing, progress};
 use jiff::Timestamp;
 use ledger::{AfterCancel, Ledger, LedgerError, Relation, RequestFilter, RequestView};
-use model::{Ask, Request, RequestId, RequestState, Target, Timing};
+use model::{Ask, Request, RequestId, RequestState, Target};
 use std::collections::HashSet;
 use std::time::Duration;
 
@@ -64,16 +62,8 @@ impl Gate {
             limit: MAX_CORRECTED,
             ..RequestFilter::default()
         };
-        let asked_at = ask.sent_at.map_or(now, |sent_at| sent_at.min(now));
         let mut open = self.ledger.requests().list(&filter).await?;
-        open.retain(|older| {
-            // A file can contain the target of any request.
-            (older.ask.target.namespace == ask.target.namespace || repeated::has_file(ask))
-                && older.cancel.is_none()
-                && older.asked_at() <= asked_at
-                && may_correct(ask, &older.ask)
-                && !is_repetition(ask, &older.ask)
-        });
+        open.retain(|older| relation::may_be_corrected(ask, repeated::has_file(ask), older, now));
         let ids = open.iter().map(|older| older.id).chain(open.iter().flat_map(corrected_ids)).collect();
         views(&self.ledger, ids).await
     }
@@ -115,7 +105,7 @@ impl Gate {
         is_by_person: bool,
     ) -> Result<(), LedgerError> {
         let (requests, Ask { actor, person, .. }) = (self.ledger.requests(), &newer.ask);
-        match relation(newer, older, is_by_person) {
+        match relation::relation(newer, older, is_by_person) {
             Some(Relation::Replaces) => {
                 let why = format!("replaced by request {}", newer.id.short());
                 let (id, then) = (older.request.id, AfterCancel::ReplacedBy(newer.id));
@@ -160,21 +150,12 @@ impl Gate {
     }
 }
 
-/// Compares by the time of the chat if both come from one identity, because chats can be late.
-fn is_later(one: &Request, other: &Request) -> bool {
-    let is_same_clock = one.ask.actor == other.ask.actor;
-    let order =
-        |request: &Request| (is_same_clock.then(|| request.asked_at()), request.created_at, request.id.0);
-    order(one) > order(other)
-}
-
 impl Submission<'_> {
     /// Returns the request that keeps the target busy, if this one may be its correction.
     pub async fn own_blocker(&self, busy: Option<RequestId>) -> Result<Option<Request>, LedgerError> {
         let Some(id) = busy.filter(|_| is_by_person(self.policy, &self.ask)) else { return Ok(None) };
         let blocker = self.gate.ledger.requests().view(id).await?.map(|view| view.request);
-        Ok(blocker
-            .filter(|other| other.ask.person == self.ask.person && !is_repetition(&self.ask, &other.ask)))
+        Ok(blocker.filter(|other| relation::yields_target(other, &self.ask)))
     }
 
     /// Handles a command that asks for the present state: cancels the person's requests that are
@@ -187,30 +168,20 @@ impl Submission<'_> {
             return Ok(Vec::new());
         };
         let named = action.changes(&ask.target, self.full_parameters);
-        let asked_at = ask.sent_at.map_or(self.now, |sent_at| sent_at.min(self.now));
         let mut taken = Vec::new();
         for older in gate.open_on(named.iter().map(Target::key), self.id).await? {
-            let Request { id, ask: earlier, plan, .. } = &older.request;
-            // A file names its objects. Other commands are about everything that their target has.
-            let mut objects =
-                plan.effects.iter().filter(|one| one.timing == Timing::Run).flat_map(|one| &one.object);
-            let covers = named.contains(&ask.target)
-                || objects.all(|object| {
-                    named.iter().any(|one| (&one.kind, &one.name) == (&object.kind, &object.name))
-                });
-            let is_corrected = may_correct(ask, earlier) && has_only_other_values(ask, earlier);
-            if !is_corrected || !covers || is_repetition(ask, earlier) || older.request.asked_at() > asked_at
-            {
+            if !relation::is_taken_back(ask, &named, &older.request, self.now) {
                 continue;
             }
+            let id = older.request.id;
             if progress(&older) == Progress::NotBegun {
                 let why = Some("a later command keeps the present state");
                 gate.ledger
                     .requests()
-                    .cancel(*id, &ask.actor, Some(&ask.person), why, self.gate.ledger.now())
+                    .cancel(id, &ask.actor, Some(&ask.person), why, self.gate.ledger.now())
                     .await?;
             }
-            taken.extend(gate.until_written(*id).await?.map(|view| view.request));
+            taken.extend(gate.until_written(id).await?.map(|view| view.request));
         }
         Ok(taken)
     }

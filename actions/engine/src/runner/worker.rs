@@ -1,13 +1,14 @@
 //! The runner with its configuration.
 
 use crate::identity;
-use actions::catalogue::Catalogue;
-use actions::policy::PolicyHandle;
-use cluster::Clusters;
+use actions::catalogue::{Action, Catalogue, PlanContext, Premises};
+use actions::policy::{Access, PolicyHandle};
+use cluster::{Cluster, Clusters};
 use ledger::Ledger;
-use model::{Actor, RoomId};
+use model::{Actor, Request, RoomId};
 use prometheus_client::metrics::histogram::Histogram;
 use sandbox::Sandbox;
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -48,6 +49,35 @@ pub struct Runner {
 }
 
 impl Runner {
+    /// Returns the context in which a stored request is planned again, apart from other requests.
+    /// `parameters` are those of its plan, because the request's own lack the text of attached files.
+    pub(crate) fn plan_context<'a>(
+        &'a self,
+        action: &'static dyn Action,
+        request: &'a Request,
+        parameters: &'a Value,
+        cluster: &'a Cluster,
+        may_read: &'a (dyn Fn(&Access) -> Result<(), String> + Sync),
+    ) -> PlanContext<'a> {
+        PlanContext {
+            action: action.name(),
+            catalogue: &self.catalogue,
+            risk: action.definition().risk,
+            cluster,
+            target: &request.ask.target,
+            parameters,
+            request: request.id,
+            at: request.created_at,
+            may_read,
+            person: &request.ask.person,
+            approved: None,
+            corrects: &[],
+            premises: Premises::default(),
+            may_name_all: self.policy.current().allows_all_queries(),
+            ledger: Some(&self.ledger),
+        }
+    }
+
     /// Returns the name of the person who owns an identity. Falls back to the identity itself.
     pub async fn name_of(&self, actor: &Actor) -> String {
         let policy = self.policy.current();

@@ -18,7 +18,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use engine::gate::{Ballot, RunAnswer};
 use jiff::Timestamp;
-use ledger::{DecisionOutcome, RequestFilter, RequestView};
+use ledger::{AfterCancel, DecisionOutcome, RequestFilter, RequestView};
 use model::{Actor, Person, Refusal, RequestId, RequestState};
 
 /// Executes one command.
@@ -213,7 +213,7 @@ pub(super) async fn cancel(
     let request = named(&app, &actor, &id).await?;
     let now = app.now();
     let cancelled = match undo {
-        true => app.gate.cancel_and_undo(request, &actor, reason.as_deref(), now).await?,
+        true => app.gate.cancel_and(AfterCancel::Undo, request, &actor, reason.as_deref(), now).await?,
         false => app.gate.cancel(request, &actor, reason.as_deref(), now).await?,
     };
     decided(&app, &actor, request, cancelled, now).await

@@ -1,13 +1,13 @@
 //! Stops a request that would overwrite a newer change (G3): an emergency change that its approvers
 //! have not seen, or the requester's own correction. Also stops a rebuild whose turn has come only
-//! because the rebuild before it was stopped.
+//! because the rebuild before it was stopped. Reads the other requests, and [`actions::relation`] decides.
 
 use crate::runner::lease::{Result, RunLease};
-use actions::relation::may_overwrite;
-use jiff::{SignedDuration, Timestamp};
-use ledger::{Ledger, LedgerError, RequestFilter, RequestView};
+use actions::relation;
+use jiff::Timestamp;
+use ledger::{Ledger, LedgerError, RequestFilter};
 use model::outcome::Veto;
-use model::{Decision, Phase, Plan, Request, RequestState, Step, StepState, action_name};
+use model::{Decision, Plan, Request, RequestState, action_name};
 
 /// Maximum number of requests of each kind that Petrel compares with a plan.
 const MAX_COMPARED: u32 = 1_000;
@@ -42,8 +42,7 @@ async fn has_unfinished_rebuild(
         let (cluster, namespace) = (Some(target.cluster.clone()), target.namespace.clone());
         let filter = RequestFilter { states, cluster, namespace, updated_after, ..started() };
         for other in ledger.requests().list(&filter).await? {
-            if other.id != request.id
-                && action_name::is_rebuild(&other.plan.action)
+            if relation::is_other_rebuild(&other, request)
                 && ledger.requests().view(other.id).await?.and_then(|view| view.run?.started_at).is_some()
             {
                 return Ok(true);
@@ -62,8 +61,7 @@ async fn break_glass_requests(lease: &RunLease, request: &Request, plan: &Plan) 
         ..started()
     };
     let mut others = lease.write(|| ledger.requests().list(&filter)).await?;
-    // Of two break-glass requests, the newer one wins.
-    others.retain(|other| !request.ask.break_glass || other.asked_at() > request.asked_at());
+    others.retain(|other| relation::is_newer_break_glass(other, request));
     Ok(others)
 }
 
@@ -71,22 +69,17 @@ async fn break_glass_requests(lease: &RunLease, request: &Request, plan: &Plan) 
 /// can run first if a chat delivers this command late, or if its planning is slow.
 async fn later_commands(lease: &RunLease, request: &Request, plan: &Plan) -> Result<Vec<Request>> {
     let ledger = &lease.ledger;
-    let ask = &request.ask;
-    // People expect a request with votes or a planned start to run after later commands.
-    let runs_at_once = matches!(request.decision, Decision::Allow { .. }) && ask.not_before.is_none();
-    if !runs_at_once || ask.room.is_none() || !ask.actor.is_in_chat() {
+    if !relation::runs_at_once(request) {
         return Ok(Vec::new());
     }
     let filter = RequestFilter {
         targets: vec![plan.target.key()],
-        person: Some(ask.person.clone()),
+        person: Some(request.ask.person.clone()),
         after: Some(request.asked_at()),
         ..started()
     };
     let mut others = lease.write(|| ledger.requests().list(&filter)).await?;
-    let times = |one: &Request| (one.ask.sent_at, one.created_at);
-    // The times of other identities come from other clocks.
-    others.retain(|other| other.ask.actor == ask.actor && is_clearly_later(times(other), times(request)));
+    others.retain(|other| relation::is_later_command(other, request));
     Ok(others)
 }
 
@@ -105,32 +98,19 @@ async fn may_overwrite_any(
         let Some(view) = lease.write(|| lease.ledger.requests().view(other.id)).await? else {
             continue;
         };
-        let conflicts = |theirs: &Step| plan.steps.iter().any(|ours| may_overwrite(ours, theirs));
-        if steps_executed_after(&view, approved_at).any(conflicts) {
+        if relation::overwrites_since(plan, &view, approved_at) {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// Returns the time of the first vote, or `asked_at` if the request needs no votes.
 async fn approved_at(lease: &RunLease, request: &Request) -> Result<Timestamp> {
-    let ledger = &lease.ledger;
-    if matches!(request.decision, Decision::Allow { .. }) {
-        return Ok(request.asked_at());
-    }
-    let view = lease.write(|| ledger.requests().view(request.id)).await?;
-    Ok(view.and_then(|view| Some(view.votes.first()?.at)).unwrap_or(request.asked_at()))
-}
-
-/// Compares two commands by the time of their chat, or by their arrival if neither has such a time.
-/// Ignores differences of less than a second, because Slack's slash commands have whole seconds.
-fn is_clearly_later(one: (Option<Timestamp>, Timestamp), other: (Option<Timestamp>, Timestamp)) -> bool {
-    let (one, other) = match (one, other) {
-        ((Some(one), _), (Some(other), _)) | ((None, one), (None, other)) => (one, other),
-        _ => return false,
+    let view = match request.decision {
+        Decision::Allow { .. } => None,
+        _ => lease.write(|| lease.ledger.requests().view(request.id)).await?,
     };
-    one.duration_since(other) >= SignedDuration::from_secs(1)
+    Ok(relation::approved_at(request, &view.map(|view| view.votes).unwrap_or_default()))
 }
 
 /// Returns a filter for the requests that may have changed something.
@@ -138,27 +118,4 @@ fn started() -> RequestFilter {
     use RequestState::{Cancelled, Failed, Running, Succeeded, Unknown, Unverified, Verifying};
     let states = vec![Running, Verifying, Succeeded, Unverified, Failed, Unknown, Cancelled];
     RequestFilter { states, limit: MAX_COMPARED, ..RequestFilter::default() }
-}
-
-/// Returns the steps of a request's plan that took effect after `time`, or may still do so.
-fn steps_executed_after(view: &RequestView, time: Timestamp) -> impl Iterator<Item = &Step> {
-    (view.steps.iter())
-        .filter(|record| record.phase == Phase::Act)
-        .filter(|record| matches!(record.state, StepState::Intended | StepState::Done | StepState::Unknown))
-        .filter(move |record| record.ended_at.is_none_or(|at| at > time))
-        .filter_map(|record| Some(view.request.plan.steps.get(record.index as usize)?.for_display()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn commands_are_compared_only_by_the_same_clock() {
-        let at = |millis| Timestamp::from_millisecond(millis).unwrap();
-        assert!(is_clearly_later((Some(at(3_000)), at(0)), (Some(at(1_000)), at(9_000))));
-        assert!(is_clearly_later((None, at(3_000)), (None, at(1_000))));
-        assert!(!is_clearly_later((Some(at(1_700)), at(1_700)), (Some(at(1_000)), at(1_800))));
-        assert!(!is_clearly_later((None, at(20_000)), (Some(at(6_000)), at(26_000))));
-    }
 }

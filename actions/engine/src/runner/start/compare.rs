@@ -6,6 +6,7 @@ use crate::runner::access::read::{list_file, objects_of_file};
 use crate::runner::attempt::Attempt;
 use actions::catalogue::{self, Catalogue, PlanContext, PlanError, relative};
 use actions::listed::{ListedObjects, version_of_all};
+use actions::policy::Access;
 use cluster::objects::{STEP_ANNOTATION, annotation, request_of_key, resource_version};
 use cluster::{Cluster, ClusterError, gitops, readiness};
 use jiff::SignedDuration;
@@ -81,26 +82,15 @@ pub(crate) async fn check_plan(attempt: &mut Attempt<'_>, step: &Step) -> Result
     };
     let policy = attempt.runner.policy.current();
     let corrects = gate::corrected_by(&attempt.runner.ledger, request).await?;
+    let cluster = attempt.access.as_requester()?;
+    let may_read = |scope: &Access| {
+        gate::may_read(&attempt.runner.clusters, &policy, request, scope, attempt.lease.now())
+    };
     let context = PlanContext {
-        action: action.name(),
-        catalogue: &attempt.runner.catalogue,
-        risk: action.definition().risk,
-        cluster: &attempt.access.as_requester()?,
-        target: &request.ask.target,
-        // Use the plan's parameters, because those in the request lack the text of attached
-        // files.
-        parameters: &plan.parameters,
-        request: request.id,
-        at: request.created_at,
-        may_read: &|scope| {
-            gate::may_read(&attempt.runner.clusters, &policy, request, scope, attempt.lease.now())
-        },
-        person: &request.ask.person,
         approved,
         corrects: &corrects,
         premises: catalogue::Premises::of(request),
-        may_name_all: policy.allows_all_queries(),
-        ledger: Some(&attempt.runner.ledger),
+        ..attempt.runner.plan_context(action, request, &plan.parameters, &cluster, &may_read)
     };
     let (new_plan, warnings) = cluster::with_warnings(catalogue::plan_with_warnings(action, context)).await;
     if action.is_relative(&plan.parameters)

@@ -11,7 +11,7 @@ use crate::shown::Shown;
 use actions::catalogue::{NoUndo, steps_to_undo, undo_parameters};
 use actions::policy::PlannedStart;
 use jiff::Timestamp;
-use ledger::{LedgerError, RequestView};
+use ledger::{AfterCancel, LedgerError, RequestView};
 use model::{Actor, Refusal, Request, RequestId, RequestState, RunChoice, UndoWhen, WORKLOADS, action_name};
 
 /// Turns `undo <ID>` into the change that it asks for, if that request has ended.
@@ -55,7 +55,10 @@ pub async fn handle_open(app: &App, caller: &Caller, command: &OwnLine) -> Comma
         let reason = format!("This change has no undo. `cancel {}` stops it.", id.short());
         return Err(Refusal::Invalid { reason }.into());
     }
-    let outcome = app.gate.cancel_and_undo(*id, &caller.actor, command.why().as_deref(), caller.now).await?;
+    let outcome = app
+        .gate
+        .cancel_and(AfterCancel::Undo, *id, &caller.actor, command.why().as_deref(), caller.now)
+        .await?;
     Ok(decided(app, &caller.actor, *id, outcome, caller.now).await?)
 }
 
