@@ -127,6 +127,21 @@ async fn a_value_keeps_a_character_that_yaml_reads_as_a_line_break() {
 }
 
 #[tokio::test]
+async fn a_file_removes_its_fields_again_after_their_undo() {
+let env = Environment::new("runner_apply_undone").await.with_rules(crate::runner::people::RULES);
+let _runner = env.runner("w1").await;
+let data = || env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "settings").expect("it")["data"].clone();
+let (both, one) = (json!({"A": "1", "B": "1"}), json!({"A": "1"}));
+applied(&env, &[settings(both.clone())]).await;
+let (id, ..) = applied(&env, &[settings(one.clone())]).await;
+let undo = crate::runner::people::undo(&env, id).await.expect("an undo").expect("a request");
+env.ends(undo, RequestState::Succeeded).await;
+assert_eq!(data(), both);
+applied(&env, &[settings(one.clone())]).await;
+assert_eq!(data(), one);
+}
+
+#[tokio::test]
 async fn a_file_creates_and_changes_objects_and_the_next_one_removes_what_it_no_longer_has() {
     let env = Environment::new("runner_apply").await;
     env.deployment("checkout", 1).await;

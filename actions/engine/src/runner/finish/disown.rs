@@ -5,12 +5,13 @@ use crate::runner::access::client::ClusterAccess;
 use crate::runner::access::retry::{Retry, Setback};
 use crate::runner::lease::Result;
 use crate::runner::permit::permits::cleanup_permit;
-use crate::runner::records::footprints::applied_before;
+use crate::runner::records::footprints::{applied_before, applied_before_request};
 use crate::runner::records::history::History;
+use actions::catalogue::undone_request;
 use actions::watcher;
 use cluster::{Cluster, ClusterError, KnownObject};
 use futures::{StreamExt, TryStreamExt, stream};
-use ledger::Ledger;
+use ledger::{Ledger, RequestView};
 use model::{ObjectRef, Outcome, Plan, RequestState, Step, StepState};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -36,16 +37,23 @@ async fn disown(access: &ClusterAccess<'_>, history: History<'_>, ended: &Outcom
     if history.last_change().is_none() && ended.state() != RequestState::Unknown {
         return Ok(());
     }
-    let give_up = access.lease.instant() + WITHIN;
+    let (lease, plan) = (access.lease, history.plan);
+let undone = match undone_request(&plan.action, &plan.parameters) {
+Some(id) => lease.write(|| lease.ledger.requests().view(id)).await?.map(Box::new),
+None => None,
+};
+let undone = undone.as_deref();
+let give_up = access.lease.instant() + WITHIN;
     let changed = changed(history.plan);
-    let disown = |(object, created, hub)| disown_one(access, history, object, created, hub, give_up);
+    let disown = |(object, created, hub)| disown_one(access, history, undone, object, created, hub, give_up);
     stream::iter(changed).map(Ok).try_for_each_concurrent(AT_ONCE, disown).await
 }
 
 async fn disown_one(
     access: &ClusterAccess<'_>,
     history: History<'_>,
-    object: &ObjectRef,
+undone: Option<&RequestView>,
+object: &ObjectRef,
     created: bool,
     hub: Option<&str>,
     give_up: Instant,
@@ -55,6 +63,10 @@ async fn disown_one(
     let mut known =
         if hub.is_none() { access.with_known(object, std::mem::take) } else { KnownObject::default() };
     known.applied = applied_before(history, object);
+// The fields that an undo brings back are those of the earlier file again.
+if let Some(undone) = undone {
+known.applied.extend(&applied_before_request(undone, object));
+}
     loop {
         match cluster.disown_known(&cleanup_permit(access.lease)?, object, created, &known).await {
             Ok(()) | Err(ClusterError::NotFound { .. }) => return Ok(()),
