@@ -70,7 +70,7 @@ fn undone_by(view: &RequestView) -> Option<RequestId> {
 fn in_effect(view: &RequestView, until: Timestamp) -> String {
     let newer = Vec::from_iter(view.others(Relation::OverriddenBy).map(|id| id.short())).join(" or ");
     let except =
-        if newer.is_empty() { newer } else { format!(", except where request {newer} overrides it") };
+        if newer.is_empty() { newer } else { format!(", except while request {newer} overrides it") };
     let plan = &view.request.plan;
     let older = view.others(Relation::Overrides).next();
     let older =
