@@ -7,13 +7,15 @@ use cluster::views::apps::{Deployment, DeploymentSpec};
 use cluster::views::core::{Container, PodSpec, PodTemplateSpec, ResourceRequirements};
 use cluster::views::{Amounts, QuantityText, ReplicaRange, Replicas, Scaler, View, WithJson, typed};
 use cluster::{Cluster, ClusterError, footprint};
+use connect::metric::pod_group;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ledger, LedgerError};
-use model::{
+use model::{action_name, TemporaryChange, 
     AlikePods, Allowance, ContainerSize, LayeredObject, Layers, MaskedEffect, ObjectRef, Request, Resource,
     ScalerSetting, WorkloadSize,
 };
 use serde_json::json;
+use std::collections::HashMap;
 use std::ops::Range;
 
 /// After the end of a temporary change, an autoscaler needs this long to remove its pods.
@@ -221,16 +223,35 @@ impl TemporaryTimes {
     ) -> Result<TemporaryTimes, LedgerError> {
         let Some(ledger) = ledger else { return Ok(TemporaryTimes::default()) };
         let all = ledger.temporary().since(cluster, since - SCALE_DOWN).await?;
-        let times = all.iter().filter(|(_, request)| counts(request)).map(|(change, _)| {
-            change.began_at.as_second()
-                ..change.ended_at.map_or(i64::MAX, |end| (end + SCALE_DOWN).as_second())
-        });
-        Ok(TemporaryTimes(times.collect()))
-    }
+        let times = all.iter().filter(|(_, request)| counts(request)).map(|(change, _)| time_of(change));
+Ok(TemporaryTimes(times.collect()))
+}
+
+/// Reads the times in which a `prepare` has raised each workload, by its [`pod_group`].
+pub async fn of_preparations(
+ledger: Option<&Ledger>,
+cluster: &str,
+since: i64,
+) -> Result<HashMap<String, TemporaryTimes>, LedgerError> {
+let mut times = HashMap::<String, TemporaryTimes>::new();
+let Some((ledger, since)) = ledger.zip(Timestamp::from_second(since).ok()) else { return Ok(times) };
+let all = ledger.temporary().since(cluster, since - SCALE_DOWN).await?;
+for (change, request) in all.iter().filter(|(_, request)| request.ask.action == action_name::PREPARE) {
+let effects = request.plan.effects.iter();
+for workload in effects.filter_map(|effect| effect.workload.as_ref().or(effect.object.as_ref())) {
+times.entry(pod_group(workload)).or_default().0.push(time_of(change));
+}
+}
+Ok(times)
+}
 
     pub fn contain(&self, at: i64) -> bool {
         self.0.iter().any(|time| time.contains(&at))
     }
+}
+
+fn time_of(change: &TemporaryChange) -> Range<i64> {
+change.began_at.as_second()..change.ended_at.map_or(i64::MAX, |end| (end + SCALE_DOWN).as_second())
 }
 
 /// Returns true if a request changes a workload or its autoscaler.

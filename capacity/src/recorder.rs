@@ -3,6 +3,7 @@
 //! The recorded period has no holes. It grows forwards every hour, and backwards until it has 90 days.
 //! Every write may be repeated, so a crash or a second recorder does no harm.
 
+use crate::lasting::TemporaryTimes;
 use crate::load::{LoadError, last_full_hour};
 use cluster::Cluster;
 use connect::metric::pod_group;
@@ -124,13 +125,18 @@ async fn summarise(
     let current = inventory.summarised_workloads(name, period.clone()).await?;
     let due: Vec<String> =
         workloads.iter().filter(|workload| !current.contains(*workload)).cloned().collect();
-    for batch in due.chunks(BATCH) {
+    if due.is_empty() {
+return Ok(());
+}
+let mut prepared = TemporaryTimes::of_preparations(Some(ledger), name, period.start).await?;
+for batch in due.chunks(BATCH) {
         let (days, settings) = (inventory.load_days(name, batch, period.clone()).await?, cluster.capacity());
         let mut summaries = Vec::new();
         for workload in batch {
             let own = days.get(workload).map(Vec::as_slice).unwrap_or_default();
-            summaries
-                .push((workload.clone(), LoadSummary::of(own, end, |at| settings.calendar.is_special(at))));
+            let prepared = prepared.remove(workload).unwrap_or_default();
+let is_special = |at| settings.calendar.is_special(at) || prepared.contain(at);
+summaries.push((workload.clone(), LoadSummary::of(own, end, is_special)));
             // A batch would keep the other tasks of this thread waiting.
             tokio::task::yield_now().await;
         }

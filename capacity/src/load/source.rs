@@ -1,5 +1,6 @@
 //! Reads the load of one workload from Prometheus and from the stored copy.
 
+use crate::lasting::TemporaryTimes;
 use actions::catalogue::PlanError;
 use actions::query::QueryError;
 use cluster::{Cluster, ClusterError};
@@ -124,8 +125,10 @@ impl LoadSource<'_> {
                 day.add_to(&mut days);
             }
         }
-        let settings = self.cluster.capacity();
-        Ok(LoadSummary::of(&days, end, |at| settings.calendar.is_special(at)))
+        let mut prepared = TemporaryTimes::of_preparations(self.ledger, self.cluster.name(), start).await?;
+let prepared = prepared.remove(&pod_group(workload)).unwrap_or_default();
+let settings = self.cluster.capacity();
+Ok(LoadSummary::of(&days, end, |at| settings.calendar.is_special(at) || prepared.contain(at)))
     }
 
     async fn complete_line(self, promql: &str, range: Range) -> Result<Vec<(i64, f64)>, MetricError> {
