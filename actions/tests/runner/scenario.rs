@@ -2,11 +2,14 @@
 //! the expected outcome. Events and expected fields concern the object of the plan's first write.
 //! Requests have numbers in the order of the file, and the first has the number 1.
 
+use crate::runner::changes::hpa;
 use crate::runner::environment::{Environment, NAMESPACE, deployment, eventually};
 use crate::runner::people::{Command, ExpectedCard, RULES, end_early, undo};
 use crate::runner::plans::paused;
+use capacity::load::LoadSource;
+use cluster::views::Workload;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
-use model::{LayeredObject, ObjectRef, RequestId, RequestState, StepState, api_group};
+use model::{Kind, LayeredObject, ObjectRef, RequestId, RequestState, StepState, api_group};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -17,10 +20,19 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/scenarios");
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Scenario {
-    objects: Vec<Object>,
-    command: FirstCommand,
+    prometheus: Option<Load>,
+objects: Vec<Object>,
+command: FirstCommand,
     events: Vec<Event>,
     expect: Expected,
+}
+
+/// What Prometheus knows about the workloads.
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Load {
+Nothing,
+DailyWave,
 }
 
 #[derive(Deserialize)]
@@ -96,6 +108,8 @@ enum Moment {
     Waiting,
     /// The step with this number has begun. The first step has the number 1.
     Step(usize),
+/// The first request has ended.
+Ended,
 }
 
 #[derive(Deserialize)]
@@ -109,8 +123,10 @@ struct Expected {
     /// Like `fields`, for the lasting values.
     #[serde(default)]
     lasting: BTreeMap<String, Value>,
-    #[serde(default)]
-    cards: Vec<ExpectedCard>,
+    /// The requested cores of the first request's workload, from which its cost and its advice follow.
+paid_cores: Option<f64>,
+#[serde(default)]
+cards: Vec<ExpectedCard>,
     /// The fields, authors and people that the result must name.
     #[serde(default)]
     names: Vec<String>,
@@ -144,7 +160,14 @@ impl Expected {
                 ensure(found == value, format!("{pointer} is {found} instead of {value}"))?;
             }
         }
-        for name in &self.names {
+        if let Some(wanted) = self.paid_cores {
+let (cluster, workload) = (env.cluster(), Workload::of(Kind::Deployment, &live));
+let source = LoadSource { cluster: &cluster, ledger: Some(&env.ledger) };
+let sizing = Box::pin(source.sizing(&workload, env.ledger.now())).await;
+let cores = sizing.map_err(|error| error.to_string())?.requested().cores;
+ensure(cores == wanted, format!("{cores} cores are paid"))?;
+}
+for name in &self.names {
             ensure(note.contains(name), format!("no {name}"))?;
         }
         let keys =
@@ -157,8 +180,15 @@ impl Expected {
 async fn run(name: &str) {
     let text = std::fs::read_to_string(format!("{FOLDER}/{name}.yaml")).expect("a file");
     let scenario: Value = serde_saphyr::from_str(&text).expect("YAML");
-    let Scenario { objects, command, events, expect } = serde_json::from_value(scenario).expect("a scenario");
+    let Scenario { prometheus, objects, command, events, expect } = serde_json::from_value(scenario).expect("a scenario");
     let env = Environment::new(&format!("scenario_{name}")).await.with_rules(RULES);
+let prometheus = match prometheus {
+Some(Load::Nothing) => Some(hpa::empty_prometheus().await),
+Some(Load::DailyWave) => Some(hpa::prometheus(0.0).await),
+None => None,
+};
+let settings = prometheus.as_ref().map(|one| format!("url = '{}'\nwatch_s = 0", one.url));
+let env = env.configured(|config| config.prometheus = settings.map(|text| toml::from_str(&text).expect("a config")));
     for object in objects {
         env.practice.apply(match object {
             Object::Deployment { deployment: name, replicas } => deployment(&name, replicas, "shop/app:1"),
@@ -197,7 +227,8 @@ async fn run(name: &str) {
         match event {
             Event::Until(Moment::Verifying) => drop(env.until(id, &[RequestState::Verifying]).await),
             Event::Until(Moment::Waiting) => drop(paused(&env, id).await),
-            Event::Until(Moment::Step(number)) => {
+            Event::Until(Moment::Ended) => drop(env.end(id).await),
+Event::Until(Moment::Step(number)) => {
                 eventually("the step", async || env.view(id).await.steps.len() >= number).await;
             }
             Event::Patch { by, body } => {
@@ -290,7 +321,9 @@ scenarios! {
     layers_one_of_two_fields,
     layers_planned_there_and_back,
     layers_planned_with_an_autoscaler,
-    layers_prepare,
+    layers_plan_during_prepare,
+layers_prepare,
+layers_prepare_costs_nothing,
     layers_temporary_repair,
     layers_undo_during_prepare,
     layers_undo_of_a_repair,
