@@ -131,11 +131,14 @@ impl ApiProxy {
         request: Request<Incoming>,
     ) -> Result<Response<Body>, Infallible> {
         let is_read = request.method() == Method::GET;
-        tokio::time::timeout(CALL_TIMEOUT, self.pass(cluster, rules, request)).await.unwrap_or_else(|_| {
-            let why = format!("the cluster has not answered within {} s", CALL_TIMEOUT.as_secs());
-            let response = refusal(StatusCode::GATEWAY_TIMEOUT, &why);
-            Ok(if is_read { with_retry(response) } else { response })
-        })
+        tokio::select! {
+            response = self.pass(cluster, rules, request) => response,
+            () = cluster.clock().sleep(CALL_TIMEOUT) => {
+                let why = format!("the cluster has not answered within {} s", CALL_TIMEOUT.as_secs());
+                let response = refusal(StatusCode::GATEWAY_TIMEOUT, &why);
+                Ok(if is_read { with_retry(response) } else { response })
+            }
+        }
     }
 
     async fn pass(

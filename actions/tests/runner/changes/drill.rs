@@ -4,6 +4,7 @@ use crate::runner::environment::{Environment, NAMESPACE, eventually};
 use cluster::Permit;
 use model::{ObjectRef, RequestId, RequestState};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 fn template(env: &Environment) -> Value {
     env.get("Deployment", "checkout").expect("it")["spec"]["template"]["spec"].clone()
@@ -59,7 +60,7 @@ async fn a_drill_outlasts_the_progress_deadline_and_can_be_repaired_afterwards()
     let _runner = env.runner("w1").await;
     let status = || env.get("Deployment", "checkout").expect("it")["status"].to_string();
     eventually("the deadline", async || status().contains("ProgressDeadlineExceeded")).await;
-    tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
     env.ends(env.ask("rollback deploy/checkout").await, RequestState::Succeeded).await;
     env.ends(id, RequestState::Succeeded).await;
 }
@@ -208,7 +209,7 @@ async fn another_worker_removes_the_fault_if_the_first_is_killed() {
         [("drill_killed_acting", RequestState::Running), ("drill_killed_waiting", RequestState::Verifying)]
     {
         let (env, id, before) = broken(name, "drill crash-loop deploy/checkout --for 5s").await;
-        env.practice.faults().latency(std::time::Duration::from_millis(100));
+        env.practice.faults().latency(Duration::from_millis(100));
         let first = env.runner("w1").await;
         env.until(id, &[state]).await;
         drop(first);
@@ -276,12 +277,15 @@ async fn an_api_fault_affects_one_namespace_and_is_removed() {
 
 #[tokio::test]
 async fn a_creation_that_arrives_after_its_retry_does_not_bring_the_fault_back() {
-    let (env, id, _) = broken("drill_late_copy", "drill erroring-api ns/shop --for 5s").await;
-    env.practice.faults().fail_only("validatingwebhookconfigurations");
-    env.practice.faults().deliver_late(std::time::Duration::from_secs(45));
-    let _runner = env.runner("w1").await;
-    env.until(id, &[RequestState::Verifying]).await;
-    eventually("the late write", async || env.practice.faults().has_delivered_late()).await;
+    let (mut env, id, _) = broken("drill_late_copy", "drill erroring-api ns/shop --for 5s").await;
+env.can_arrive_for = Duration::from_mins(10);
+env.practice.faults().fail_only("validatingwebhookconfigurations");
+env.practice.faults().deliver_late(Duration::from_mins(5));
+let _runner = env.runner("w1").await;
+env.until_progress(id, "a lost call could create it again").await;
+env.advance(Duration::from_mins(5));
+eventually("the late write", async || env.practice.faults().has_delivered_late()).await;
+env.advance(Duration::from_mins(5));
     env.ends(id, RequestState::RolledBack).await;
     assert!(webhook(&env).is_none());
 }
@@ -306,7 +310,7 @@ async fn a_drill_does_not_start_beside_a_run_that_was_claimed_after_its_plan() {
     env.deployment("checkout", 2).await;
     let drill = env.planned("drill oom deploy/checkout --for 5s", |_| {}).await;
     env.ask("scale deploy/checkout 3").await;
-    let lease = std::time::Duration::from_secs(600);
+    let lease = Duration::from_secs(600);
     env.ledger.runs().claim_runs("slow", lease, 1, jiff::Timestamp::now()).await.expect("a claim");
     let id = env.submit(&drill).await;
     let _runner = env.runner("w1").await;

@@ -355,8 +355,10 @@ async fn a_pause_that_a_dead_worker_began_is_unknown_if_the_cluster_refuses_the_
     std::fs::write(&limited, with_rights(&env.practice, &rights)).expect("a kubeconfig");
     let env = env.configured(|config| config.kubeconfig = Some(limited));
     let _runner = env.runner("w2").await;
-    let (_, note) = env.end(id).await;
-    assert!(note.contains("Application store may be paused"), "{note}");
+    env.until_progress(id, "could still arrive").await;
+env.advance(env.can_arrive_for);
+let (_, note) = env.end(id).await;
+assert!(note.contains("Application store may be paused"), "{note}");
 }
 
 #[tokio::test]

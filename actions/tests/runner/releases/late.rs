@@ -6,7 +6,7 @@ use cluster::Permit;
 use model::{PatchKind, RequestState};
 use serde_json::json;
 use std::time::Duration;
-use tokio::time::sleep;
+
 
 const DELAY: Duration = Duration::from_secs(15);
 
@@ -150,8 +150,9 @@ async fn a_write_that_hangs_ends_long_before_the_time_limit_of_helm() {
     helm.env.practice.faults().fail_only("/deployments/web");
     helm.env.practice.faults().hang_writes(1);
     let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
-    sleep(Duration::from_mins(1)).await;
-    let note = helm.env.ends(id, RequestState::RolledBack).await;
+    eventually("the write", async || helm.env.practice.faults().has_hung_writes()).await;
+helm.env.advance(Duration::from_secs(65));
+let note = helm.env.ends(id, RequestState::RolledBack).await;
     assert!(note.contains("has not answered within 65 s"), "{note}");
 }
 
