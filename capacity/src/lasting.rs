@@ -10,9 +10,9 @@ use cluster::{Cluster, ClusterError, footprint};
 use connect::metric::pod_group;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ledger, LedgerError};
-use model::{action_name, TemporaryChange, 
+use model::{
     AlikePods, Allowance, ContainerSize, LayeredObject, Layers, MaskedEffect, ObjectRef, Request, Resource,
-    ScalerSetting, WorkloadSize,
+    ScalerSetting, TemporaryChange, WorkloadSize, action_name,
 };
 use serde_json::json;
 use std::collections::HashMap;
@@ -224,26 +224,27 @@ impl TemporaryTimes {
         let Some(ledger) = ledger else { return Ok(TemporaryTimes::default()) };
         let all = ledger.temporary().since(cluster, since - SCALE_DOWN).await?;
         let times = all.iter().filter(|(_, request)| counts(request)).map(|(change, _)| time_of(change));
-Ok(TemporaryTimes(times.collect()))
-}
+        Ok(TemporaryTimes(times.collect()))
+    }
 
-/// Reads the times in which a `prepare` has raised each workload, by its [`pod_group`].
-pub async fn of_preparations(
-ledger: Option<&Ledger>,
-cluster: &str,
-since: i64,
-) -> Result<HashMap<String, TemporaryTimes>, LedgerError> {
-let mut times = HashMap::<String, TemporaryTimes>::new();
-let Some((ledger, since)) = ledger.zip(Timestamp::from_second(since).ok()) else { return Ok(times) };
-let all = ledger.temporary().since(cluster, since - SCALE_DOWN).await?;
-for (change, request) in all.iter().filter(|(_, request)| request.ask.action == action_name::PREPARE) {
-let effects = request.plan.effects.iter();
-for workload in effects.filter_map(|effect| effect.workload.as_ref().or(effect.object.as_ref())) {
-times.entry(pod_group(workload)).or_default().0.push(time_of(change));
-}
-}
-Ok(times)
-}
+    /// Reads the times in which a `prepare` has raised each workload, by its [`pod_group`].
+    pub async fn of_preparations(
+        ledger: Option<&Ledger>,
+        cluster: &str,
+        since: i64,
+    ) -> Result<HashMap<String, TemporaryTimes>, LedgerError> {
+        let mut times = HashMap::<String, TemporaryTimes>::new();
+        let Some((ledger, since)) = ledger.zip(Timestamp::from_second(since).ok()) else { return Ok(times) };
+        let all = ledger.temporary().since(cluster, since - SCALE_DOWN).await?;
+        for (change, request) in all.iter().filter(|(_, request)| request.ask.action == action_name::PREPARE)
+        {
+            let effects = request.plan.effects.iter();
+            for workload in effects.filter_map(|effect| effect.workload.as_ref().or(effect.object.as_ref())) {
+                times.entry(pod_group(workload)).or_default().0.push(time_of(change));
+            }
+        }
+        Ok(times)
+    }
 
     pub fn contain(&self, at: i64) -> bool {
         self.0.iter().any(|time| time.contains(&at))
@@ -251,7 +252,7 @@ Ok(times)
 }
 
 fn time_of(change: &TemporaryChange) -> Range<i64> {
-change.began_at.as_second()..change.ended_at.map_or(i64::MAX, |end| (end + SCALE_DOWN).as_second())
+    change.began_at.as_second()..change.ended_at.map_or(i64::MAX, |end| (end + SCALE_DOWN).as_second())
 }
 
 /// Returns true if a request changes a workload or its autoscaler.

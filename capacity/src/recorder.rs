@@ -126,17 +126,17 @@ async fn summarise(
     let due: Vec<String> =
         workloads.iter().filter(|workload| !current.contains(*workload)).cloned().collect();
     if due.is_empty() {
-return Ok(());
-}
-let mut prepared = TemporaryTimes::of_preparations(Some(ledger), name, period.start).await?;
-for batch in due.chunks(BATCH) {
+        return Ok(());
+    }
+    let mut prepared = TemporaryTimes::of_preparations(Some(ledger), name, period.start).await?;
+    for batch in due.chunks(BATCH) {
         let (days, settings) = (inventory.load_days(name, batch, period.clone()).await?, cluster.capacity());
         let mut summaries = Vec::new();
         for workload in batch {
             let own = days.get(workload).map(Vec::as_slice).unwrap_or_default();
             let prepared = prepared.remove(workload).unwrap_or_default();
-let is_special = |at| settings.calendar.is_special(at) || prepared.contain(at);
-summaries.push((workload.clone(), LoadSummary::of(own, end, is_special)));
+            let is_special = |at| settings.calendar.is_special(at) || prepared.contain(at);
+            summaries.push((workload.clone(), LoadSummary::of(own, end, is_special)));
             // A batch would keep the other tasks of this thread waiting.
             tokio::task::yield_now().await;
         }

@@ -405,16 +405,16 @@ impl Environment {
     }
 
     /// Waits until the progress line of an open request has this text.
-pub async fn until_progress(&self, id: RequestId, text: &str) {
-eventually(text, async || {
-let view = self.view(id).await;
-assert!(!view.request.state.is_final(), "{:?}", view.request.note);
-view.run.and_then(|run| run.progress).is_some_and(|line| line.contains(text))
-})
-.await;
-}
+    pub async fn until_progress(&self, id: RequestId, text: &str) {
+        eventually(text, async || {
+            let view = self.view(id).await;
+            assert!(!view.request.state.is_final(), "{:?}", view.request.note);
+            view.run.and_then(|run| run.progress).is_some_and(|line| line.contains(text))
+        })
+        .await;
+    }
 
-/// Waits for the final state, and returns it with the request's message.
+    /// Waits for the final state, and returns it with the request's message.
     pub async fn end(&self, id: RequestId) -> (RequestState, String) {
         let view = self.until(id, &[]).await;
         (view.request.state, view.request.note.unwrap_or_default())

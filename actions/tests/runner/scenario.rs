@@ -21,8 +21,8 @@ const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/scenarios");
 #[serde(deny_unknown_fields)]
 struct Scenario {
     prometheus: Option<Load>,
-objects: Vec<Object>,
-command: FirstCommand,
+    objects: Vec<Object>,
+    command: FirstCommand,
     events: Vec<Event>,
     expect: Expected,
 }
@@ -31,8 +31,8 @@ command: FirstCommand,
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Load {
-Nothing,
-DailyWave,
+    Nothing,
+    DailyWave,
 }
 
 #[derive(Deserialize)]
@@ -108,8 +108,8 @@ enum Moment {
     Waiting,
     /// The step with this number has begun. The first step has the number 1.
     Step(usize),
-/// The first request has ended.
-Ended,
+    /// The first request has ended.
+    Ended,
 }
 
 #[derive(Deserialize)]
@@ -124,9 +124,9 @@ struct Expected {
     #[serde(default)]
     lasting: BTreeMap<String, Value>,
     /// The requested cores of the first request's workload, from which its cost and its advice follow.
-paid_cores: Option<f64>,
-#[serde(default)]
-cards: Vec<ExpectedCard>,
+    paid_cores: Option<f64>,
+    #[serde(default)]
+    cards: Vec<ExpectedCard>,
     /// The fields, authors and people that the result must name.
     #[serde(default)]
     names: Vec<String>,
@@ -161,13 +161,13 @@ impl Expected {
             }
         }
         if let Some(wanted) = self.paid_cores {
-let (cluster, workload) = (env.cluster(), Workload::of(Kind::Deployment, &live));
-let source = LoadSource { cluster: &cluster, ledger: Some(&env.ledger) };
-let sizing = Box::pin(source.sizing(&workload, env.ledger.now())).await;
-let cores = sizing.map_err(|error| error.to_string())?.requested().cores;
-ensure(cores == wanted, format!("{cores} cores are paid"))?;
-}
-for name in &self.names {
+            let (cluster, workload) = (env.cluster(), Workload::of(Kind::Deployment, &live));
+            let source = LoadSource { cluster: &cluster, ledger: Some(&env.ledger) };
+            let sizing = Box::pin(source.sizing(&workload, env.ledger.now())).await;
+            let cores = sizing.map_err(|error| error.to_string())?.requested().cores;
+            ensure(cores == wanted, format!("{cores} cores are paid"))?;
+        }
+        for name in &self.names {
             ensure(note.contains(name), format!("no {name}"))?;
         }
         let keys =
@@ -180,15 +180,18 @@ for name in &self.names {
 async fn run(name: &str) {
     let text = std::fs::read_to_string(format!("{FOLDER}/{name}.yaml")).expect("a file");
     let scenario: Value = serde_saphyr::from_str(&text).expect("YAML");
-    let Scenario { prometheus, objects, command, events, expect } = serde_json::from_value(scenario).expect("a scenario");
+    let Scenario { prometheus, objects, command, events, expect } =
+        serde_json::from_value(scenario).expect("a scenario");
     let env = Environment::new(&format!("scenario_{name}")).await.with_rules(RULES);
-let prometheus = match prometheus {
-Some(Load::Nothing) => Some(hpa::empty_prometheus().await),
-Some(Load::DailyWave) => Some(hpa::prometheus(0.0).await),
-None => None,
-};
-let settings = prometheus.as_ref().map(|one| format!("url = '{}'\nwatch_s = 0", one.url));
-let env = env.configured(|config| config.prometheus = settings.map(|text| toml::from_str(&text).expect("a config")));
+    let prometheus = match prometheus {
+        Some(Load::Nothing) => Some(hpa::empty_prometheus().await),
+        Some(Load::DailyWave) => Some(hpa::prometheus(0.0).await),
+        None => None,
+    };
+    let settings = prometheus.as_ref().map(|one| format!("url = '{}'\nwatch_s = 0", one.url));
+    let env = env.configured(|config| {
+        config.prometheus = settings.map(|text| toml::from_str(&text).expect("a config"))
+    });
     for object in objects {
         env.practice.apply(match object {
             Object::Deployment { deployment: name, replicas } => deployment(&name, replicas, "shop/app:1"),
@@ -228,7 +231,7 @@ let env = env.configured(|config| config.prometheus = settings.map(|text| toml::
             Event::Until(Moment::Verifying) => drop(env.until(id, &[RequestState::Verifying]).await),
             Event::Until(Moment::Waiting) => drop(paused(&env, id).await),
             Event::Until(Moment::Ended) => drop(env.end(id).await),
-Event::Until(Moment::Step(number)) => {
+            Event::Until(Moment::Step(number)) => {
                 eventually("the step", async || env.view(id).await.steps.len() >= number).await;
             }
             Event::Patch { by, body } => {

@@ -126,9 +126,9 @@ impl LoadSource<'_> {
             }
         }
         let mut prepared = TemporaryTimes::of_preparations(self.ledger, self.cluster.name(), start).await?;
-let prepared = prepared.remove(&pod_group(workload)).unwrap_or_default();
-let settings = self.cluster.capacity();
-Ok(LoadSummary::of(&days, end, |at| settings.calendar.is_special(at) || prepared.contain(at)))
+        let prepared = prepared.remove(&pod_group(workload)).unwrap_or_default();
+        let settings = self.cluster.capacity();
+        Ok(LoadSummary::of(&days, end, |at| settings.calendar.is_special(at) || prepared.contain(at)))
     }
 
     async fn complete_line(self, promql: &str, range: Range) -> Result<Vec<(i64, f64)>, MetricError> {

@@ -108,11 +108,11 @@ impl Faults {
     /// Returns true if the server has handled a write of [`Faults::deliver_late`].
     pub fn has_delivered_late(&self) -> bool {
         self.late_deliveries.load(SeqCst) > 0
-}
-/// Returns true if the last write of [`Faults::hang_writes`] has come.
-pub fn has_hung_writes(&self) -> bool {
-self.hang_writes.load(SeqCst) == 0
-}
+    }
+    /// Returns true if the last write of [`Faults::hang_writes`] has come.
+    pub fn has_hung_writes(&self) -> bool {
+        self.hang_writes.load(SeqCst) == 0
+    }
     /// Delays every call to the API server.
     pub fn latency(&self, by: Duration) {
         self.latency_us.store(by.as_micros() as u64, SeqCst);

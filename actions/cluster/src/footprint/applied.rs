@@ -35,12 +35,12 @@ impl AppliedFields {
     }
 
     pub fn extend(&mut self, other: &AppliedFields) {
-if !other.is_empty() {
-self.0 = tree(paths(&self.0).union(&paths(&other.0)));
-}
-}
+        if !other.is_empty() {
+            self.0 = tree(paths(&self.0).union(&paths(&other.0)));
+        }
+    }
 
-pub fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_null()
     }
 

@@ -372,7 +372,7 @@ mod tests {
         let pod: PodSpec = typed(&json!({"containers": [{"resources": {"requests": {"cpu": "500m"}}}]}));
         assert_eq!(total_shortage(&quota, &[(&pod, 12)]), None);
         assert_eq!(
-            total_shortage(&quota, &[(&pod, 12), (&pod, 3)]).as_deref(),
+            total_shortage(&quota, &[(&pod, 12), (&pod, 3)]).map(|note| note.to_string()).as_deref(),
             Some("quota shop will refuse some of the pods; raise its requests.cpu by 1.5")
         );
     }

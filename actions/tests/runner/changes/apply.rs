@@ -128,17 +128,17 @@ async fn a_value_keeps_a_character_that_yaml_reads_as_a_line_break() {
 
 #[tokio::test]
 async fn a_file_removes_its_fields_again_after_their_undo() {
-let env = Environment::new("runner_apply_undone").await.with_rules(crate::runner::people::RULES);
-let _runner = env.runner("w1").await;
+    let env = Environment::new("runner_apply_undone").await.with_rules(crate::runner::people::RULES);
+    let _runner = env.runner("w1").await;
 
-let (both, one) = (json!({"A": "1", "B": "1"}), json!({"A": "1"}));
-applied(&env, &[settings(both.clone())]).await;
-let (id, ..) = applied(&env, &[settings(one.clone())]).await;
-let undo = crate::runner::people::undo(&env, id).await.expect("an undo").expect("a request");
-env.ends(undo, RequestState::Succeeded).await;
-assert_eq!(data(&env), Some(both));
-applied(&env, &[settings(one.clone())]).await;
-assert_eq!(data(&env), Some(one));
+    let (both, one) = (json!({"A": "1", "B": "1"}), json!({"A": "1"}));
+    applied(&env, &[settings(both.clone())]).await;
+    let (id, ..) = applied(&env, &[settings(one.clone())]).await;
+    let undo = crate::runner::people::undo(&env, id).await.expect("an undo").expect("a request");
+    env.ends(undo, RequestState::Succeeded).await;
+    assert_eq!(data(&env), Some(both));
+    applied(&env, &[settings(one.clone())]).await;
+    assert_eq!(data(&env), Some(one));
 }
 
 #[tokio::test]

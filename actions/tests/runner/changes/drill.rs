@@ -278,14 +278,14 @@ async fn an_api_fault_affects_one_namespace_and_is_removed() {
 #[tokio::test]
 async fn a_creation_that_arrives_after_its_retry_does_not_bring_the_fault_back() {
     let (mut env, id, _) = broken("drill_late_copy", "drill erroring-api ns/shop --for 5s").await;
-env.can_arrive_for = Duration::from_mins(10);
-env.practice.faults().fail_only("validatingwebhookconfigurations");
-env.practice.faults().deliver_late(Duration::from_mins(5));
-let _runner = env.runner("w1").await;
-env.until_progress(id, "a lost call could create it again").await;
-env.advance(Duration::from_mins(5));
-eventually("the late write", async || env.practice.faults().has_delivered_late()).await;
-env.advance(Duration::from_mins(5));
+    env.can_arrive_for = Duration::from_mins(10);
+    env.practice.faults().fail_only("validatingwebhookconfigurations");
+    env.practice.faults().deliver_late(Duration::from_mins(5));
+    let _runner = env.runner("w1").await;
+    env.until_progress(id, "a lost call could create it again").await;
+    env.advance(Duration::from_mins(5));
+    eventually("the late write", async || env.practice.faults().has_delivered_late()).await;
+    env.advance(Duration::from_mins(5));
     env.ends(id, RequestState::RolledBack).await;
     assert!(webhook(&env).is_none());
 }

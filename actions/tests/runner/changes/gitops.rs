@@ -356,9 +356,9 @@ async fn a_pause_that_a_dead_worker_began_is_unknown_if_the_cluster_refuses_the_
     let env = env.configured(|config| config.kubeconfig = Some(limited));
     let _runner = env.runner("w2").await;
     env.until_progress(id, "could still arrive").await;
-env.advance(env.can_arrive_for);
-let (_, note) = env.end(id).await;
-assert!(note.contains("Application store may be paused"), "{note}");
+    env.advance(env.can_arrive_for);
+    let (_, note) = env.end(id).await;
+    assert!(note.contains("Application store may be paused"), "{note}");
 }
 
 #[tokio::test]

@@ -5,7 +5,10 @@ use crate::runner::environment::{CLUSTER, Environment, NAMESPACE, deployment};
 use actions::catalogue::PlanError;
 use capacity::load::LoadSource;
 use capacity::query::{PeakQuestion, forecast_peak};
-use model::{LoadMeasure, LoadDay, Condition, Plan, PodChange, RequestState, Risk, SafetyLevel, ScalerSetting, StandingPlan};
+use model::{
+    Condition, LoadDay, LoadMeasure, Plan, PodChange, RequestState, Risk, SafetyLevel, ScalerSetting,
+    StandingPlan,
+};
 use serde_json::{Value, json};
 use std::f64::consts::TAU;
 use std::time::Duration;
@@ -24,21 +27,21 @@ pub async fn prometheus(noise: f64) -> StandIn {
 
 /// Starts a Prometheus stand-in without any series.
 pub async fn empty_prometheus() -> StandIn {
-StandIn::start(no_series).await
+    StandIn::start(no_series).await
 }
 
 fn no_series(line: &str) -> (u16, String) {
-let kind = if line.contains("start=") { "matrix" } else { "vector" };
-(200, json!({"status": "success", "data": {"resultType": kind, "result": []}}).to_string())
+    let kind = if line.contains("start=") { "matrix" } else { "vector" };
+    (200, json!({"status": "success", "data": {"resultType": kind, "result": []}}).to_string())
 }
 
 /// Like [`prometheus`], with a factor for the load at each time.
 async fn multiplied(noise: f64, factor: impl Fn(i64) -> f64 + Send + Sync + 'static) -> StandIn {
     StandIn::start(move |line| {
-if !line.contains("start=") {
-return no_series(line);
-}
-let cores = |at: i64, noise: f64| cores(at, noise) * factor(at);
+        if !line.contains("start=") {
+            return no_series(line);
+        }
+        let cores = |at: i64, noise: f64| cores(at, noise) * factor(at);
         let number = |name: &str| -> i64 {
             let after = line.split(&format!("{name}=")).nth(1).expect("a range");
             after.split(['&', ' ']).next().and_then(|text| text.parse().ok()).expect("a number")
@@ -113,29 +116,29 @@ async fn a_proposal_starts_a_standing_plan_and_a_second_one_keeps_its_way_back()
 
 #[tokio::test]
 async fn the_mean_pods_of_a_workload_leave_out_a_past_prepare() {
-let prometheus = empty_prometheus().await;
-let env = Environment::with_prometheus("runner_prepared_mean", &prometheus.url).await;
-env.deployment("web", 3).await;
-let _runner = env.runner("w1").await;
-let id = env.ask("prepare ns/shop --load 3x --for 4h --no-nodes").await;
-crate::runner::plans::paused(&env, id).await;
-let began = env.ledger.now().as_second();
-env.advance(Duration::from_hours(5));
-env.end(id).await;
-env.advance(Duration::from_hours(2));
+    let prometheus = empty_prometheus().await;
+    let env = Environment::with_prometheus("runner_prepared_mean", &prometheus.url).await;
+    env.deployment("web", 3).await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("prepare ns/shop --load 3x --for 4h --no-nodes").await;
+    crate::runner::plans::paused(&env, id).await;
+    let began = env.ledger.now().as_second();
+    env.advance(Duration::from_hours(5));
+    env.end(id).await;
+    env.advance(Duration::from_hours(2));
 
-let now = env.ledger.now();
-let days = [LoadDay::SECONDS, 0].map(|ago| {
-let mut day = LoadDay::around(now.as_second() - ago);
-let (start, step) = (day.start(), LoadMeasure::Pods.step());
-let pods = |at: i64| (at, if (began + 60..began + 4 * 3600).contains(&at) { 9.0 } else { 3.0 });
-day.add(LoadMeasure::Pods, "", (1..=LoadDay::SECONDS / step).map(|count| pods(start + count * step)));
-("shop/Deployment/web".to_string(), day)
-});
-env.ledger.inventory().store_load_days(CLUSTER, &days).await.expect("stored");
-let source = LoadSource { cluster: &env.cluster(), ledger: Some(&env.ledger) };
-let web = model::Kind::Deployment.object(Some(NAMESPACE), "web");
-assert_eq!(source.summary(&web, now).await.expect("a summary").pods, 3.0);
+    let now = env.ledger.now();
+    let days = [LoadDay::SECONDS, 0].map(|ago| {
+        let mut day = LoadDay::around(now.as_second() - ago);
+        let (start, step) = (day.start(), LoadMeasure::Pods.step());
+        let pods = |at: i64| (at, if (began + 60..began + 4 * 3600).contains(&at) { 9.0 } else { 3.0 });
+        day.add(LoadMeasure::Pods, "", (1..=LoadDay::SECONDS / step).map(|count| pods(start + count * step)));
+        ("shop/Deployment/web".to_string(), day)
+    });
+    env.ledger.inventory().store_load_days(CLUSTER, &days).await.expect("stored");
+    let source = LoadSource { cluster: &env.cluster(), ledger: Some(&env.ledger) };
+    let web = model::Kind::Deployment.object(Some(NAMESPACE), "web");
+    assert_eq!(source.summary(&web, now).await.expect("a summary").pods, 3.0);
 }
 
 #[tokio::test]

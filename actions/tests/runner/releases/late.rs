@@ -7,7 +7,6 @@ use model::{PatchKind, RequestState};
 use serde_json::json;
 use std::time::Duration;
 
-
 const DELAY: Duration = Duration::from_secs(15);
 
 /// Returns an environment whose runners wait long enough for a late write.
@@ -151,8 +150,8 @@ async fn a_write_that_hangs_ends_long_before_the_time_limit_of_helm() {
     helm.env.practice.faults().hang_writes(1);
     let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
     eventually("the write", async || helm.env.practice.faults().has_hung_writes()).await;
-helm.env.advance(Duration::from_secs(65));
-let note = helm.env.ends(id, RequestState::RolledBack).await;
+    helm.env.advance(Duration::from_secs(65));
+    let note = helm.env.ends(id, RequestState::RolledBack).await;
     assert!(note.contains("has not answered within 65 s"), "{note}");
 }
 

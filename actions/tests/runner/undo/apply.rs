@@ -117,9 +117,9 @@ async fn a_workload_that_still_crashes_does_not_stop_the_undo_of_a_stateful_set(
     let id = verifying(&env, &[set("shop/app:2"), deployment("web", 1, "crash:2")]).await;
     eventually("the unready pod", async || image() == Some(json!("shop/app:2"))).await;
     let template = || env.get("StatefulSet", "db").expect("the set")["spec"]["template"].clone();
-eventually("the undo", async || template()["spec"]["containers"][0]["image"] == "shop/app:1").await;
-// Petrel gives an unready pod a minute to start.
-env.advance(std::time::Duration::from_mins(1));
+    eventually("the undo", async || template()["spec"]["containers"][0]["image"] == "shop/app:1").await;
+    // Petrel gives an unready pod a minute to start.
+    env.advance(std::time::Duration::from_mins(1));
     eventually("the restored pod", async || image() == Some(json!("shop/app:1"))).await;
     env.end(id).await;
 }

@@ -202,8 +202,8 @@ async fn handle(cluster: Arc<Cluster>, mut request: Request<Incoming>) -> io::Re
     }
     if let Some(delay) = delay {
         let due = cluster.clock.instant() + delay;
-tokio::spawn(async move {
-cluster.clock.reach(due).await;
+        tokio::spawn(async move {
+            cluster.clock.reach(due).await;
             let _ = routes::route(&cluster, &call).await;
             cluster.faults.count_late_delivery();
         });

@@ -38,12 +38,12 @@ async fn disown(access: &ClusterAccess<'_>, history: History<'_>, ended: &Outcom
         return Ok(());
     }
     let (lease, plan) = (access.lease, history.plan);
-let undone = match undone_request(&plan.action, &plan.parameters) {
-Some(id) => lease.write(|| lease.ledger.requests().view(id)).await?.map(Box::new),
-None => None,
-};
-let undone = undone.as_deref();
-let give_up = access.lease.instant() + WITHIN;
+    let undone = match undone_request(&plan.action, &plan.parameters) {
+        Some(id) => lease.write(|| lease.ledger.requests().view(id)).await?.map(Box::new),
+        None => None,
+    };
+    let undone = undone.as_deref();
+    let give_up = access.lease.instant() + WITHIN;
     let changed = changed(history.plan);
     let disown = |(object, created, hub)| disown_one(access, history, undone, object, created, hub, give_up);
     stream::iter(changed).map(Ok).try_for_each_concurrent(AT_ONCE, disown).await
@@ -52,8 +52,8 @@ let give_up = access.lease.instant() + WITHIN;
 async fn disown_one(
     access: &ClusterAccess<'_>,
     history: History<'_>,
-undone: Option<&RequestView>,
-object: &ObjectRef,
+    undone: Option<&RequestView>,
+    object: &ObjectRef,
     created: bool,
     hub: Option<&str>,
     give_up: Instant,
@@ -63,10 +63,10 @@ object: &ObjectRef,
     let mut known =
         if hub.is_none() { access.with_known(object, std::mem::take) } else { KnownObject::default() };
     known.applied = applied_before(history, object);
-// The fields that an undo brings back are those of the earlier file again.
-if let Some(undone) = undone {
-known.applied.extend(&applied_before_request(undone, object));
-}
+    // The fields that an undo brings back are those of the earlier file again.
+    if let Some(undone) = undone {
+        known.applied.extend(&applied_before_request(undone, object));
+    }
     loop {
         match cluster.disown_known(&cleanup_permit(access.lease)?, object, created, &known).await {
             Ok(()) | Err(ClusterError::NotFound { .. }) => return Ok(()),

@@ -30,16 +30,16 @@ pub(crate) fn applied_before(history: History<'_>, object: &ObjectRef) -> Applie
 
 /// Returns the fields of an object that `apply` owned before an ended request changed or removed them.
 pub(crate) fn applied_before_request(ended: &RequestView, object: &ObjectRef) -> AppliedFields {
-let is_own = |record: &&StepRecord| {
-let step = ended.request.plan.step(record.phase, record.index);
-step.and_then(Step::object).is_some_and(|own| own.is_same(object))
-};
-let footprint = ended.steps.iter().filter(is_own).find_map(|record| StepOutcome::of(record)?.footprint);
-footprint.map(|footprint| footprint.applied).unwrap_or_default()
+    let is_own = |record: &&StepRecord| {
+        let step = ended.request.plan.step(record.phase, record.index);
+        step.and_then(Step::object).is_some_and(|own| own.is_same(object))
+    };
+    let footprint = ended.steps.iter().filter(is_own).find_map(|record| StepOutcome::of(record)?.footprint);
+    footprint.map(|footprint| footprint.applied).unwrap_or_default()
 }
 
 impl Footprints<'_> {
-/// Returns the run's footprint in an object, or `None` if the run has not written to it.
+    /// Returns the run's footprint in an object, or `None` if the run has not written to it.
     pub fn of(self, object: &ObjectRef, live: &Value) -> Option<Footprint> {
         self.history.changes_of(object).find_map(|record| self.after(record, live))
     }
