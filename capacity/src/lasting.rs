@@ -192,7 +192,8 @@ async fn raised_workloads(ledger: &Ledger, cluster: &Cluster) -> Result<Vec<Rais
         return Ok(Vec::new());
     }
     let open = ledger.temporary().since(cluster.name(), ledger.now()).await?;
-    let effects = || open.iter().flat_map(|(_, request)| &request.plan.effects);
+    let loads = ledger.inventory().load_summaries(cluster.name(), "").await?;
+let effects = || open.iter().flat_map(|(_, request)| &request.plan.effects);
     let raised = |LayeredObject { object, .. }: &LayeredObject| {
         let (workload, pointer) = match Scaler::KINDS.contains(&object.kind.as_str()) {
             true => {
@@ -204,7 +205,10 @@ async fn raised_workloads(ledger: &Ledger, cluster: &Cluster) -> Result<Vec<Rais
             false => (object.clone(), Replicas::POINTER.to_string()),
         };
         let held = layers.field(object, &pointer)?.least_for_plan(0);
-        Some(RaisedWorkload { workload, held, lasting: layers.count(object, &pointer, held, 1) })
+        // An autoscaler would have its usual pods, and not only its minimum.
+let usual = loads.get(&pod_group(&workload)).filter(|_| !workload.is_same(object));
+let lasting = layers.count(object, &pointer, held, 1).max(usual.map_or(0, |load| load.pods.round() as u32));
+Some(RaisedWorkload { workload, held, lasting })
     };
     Ok(layers.0.iter().filter_map(raised).collect())
 }

@@ -294,6 +294,16 @@ async fn a_plan_from_the_time_of_a_temporary_minimum_returns_to_the_lasting_auto
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_proposal_removes_no_pods_that_a_temporary_change_holds() {
+    let shop = Planned::new("plans_held_pods").await;
+    shop.env.apply(hpa());
+    shop.ask("hpa set deploy/checkout --min 9 --max 30 --for 2h").await;
+    eventually("the pods", async || shop.env.replicas() >= 9).await;
+    let blast = shop.ask("hpa propose deploy/checkout --max 6").await.plan.blast;
+    assert_eq!(blast.pods, 0, "{blast:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_plan_is_not_charged_for_a_prepare() {
     let mut shop = Planned::with_hpa("plans_uncharged", "").await;
     shop.look(0, 1).await;

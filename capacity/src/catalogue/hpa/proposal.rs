@@ -158,7 +158,9 @@ impl ProposalSubject {
         if terms.hours.is_none() && self.earlier.as_ref().is_some_and(is_same) {
             return Err(PlanError::Nothing(format!("{name} already has this standing plan")));
         }
-        let mut blast = scaled(replicas, replicas.min(rest.max).max(rest.min));
+        // A temporary change keeps its pods.
+let first = self.scaler.as_ref().map_or(rest, |scaler| self.lasting.keeping_layers(scaler, rest));
+let mut blast = scaled(replicas, replicas.min(first.max).max(first.min));
         blast.facts = evidence.facts;
         let risk = growth::assess(subject, &self.pods, rest.min, &mut blast).await.max(Risk::Medium);
         self.add_notes(&terms, &mut blast);
@@ -170,7 +172,7 @@ impl ProposalSubject {
             format!("scale {name} by its forecast, between {} and {}{lasts}", rest.min, pods(rest.max));
         let (mut plan, spec) = match &self.scaler {
             Some(scaler) => {
-                let spec = scaler.spec_with_forecast(&self.lasting.keeping_layers(scaler, rest), forecast);
+                let spec = scaler.spec_with_forecast(&first, forecast);
                 let patch = marked_patch(scaler, &spec, Some(mark));
                 (ScalerChange { subject, scaler, patch, summary, blast, risk }.plan(context).await?, spec)
             }
