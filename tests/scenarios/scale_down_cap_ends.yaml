@@ -13,3 +13,4 @@ events:
   - undo: 1
 expect:
   fields: {/spec/minReplicas: 2, /spec/maxReplicas: 10}
+  cards: [{request: 2, status: Succeeded, says: [adds 1 pod]}]

@@ -5,13 +5,14 @@
 
 use super::change::{undo_patch, way_back};
 use super::draft::unblock;
-use super::effect::{Diff, Effect, Impact, label};
+use super::effect::{Diff, Effect, Impact, label, scaled};
 use super::prelude::*;
 use crate::policy::{Access, Scope};
 use crate::relation::has_come_later;
 use cluster::footprint::{Comparison, FieldPath, Footprint, due_after_undo, fit_undo, patched};
 use cluster::holds_data;
 use cluster::objects::configured;
+use cluster::views::{Replicas, Scaler};
 use ledger::{Ledger, Relation, RequestFilter, RequestView};
 use model::{
     Danger, Flow, LayeredObject, MaskedPlan, Phase, Request, RequestId, RequestState, StepRecord, StepState,
@@ -253,7 +254,10 @@ async fn restore_objects(
     }
     let effects: Vec<Effect> = all.iter().map(|one| one.effect.clone()).collect();
     let verify = impact.add_manifests(&effects, context.ledger).await?;
-    let (blast, risk) = impact.finish();
+    for effect in &effects {
+Box::pin(add_autoscaled_pods(context, effect, &mut impact)).await?;
+}
+let (blast, risk) = impact.finish();
     let undone = &view.request.plan;
     let Flow { policy_per_object, applies_file, restarts_readers, .. } = undone.flow;
     let undo = if all.len() > 1 { UndoWhen::AfterFailure } else { UndoWhen::Asked };
@@ -266,6 +270,21 @@ async fn restore_objects(
         verify,
         ..context.blank_plan(String::new())
     }))
+}
+
+/// Counts the pods that the restored bounds of the target's autoscaler add or remove at once.
+async fn add_autoscaled_pods(context: PlanContext<'_>, effect: &Effect, impact: &mut Impact<'_>) -> Result<()> {
+if !Scaler::KINDS.contains(&effect.object.kind.as_str()) || effect.deletes() {
+return Ok(());
+}
+let Ok(Scaler { workload, range, is_paused: false, .. }) = Scaler::read(&effect.after) else { return Ok(()) };
+if (&workload.kind, &workload.name) == (&context.target.kind, &context.target.name)
+&& let Some(live) = context.cluster.find(&workload).await?
+&& let now @ 1.. = Replicas::of(&live).or_default()
+{
+impact.add_action(&workload, scaled(now, range.apply(now)), Risk::Low);
+}
+Ok(())
 }
 
 /// Tries the undo steps of one object. Returns `None` if the object is gone, and no step creates it.
