@@ -193,7 +193,7 @@ async fn raised_workloads(ledger: &Ledger, cluster: &Cluster) -> Result<Vec<Rais
     }
     let open = ledger.temporary().since(cluster.name(), ledger.now()).await?;
     let loads = ledger.inventory().load_summaries(cluster.name(), "").await?;
-let effects = || open.iter().flat_map(|(_, request)| &request.plan.effects);
+    let effects = || open.iter().flat_map(|(_, request)| &request.plan.effects);
     let raised = |LayeredObject { object, .. }: &LayeredObject| {
         let (workload, pointer) = match Scaler::KINDS.contains(&object.kind.as_str()) {
             true => {
@@ -206,9 +206,10 @@ let effects = || open.iter().flat_map(|(_, request)| &request.plan.effects);
         };
         let held = layers.field(object, &pointer)?.least_for_plan(0);
         // An autoscaler would have its usual pods, and not only its minimum.
-let usual = loads.get(&pod_group(&workload)).filter(|_| !workload.is_same(object));
-let lasting = layers.count(object, &pointer, held, 1).max(usual.map_or(0, |load| load.pods.round() as u32));
-Some(RaisedWorkload { workload, held, lasting })
+        let usual = loads.get(&pod_group(&workload)).filter(|_| !workload.is_same(object));
+        let lasting =
+            layers.count(object, &pointer, held, 1).max(usual.map_or(0, |load| load.pods.round() as u32));
+        Some(RaisedWorkload { workload, held, lasting })
     };
     Ok(layers.0.iter().filter_map(raised).collect())
 }

@@ -255,9 +255,9 @@ async fn restore_objects(
     let effects: Vec<Effect> = all.iter().map(|one| one.effect.clone()).collect();
     let verify = impact.add_manifests(&effects, context.ledger).await?;
     for effect in &effects {
-Box::pin(add_autoscaled_pods(context, effect, &mut impact)).await?;
-}
-let (blast, risk) = impact.finish();
+        Box::pin(add_autoscaled_pods(context, effect, &mut impact)).await?;
+    }
+    let (blast, risk) = impact.finish();
     let undone = &view.request.plan;
     let Flow { policy_per_object, applies_file, restarts_readers, .. } = undone.flow;
     let undo = if all.len() > 1 { UndoWhen::AfterFailure } else { UndoWhen::Asked };
@@ -273,18 +273,24 @@ let (blast, risk) = impact.finish();
 }
 
 /// Counts the pods that the restored bounds of the target's autoscaler add or remove at once.
-async fn add_autoscaled_pods(context: PlanContext<'_>, effect: &Effect, impact: &mut Impact<'_>) -> Result<()> {
-if !Scaler::KINDS.contains(&effect.object.kind.as_str()) || effect.deletes() {
-return Ok(());
-}
-let Ok(Scaler { workload, range, is_paused: false, .. }) = Scaler::read(&effect.after) else { return Ok(()) };
-if (&workload.kind, &workload.name) == (&context.target.kind, &context.target.name)
-&& let Some(live) = context.cluster.find(&workload).await?
-&& let now @ 1.. = Replicas::of(&live).or_default()
-{
-impact.add_action(&workload, scaled(now, range.apply(now)), Risk::Low);
-}
-Ok(())
+async fn add_autoscaled_pods(
+    context: PlanContext<'_>,
+    effect: &Effect,
+    impact: &mut Impact<'_>,
+) -> Result<()> {
+    if !Scaler::KINDS.contains(&effect.object.kind.as_str()) || effect.deletes() {
+        return Ok(());
+    }
+    let Ok(Scaler { workload, range, is_paused: false, .. }) = Scaler::read(&effect.after) else {
+        return Ok(());
+    };
+    if (&workload.kind, &workload.name) == (&context.target.kind, &context.target.name)
+        && let Some(live) = context.cluster.find(&workload).await?
+        && let now @ 1.. = Replicas::of(&live).or_default()
+    {
+        impact.add_action(&workload, scaled(now, range.apply(now)), Risk::Low);
+    }
+    Ok(())
 }
 
 /// Tries the undo steps of one object. Returns `None` if the object is gone, and no step creates it.

@@ -159,8 +159,8 @@ impl ProposalSubject {
             return Err(PlanError::Nothing(format!("{name} already has this standing plan")));
         }
         // A temporary change keeps its pods.
-let first = self.scaler.as_ref().map_or(rest, |scaler| self.lasting.keeping_layers(scaler, rest));
-let mut blast = scaled(replicas, replicas.min(first.max).max(first.min));
+        let first = self.scaler.as_ref().map_or(rest, |scaler| self.lasting.keeping_layers(scaler, rest));
+        let mut blast = scaled(replicas, replicas.min(first.max).max(first.min));
         blast.facts = evidence.facts;
         let risk = growth::assess(subject, &self.pods, rest.min, &mut blast).await.max(Risk::Medium);
         self.add_notes(&terms, &mut blast);

@@ -12,7 +12,7 @@ use cluster::readiness::{Readiness, object_of};
 use futures::future::try_join_all;
 use jiff::{SignedDuration, Timestamp};
 use model::outcome::UndoObstacle;
-use model::{action_name, Condition, Kind, ObjectRef, Phase, Plan, Step, WORKLOADS};
+use model::{Condition, Kind, ObjectRef, Phase, Plan, Step, WORKLOADS, action_name};
 use serde_json::Value;
 use std::sync::atomic::Ordering::Relaxed;
 use text::json::items;
@@ -109,11 +109,11 @@ async fn problem_of(runner: &Runner, outcome: WatchEnd) -> Option<String> {
 /// Returns the conditions that verify an undo: each restored workload completes its rollout and
 /// does not crash. A workload that already crashed before the change never meets them.
 fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
-// `prepare` checks no pods in either direction. Among many workloads, one often
-// fails for its own reasons.
-if plan.action == action_name::PREPARE {
-return Vec::new();
-}
+    // `prepare` checks no pods in either direction. Among many workloads, one often
+    // fails for its own reasons.
+    if plan.action == action_name::PREPARE {
+        return Vec::new();
+    }
     let verified = plan.verify.conditions.iter().filter_map(|condition| match condition {
         Condition::RolloutComplete { object } => Some(object),
         _ => None,
