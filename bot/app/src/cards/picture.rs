@@ -50,7 +50,7 @@ pub async fn ensure_for_request(app: &App, request: &Request) -> Option<Picture>
     let source = LoadSource { cluster: &cluster, ledger: Some(&app.ledger) };
     match tokio::time::timeout(PATIENCE, Box::pin(replay_of(source, request))).await {
         Ok(Ok(Some(review))) => {
-            let chart = PlanChart::of(&terms.target(cluster.name()), review, TimeZone::UTC);
+            let chart = PlanChart::of(&terms.target(cluster.name()), review, TimeZone::UTC).typical_day();
             store_review(id, &app.ledger, chart, &Guard::request(request), app.now()).await
         }
         Ok(Ok(None)) => None,

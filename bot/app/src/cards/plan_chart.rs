@@ -8,9 +8,11 @@ use jiff::tz::TimeZone;
 use model::Target;
 use plotters::coord::Shift;
 use plotters::prelude::*;
+use std::time::Duration;
 
 /// Maximum number of drawn points of a line. Each has the highest value of its minutes.
 const MAX_POINTS: usize = 700;
+const DAY: Duration = Duration::from_hours(24);
 
 pub struct PlanChart {
     pub title: String,
@@ -28,6 +30,18 @@ impl PlanChart {
             review,
             zone,
         }
+    }
+
+    /// Keeps only a typical day, because nobody can read a week of spikes on a phone.
+    pub fn typical_day(mut self) -> PlanChart {
+        if let Some(end) = end_of_typical_day(&self.review.load) {
+            let PlanReview { load, pods, previous_pods, .. } = &mut self.review;
+            for line in [load, pods, previous_pods] {
+                *line = line.before(end, DAY);
+            }
+            self.title += ", a typical day";
+        }
+        self
     }
 
     /// Returns the labels and the points of the load, of the capacity without the plan, and of that with it.
@@ -78,4 +92,31 @@ fn points(minutes: &MinuteLoad, factor: f64) -> Vec<(i64, f64)> {
     let group = values.len().div_ceil(MAX_POINTS).max(1);
     let highest = values.chunks(group).map(|chunk| factor * chunk.iter().copied().fold(f64::NAN, f64::max));
     (minutes.start()..).step_by(60 * group).zip(highest).collect()
+}
+
+/// Returns the end of the day with the median load. Days with gaps of over a tenth do not count.
+fn end_of_typical_day(load: &MinuteLoad) -> Option<i64> {
+    let day = DAY.as_secs() as i64;
+    let ends = (0..(load.end() - load.start()) / day).map(|back| load.end() - back * day);
+    let mean = |end: i64| {
+        let all = load.before(end, DAY).values().to_vec();
+        let known: Vec<f64> = all.iter().copied().filter(|value| !value.is_nan()).collect();
+        (known.len() * 10 >= all.len() * 9).then(|| (known.iter().sum::<f64>() / known.len() as f64, end))
+    };
+    let mut days: Vec<(f64, i64)> = ends.filter_map(mean).collect();
+    days.sort_by(|one, other| one.0.total_cmp(&other.0));
+    days.get(days.len() / 2).map(|(_, end)| *end)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_typical_day_has_the_median_load_and_no_long_gap() {
+        let of =
+            |days: &[f64]| MinuteLoad::new(0, Vec::from_iter(days.iter().flat_map(|load| [*load; 1440])));
+        assert_eq!(end_of_typical_day(&of(&[9.0, 2.0, f64::NAN, 1.0])), Some(2 * 86_400));
+        assert_eq!(end_of_typical_day(&of(&[f64::NAN])), None);
+    }
 }
