@@ -4,19 +4,10 @@
 use crate::rules::Symptom;
 use jiff::SignedDuration;
 use model::event::{Event, Origin, Severity};
-use model::incident::{Cause, Handling};
-use regex::Regex;
-use std::sync::LazyLock;
+use model::incident::{Cause, Handling, Harm};
 
 /// The clocks of Prometheus and of the API server can differ by this much.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(10);
-
-/// Parts of the names of alerts about errors, latency, objectives, and pods that do not run.
-static HARM: LazyLock<Regex> = LazyLock::new(|| {
-    let requests = "error|5xx|exception|failure|failing|latency|slow|timeout|burn";
-    let pods = "crash|panic|noendpoints|podnotready|containerwaiting|(deployment|set)replicasmismatch|stuck|notrolledout";
-    Regex::new(&format!("SLO|(?i-u:{requests}|{pods})")).expect("a constant")
-});
 
 /// Whether the alert itself says that a workload serves badly, or that its pods fail.
 pub fn reports_harm(event: &Event) -> bool {
@@ -29,7 +20,7 @@ pub fn reports_harm(event: &Event) -> bool {
 
 /// Whether the name of an alert speaks of errors, latency, or pods that fail.
 pub fn names_harm(alert: &str) -> bool {
-    HARM.is_match(alert)
+    Harm::of(alert).is_some_and(|harm| harm != Harm::Node)
 }
 
 /// Returns an alert with the cause of its incident, if that cause explains the alert. A change

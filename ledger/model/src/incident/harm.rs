@@ -50,6 +50,7 @@ const KNOWN: &[(&[&str], Option<Harm>, &str)] = &[
     (&["NodePressure", "KubeNodePressure"], Some(Harm::Node), "runs out of resources"),
     (&["KubeJobFailed"], None, "has failed"),
     (&["KubePersistentVolumeFillingUp"], None, "is filling up"),
+    (&["KubeHpaReplicasMismatch"], None, "lacks the replicas that its autoscaler wants"),
     (&["KubeHpaMaxedOut"], None, "runs at its maximum of replicas"),
     (&["CPUAtLimit", "CPUThrottlingHigh"], None, "is throttled at its CPU limit"),
 ];
@@ -62,7 +63,7 @@ const HINTS: &[(&[&str], Harm)] = &[
     (&["error", "5xx", "exception", "failure", "failing"], Harm::Errors),
     (&["latency", "slow", "timeout"], Harm::Latency),
     (
-        &["noendpoints", "podnotready", "containerwaiting", "setreplicasmismatch", "stuck", "notrolledout"],
+        &["noendpoints", "podnotready", "containerwaiting", "replicasmismatch", "stuck", "notrolledout"],
         Harm::MissingPods,
     ),
 ];
