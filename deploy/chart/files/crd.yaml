@@ -831,6 +831,9 @@ spec:
                       only:
                         description: Undo only the change that followed this version, and keep later ones
                         type: boolean
+                      restart:
+                        description: "After a ConfigMap, restart these workloads in batches: deploy/web,sts/db"
+                        type: string
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string
@@ -1018,22 +1021,39 @@ spec:
                         description: Cores to reserve for each node, such as 3; by default most of a node
                         type: string
                       for:
-                        description: How long, such as 2h
+                        description: "With a number: how long, such as 2h"
                         type: string
+                      hours:
+                        description: How long the plan lasts; by default it has no end
+                        maximum: 8760
+                        minimum: 1
+                        type: integer
+                      max:
+                        description: The most spare nodes of a plan; by default what the last week needed
+                        maximum: 100
+                        minimum: 1
+                        type: integer
                       memory:
                         description: Memory to reserve for each node, such as 12Gi
                         type: string
                       nodes:
-                        description: Number of empty nodes
+                        description: >-
+                          Number of empty nodes; by default a standing plan follows the forecast, and 0
+                          ends it
                         maximum: 100
-                        minimum: 1
+                        minimum: 0
                         type: integer
+                      safety:
+                        description: More safety costs more nodes, and pods wait less often; by default normal
+                        enum:
+                        - low
+                        - normal
+                        - high
+                        type: string
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string
                     required:
-                    - nodes
-                    - for
                     - target
                     type: object
                   switch-services:

@@ -72,6 +72,8 @@ rules:
   - {apiGroups: [argoproj.io], resources: [rollouts], verbs: [get, list, watch]}
   # most commands
   - {apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [get, list, watch]}
+  # spare-nodes
+  - {apiGroups: [autoscaling.x-k8s.io], resources: [capacitybuffers], verbs: [get]}
   # apply, describe, events, get, inspect, restore, run-job, watching
   - {apiGroups: [batch], resources: [cronjobs], verbs: [get, list, watch]}
   # apply, delete-pod, describe, drill, events, get, logs, run-job, watching
@@ -88,6 +90,8 @@ rules:
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [get, list]}
   # warnings that GitOps reverts a change
   - {apiGroups: [helm.toolkit.fluxcd.io], resources: [helmreleases], verbs: [get]}
+  # spare-nodes
+  - {apiGroups: [karpenter.sh], resources: [nodeclaims], verbs: [list]}
   # describe, get, nodes-forecast, prepare, scale-nodes, spare-nodes
   - {apiGroups: [karpenter.sh], resources: [nodepools], verbs: [get, list]}
   # apply, describe, floor, get, hpa, prepare, resize, restore, scale, set-resources
@@ -162,6 +166,8 @@ rules:
   - {apiGroups: [argoproj.io], resources: [rollouts], verbs: [create, patch, delete]}
   # apply, floor, hpa, prepare, resize, restore, scale
   - {apiGroups: [autoscaling], resources: [horizontalpodautoscalers], verbs: [create, patch, delete]}
+  # spare-nodes
+  - {apiGroups: [autoscaling.x-k8s.io], resources: [capacitybuffers], verbs: [create, patch, delete]}
   # apply, restore
   - {apiGroups: [batch], resources: [cronjobs], verbs: [create, patch, delete]}
   # apply, run-job
