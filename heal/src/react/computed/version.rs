@@ -46,11 +46,9 @@ pub(super) async fn restore(
             basis,
         ));
     }
-    let chosen = match versions.windows(2).find(|pair| change.is_some_and(|change| change.at == pair[0].at)) {
-        Some(pair) => Some(pair),
-        None => last_edit(healer, &versions).await?,
-    };
-    let Some([bad, previous]) = chosen else {
+    // A new label can have the same second as the cause.
+    let from = versions.iter().position(|version| change.is_some_and(|change| change.at == version.at));
+    let Some([bad, previous]) = last_edit(healer, &versions[from.unwrap_or(0)..]).await? else {
         return Err(PlanError::Invalid(format!("Petrel has seen no earlier version of {kind} {name}")));
     };
     if is_restore_by_rule(healer, bad).await? {
