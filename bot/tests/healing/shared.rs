@@ -177,6 +177,7 @@ async fn a_request_for_several_workloads_needs_the_approvals_of_each_and_repairs
     { name = "alone", action = "*", when = 'healing_rule == "petrel/restore-configuration"', decide = "allow" },"#;
     let env =
         Environment::under(&POLICY.replace("rule = [", first), "shared_repair", &config("[heal]\n")).await;
+    env.app.healer.rules.reload().unwrap();
     env.is_known().await;
     break_config_map(&env, "one", &["a", "b", "c", "unharmed"]).await;
     crash(&env, &["a", "b", "c"]).await;
