@@ -8,7 +8,8 @@ use text::backoff::Backoff;
 
 /// After this many calls in a row without a response, the breaker opens.
 const OPENS_AFTER: u32 = 3;
-/// Delay before the first probe. It doubles with each failed probe, up to [`LONGEST_WAIT`].
+/// Delay before the first probe. It doubles with each probe that keeps its caller waiting, up to
+/// [`LONGEST_WAIT`]. One that fails at once costs nothing, so the next follows as soon.
 const FIRST_WAIT: Duration = Duration::from_secs(1);
 /// Maximum delay between probes, before jitter.
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
@@ -23,7 +24,7 @@ enum BreakerState {
     /// The breaker is open. No calls are allowed before `until`.
     Open { until: Instant, wait: Duration },
     /// A probe is running. After `until` it has timed out, and another probe may start.
-    Probing { until: Instant, wait: Duration },
+    Probing { since: Instant, until: Instant, wait: Duration },
 }
 
 #[derive(Clone, Debug)]
@@ -44,7 +45,7 @@ impl Breaker {
                 Err(until - now)
             }
             BreakerState::Open { wait, .. } | BreakerState::Probing { wait, .. } => {
-                self.state = BreakerState::Probing { until: now + probe_lasts, wait };
+                self.state = BreakerState::Probing { since: now, until: now + probe_lasts, wait };
                 Ok(())
             }
         }
@@ -74,6 +75,7 @@ impl Breaker {
             BreakerState::Closed { .. } => FIRST_WAIT,
             // This call started before the breaker opened.
             BreakerState::Open { .. } => return false,
+            BreakerState::Probing { since, .. } if now.duration_since(since) < FIRST_WAIT => FIRST_WAIT,
             BreakerState::Probing { wait, .. } => Backoff::new(FIRST_WAIT, LONGEST_WAIT).after(Some(wait)),
         };
         let until = now + wait.mul_f64(0.8 + 0.4 * chance.clamp(0.0, 1.0));
@@ -134,18 +136,21 @@ mod tests {
     }
 
     #[test]
-    fn the_delay_doubles_up_to_a_limit() {
-        let mut now = Instant::now();
-        let mut breaker = opened(now);
-        let mut waits = Vec::new();
-        for _ in 0..7 {
-            let wait = breaker.admit(now, CALL).unwrap_err();
-            waits.push(wait.as_secs());
-            now += wait;
-            breaker.admit(now, CALL).unwrap();
-            breaker.record_no_response(now, 0.5);
+    fn the_delay_doubles_up_to_a_limit_only_while_probes_time_out() {
+        for (probe_takes, expected) in [(CALL, [1, 2, 4, 8, 16, 30, 30]), (Duration::from_millis(50), [1; 7])] {
+            let mut now = Instant::now();
+            let mut breaker = opened(now);
+            let mut waits = Vec::new();
+            for _ in 0..7 {
+                let wait = breaker.admit(now, CALL).unwrap_err();
+                waits.push(wait.as_secs());
+                now += wait;
+                breaker.admit(now, CALL).unwrap();
+                now += probe_takes;
+                breaker.record_no_response(now, 0.5);
+            }
+            assert_eq!(waits, expected);
         }
-        assert_eq!(waits, [1, 2, 4, 8, 16, 30, 30]);
     }
 
     #[test]
