@@ -1934,7 +1934,7 @@ CREATE INDEX notice_due ON notice USING btree (due_at) WHERE (posted_at IS NULL)
 
 CREATE INDEX notice_unknown ON notice USING btree (due_at) WHERE (kind = 'unknown'::text);
 
-CREATE INDEX object_version_at ON object_version USING btree (cluster, at);
+CREATE INDEX object_version_at ON object_version USING btree (cluster, at) WHERE (at IS NOT NULL);
 
 CREATE INDEX object_version_old ON object_version USING btree (at);
 
@@ -1971,6 +1971,8 @@ CASE
 END)) WHERE (expires_at IS NOT NULL);
 
 CREATE INDEX request_person ON request USING btree (person, created_at DESC);
+
+CREATE INDEX request_result ON request USING btree (state, created_at DESC) WHERE (state <> ALL (ARRAY['awaiting'::text, 'approved'::text, 'running'::text, 'verifying'::text, 'succeeded'::text]));
 
 CREATE INDEX request_short ON request USING btree ("right"((id)::text, 8));
 

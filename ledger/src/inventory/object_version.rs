@@ -108,6 +108,9 @@ impl Inventory<'_> {
         push_equals(&mut query, "name", filter.name.as_deref());
         if let Some(since) = filter.since {
             query.push(" and at >= ").push_bind(utc(since));
+        } else if filter.name.is_none() {
+            // This condition admits the index `object_version_at`.
+            query.push(" and at is not null");
         }
         let order = if filter.name.is_some() { "number" } else { "at" };
         query.push(" order by ").push(order).push(" desc limit ").push(filter.limit);

@@ -333,7 +333,13 @@ impl Requests<'_> {
         let row = if filter.whole_plans { WHOLE_ROW } else { LISTED_ROW };
         let mut query =
             QueryBuilder::<Postgres>::new(format!("select {row}, created_at from request r where true"));
-        if !filter.states.is_empty() {
+        if let [state] = filter.states.as_slice()
+            && state.is_final()
+            && filter.targets.is_empty()
+        {
+            // A generic plan can use the partial index `request_result` only for a literal.
+            query.push(" and state = '").push(state.as_str()).push("'");
+        } else if !filter.states.is_empty() {
             let states: Vec<&str> = filter.states.iter().map(|state| state.as_str()).collect();
             query.push(" and state = any(").push_bind(states).push(")");
             if !filter.states.iter().any(|state| state.is_final()) {

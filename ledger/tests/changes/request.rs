@@ -288,7 +288,7 @@ async fn requests_read_by_100_scans(ledger: Ledger, sql: &sqlx::PgPool) -> i64 {
 }
 
 #[tokio::test]
-async fn the_lists_that_each_run_needs_do_not_read_the_whole_queue() {
+async fn lists_by_state_do_not_read_the_whole_queue() {
     let (ledger, sql) = fresh_with_sql("queuelist").await;
     submitted(&ledger, "queued", needs(1)).await;
     let copies = "create temp table copy as select copy.* from request r, generate_series(1, 3000) n,
@@ -298,10 +298,12 @@ async fn the_lists_that_each_run_needs_do_not_read_the_whole_queue() {
     let open = submitted(&ledger, "checkout", needs(1)).await;
     let running =
         RequestFilter { states: vec![RequestState::Running], limit: 50, ..RequestFilter::default() };
+    let failed = RequestFilter { states: vec![RequestState::Failed], ..running.clone() };
     let targets = vec![open.plan.target.key()];
     let for_target = RequestFilter { states: vec![RequestState::Awaiting], targets, ..running.clone() };
     for _ in 0..100 {
         assert_eq!(ledger.requests().list(&running).await.unwrap(), []);
+        assert_eq!(ledger.requests().list(&failed).await.unwrap(), []);
         assert_eq!(listed_ids(&ledger, &for_target).await, [open.id]);
     }
     assert!(requests_read_by_100_scans(ledger, &sql).await < 50_000);

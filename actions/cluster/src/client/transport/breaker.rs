@@ -137,7 +137,8 @@ mod tests {
 
     #[test]
     fn the_delay_doubles_up_to_a_limit_only_while_probes_time_out() {
-        for (probe_takes, expected) in [(CALL, [1, 2, 4, 8, 16, 30, 30]), (Duration::from_millis(50), [1; 7])] {
+        for (probe_takes, expected) in [(CALL, [1, 2, 4, 8, 16, 30, 30]), (Duration::from_millis(50), [1; 7])]
+        {
             let mut now = Instant::now();
             let mut breaker = opened(now);
             let mut waits = Vec::new();
