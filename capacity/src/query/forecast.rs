@@ -7,7 +7,7 @@ use ::forecast::{Forecast, Series};
 use actions::catalogue::workload::pods;
 use actions::policy::Scope;
 use actions::query::question::{
-    Answer, Plot, Query, QueryContext, QueryError, Result, option, place, reference, scope_of, target, typed,
+    Answer, Plot, Query, QueryContext, QueryError, Result, flag, option, place, reference, scope_of, target, typed,
 };
 use cluster::objects::accept;
 use cluster::views::{Bound, Hpa, Pod, ReplicaOwner, ReplicaRange, View, Workload, millis, requests};
@@ -51,6 +51,7 @@ impl Query for ForecastLoad {
                     .default_value("24h")
                     .value_parser(parse_horizon),
             )
+            .arg(flag("explain", "Also show the seasons, the methods and the errors of the backtest"))
             .after_help("Example: forecast deploy/checkout --horizon 24h -n shop -c prod-eu")
     }
 
@@ -79,7 +80,8 @@ impl Query for ForecastLoad {
                 metric: typed(matches, "metric"),
                 horizon: matches.get_one::<Duration>("horizon").copied().unwrap_or_default(),
             };
-            answer_forecast(LoadSource { cluster, ledger }, question, cluster.now()).await
+            let explains = matches.get_flag("explain");
+            answer_forecast(LoadSource { cluster, ledger }, question, explains, cluster.now()).await
         })
     }
 }
@@ -102,6 +104,16 @@ struct LoadQuestion<'a> {
     horizon: Duration,
 }
 
+impl LoadQuestion<'_> {
+    /// Returns the command that asks the same, with `--explain`.
+    fn explained_in(self, cluster: &str) -> String {
+        let LoadQuestion { namespace, target, metric, horizon } = self;
+        let namespace = namespace.map(|name| format!(" -n {name}")).unwrap_or_default();
+        let minutes = horizon.as_secs() / 60;
+        format!("forecast {target} --metric {metric} --horizon {minutes}m --explain{namespace} -c {cluster}")
+    }
+}
+
 /// The current object of a workload or namespace, and its past load.
 struct MeasuredTarget {
     /// `None` for a namespace.
@@ -112,6 +124,7 @@ struct MeasuredTarget {
 async fn answer_forecast(
     source: LoadSource<'_>,
     question: LoadQuestion<'_>,
+    explains: bool,
     now: Timestamp,
 ) -> Result<Answer> {
     let MeasuredTarget { workload, history } = measure(source, question, now).await?;
@@ -132,6 +145,7 @@ async fn answer_forecast(
         location: place(cluster, target.namespace.as_deref()),
         horizon,
         total_resources,
+        explain_with: (!explains).then(|| question.explained_in(cluster.name())),
     };
     // Use another thread, because tens of milliseconds of computing would block async tasks.
     let answer = tokio::task::spawn_blocking(move || subject.answer(history, now)).await;
@@ -220,6 +234,8 @@ struct ForecastSubject {
     location: String,
     horizon: Duration,
     total_resources: TotalResources,
+    /// The command that shows how the forecast was made. `None` if this answer shows it.
+    explain_with: Option<String>,
 }
 
 /// The requests and limits of all present pods.
@@ -370,11 +386,10 @@ impl ForecastSubject {
         };
         let mut fields = outlook.load_fields();
         fields.extend(self.resource_fields());
-        fields.extend(
-            account(&self.metric, &series, &forecast)
-                .into_iter()
-                .map(|(label, text)| (label.to_string(), text)),
-        );
+        if self.explain_with.is_none() {
+            let lines = account(&self.metric, &series, &forecast);
+            fields.extend(lines.into_iter().map(|(label, text)| (label.to_string(), text)));
+        }
         fields.extend(missing_data_field(warnings));
         let plot = Plot {
             title: format!("{}{}", self.title(), unit(&self.metric)),
@@ -391,6 +406,7 @@ impl ForecastSubject {
             text: Some(text),
             fields,
             plot: Some(Box::new(plot)),
+            commands: Vec::from_iter(self.explain_with.clone().map(|line| ("Explain".to_string(), line))),
             ..Answer::default()
         }
     }

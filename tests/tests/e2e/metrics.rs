@@ -70,7 +70,7 @@ async fn a_forecast_in_chat_has_its_numbers_its_reasons_and_its_picture() {
     let line =
         |more: &str| format!("forecast deploy/checkout {more} -n {} -c measured", env.cluster.namespace);
 
-    let said = ann.say(&line("")).await.expect("an answer");
+    let said = ann.say(&line("--explain")).await.expect("an answer");
     let peak = cores(&said.text, "Expected to peak at ");
     assert!((1.5..1.7).contains(&peak), "the peak is a third above the mean of 1.2 cores: {}", said.text);
     let noon = said.text.split_once(" around ").expect("a time").1;

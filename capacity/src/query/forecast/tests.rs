@@ -15,6 +15,7 @@ fn subject(request: Option<f64>, limit: Option<f64>) -> ForecastSubject {
             replicas: 1,
             reach: Reach::Fixed,
         },
+        explain_with: None,
     }
 }
 
@@ -133,6 +134,19 @@ fn an_unreliable_forecast_has_no_number() {
     let values: Vec<f64> = values.map(|(i, v)| if i % 3 == 0 { v } else { f64::NAN }).collect();
     past.series = Some(Series::new(values).every(Duration::from_secs(300)));
     assert!(refused(past, now).contains("samples are missing"));
+}
+
+#[test]
+fn the_usual_answer_has_four_fields_and_a_button_for_the_rest() {
+    let (past, now) = history(14);
+    let horizon = Duration::from_secs(24 * 3600);
+    let question = LoadQuestion { namespace: Some("shop"), target: "deploy/checkout", metric: "cpu", horizon };
+    let line = question.explained_in("prod");
+    assert_eq!(line, "forecast deploy/checkout --metric cpu --horizon 1440m --explain -n shop -c prod");
+    let answer = ForecastSubject { explain_with: Some(line.clone()), ..subject(None, None) }.answer(past, now);
+    let labels: Vec<&str> = answer.fields.iter().map(|(label, _)| label.as_str()).collect();
+    assert_eq!(labels, ["now", "peak", "requests", "limits"]);
+    assert_eq!(answer.commands, [("Explain".to_string(), line)]);
 }
 
 #[test]
