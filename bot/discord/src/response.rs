@@ -84,6 +84,11 @@ pub fn public(card: &Card, address: &dyn Fn(&str) -> String) -> Value {
     json!({ "type": 4, "data": draw::message(card, address) })
 }
 
+/// Returns a response that removes the buttons of the clicked message (type 7).
+pub fn without_buttons() -> Value {
+    json!({ "type": 7, "data": { "components": [] } })
+}
+
 /// Marks a message as visible only to the person who used the command or button.
 pub fn ephemeral(mut message: Value) -> Value {
     message["flags"] = json!(MessageFlags::EPHEMERAL.bits());

@@ -151,17 +151,20 @@ impl SlackApi {
     /// token.
     pub async fn respond(&self, url: &str, message: &Message, to_all: bool) -> Result<(), SlackFailure> {
         // slack-morphism's type lacks `response_type`.
-        #[derive(Serialize)]
-        struct Response<'a> {
-            response_type: &'a str,
-            replace_original: bool,
-            #[serde(flatten)]
-            content: SlackMessageContent,
-        }
+        let mut response = serde_json::json!(content(message));
+        response["response_type"] = if to_all { "in_channel" } else { "ephemeral" }.into();
+        response["replace_original"] = false.into();
+        self.post_response(url, response).await
+    }
+
+    /// Deletes the message on which a person has clicked, at the click's `response_url`.
+    pub async fn delete_clicked(&self, url: &str) -> Result<(), SlackFailure> {
+        self.post_response(url, serde_json::json!({ "delete_original": true })).await
+    }
+
+    async fn post_response(&self, url: &str, response: serde_json::Value) -> Result<(), SlackFailure> {
         let unusable = |why: String| SlackFailure::Refused { code: why, needed: None };
         let url = Url::parse(url).map_err(|error| unusable(error.to_string()))?;
-        let response_type = if to_all { "in_channel" } else { "ephemeral" };
-        let response = Response { response_type, replace_original: false, content: content(message) };
         let span = tracing::Span::none();
         let context = SlackClientApiCallContext {
             rate_control_params: None,

@@ -37,6 +37,13 @@ pub fn interaction(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
     }
 }
 
+/// Whether a click, or the click that opened a form, was on a message that only its person sees.
+pub fn is_on_private_message(payload: &Value) -> bool {
+    let memo = payload["view"]["private_metadata"].as_str();
+    let memo = memo.and_then(|memo| serde_json::from_str::<FormMetadata>(memo).ok());
+    memo.map_or(payload["container"]["is_ephemeral"] == true, |memo| memo.is_private)
+}
+
 #[derive(Deserialize)]
 struct SlackClick {
     team: Option<SlackObjectRef>,
@@ -53,6 +60,8 @@ struct SlackClick {
 #[derive(Deserialize)]
 struct Container {
     channel_id: Option<String>,
+    #[serde(default)]
+    is_ephemeral: bool,
 }
 
 #[derive(Deserialize)]
@@ -72,6 +81,7 @@ fn click(click: SlackClick) -> Result<ParsedPayload, InvalidPayload> {
         Err(why) => return Ok(ParsedPayload::Rejected { url: click.response_url, why: why.to_string() }),
     };
     let team = team(click.team, &click.user)?;
+    let is_private = click.container.as_ref().is_some_and(|container| container.is_ephemeral);
     let channel = click.container.and_then(|container| container.channel_id);
     let channel =
         channel.or(click.channel.map(|channel| channel.id)).ok_or(InvalidPayload::new("no channel"))?;
@@ -84,7 +94,7 @@ fn click(click: SlackClick) -> Result<ParsedPayload, InvalidPayload> {
             (None, ButtonPayload::Decide(token)) => format!("{} {}", action.verb(), token.subject.short()),
             (None, ButtonPayload::Send { line, .. }) => line.clone(),
         };
-        let memo = FormMetadata { clicked: clicked.to_string(), room, url: click.response_url };
+        let memo = FormMetadata { clicked: clicked.to_string(), room, url: click.response_url, is_private };
         return Ok(ParsedPayload::OpenForm(Box::new(ConfirmationForm {
             trigger: click.trigger_id,
             action,

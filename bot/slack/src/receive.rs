@@ -4,11 +4,11 @@
 
 use super::api::SlackApi;
 use super::draw;
-use super::interaction::{INPUT, interaction};
+use super::interaction::{INPUT, interaction, is_on_private_message};
 use super::payload::{self, SlashCommand};
 use super::received::{ConfirmationForm, ParsedPayload};
 use super::reply::SlackReplyTarget;
-use app::chat::button::ButtonPayload;
+use app::chat::button::{ButtonPayload, settles_card};
 use app::chat::{inbox, thread};
 use app::{App, cards};
 use jiff::Timestamp;
@@ -77,6 +77,7 @@ impl Receiver {
         };
         let is_form =
             matches!(&incoming, SlackPayload::Interaction(payload) if payload["type"] == "view_submission");
+        let is_private = matches!(&incoming, SlackPayload::Interaction(payload) if is_on_private_message(payload));
         let thread_ts = match &incoming {
             SlackPayload::Event(payload) => payload["event"]["thread_ts"].as_str(),
             // Other messages of a thread can also stand in the channel, where their clicks get answers.
@@ -105,6 +106,9 @@ impl Receiver {
                 let stored = self.store(&arrival, STORE_TIMEOUT.saturating_sub(started.elapsed())).await;
                 tracing::debug!(slack.kind = kind, inbox.key = arrival.key, actor = %arrival.actor, ?stored,
                     duration_ms = started.elapsed().as_millis(), "received an event, command or click from Slack");
+                if is_private && stored == IsStored::Yes && settles_card(&arrival.event) {
+                    self.remove_private_copy(&arrival);
+                }
                 match stored {
                     IsStored::Yes => Acknowledgement::Ack,
                     IsStored::Unsure if kind == "event" => Acknowledgement::SendAgain,
@@ -173,8 +177,7 @@ impl Receiver {
             "command" => Acknowledgement::Body(json!({ "response_type": "ephemeral", "text": UNSURE })),
             _ if is_form => keep_form_open(UNSURE),
             _ => {
-                let reply = arrival.reply_to.as_deref().and_then(|text| serde_json::from_str(text).ok());
-                self.tell(reply.and_then(|reply: SlackReplyTarget| reply.url), UNSURE.into());
+                self.tell(response_url(arrival), UNSURE.into());
                 Acknowledgement::Ack
             }
         }
@@ -195,10 +198,24 @@ impl Receiver {
         let _ = tokio::time::timeout(FORM_TIMEOUT, opened).await;
     }
 
+    /// Slack does not send the content of a private message, so Petrel cannot remove only its buttons.
+    fn remove_private_copy(&self, arrival: &Arrival) {
+        let (api, Some(url)) = (self.api.clone(), response_url(arrival)) else { return };
+        tokio::spawn(async move {
+            if let Err(failure) = api.delete_clicked(&url).await {
+                tracing::info!("{}", failure.explain("cannot remove a private message on Slack"));
+            }
+        });
+    }
+
     fn tell(&self, url: Option<String>, why: String) {
         let api = self.api.clone();
         tokio::spawn(async move { tell(&api, url, &why).await });
     }
+}
+
+fn response_url(arrival: &Arrival) -> Option<String> {
+    serde_json::from_str::<SlackReplyTarget>(arrival.reply_to.as_deref()?).ok()?.url
 }
 
 /// Stores an event. Only the thread of an incident counts as a thread.

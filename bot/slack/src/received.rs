@@ -55,6 +55,9 @@ pub struct FormMetadata {
     /// The `response_url` of the click.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
+    /// Whether only the person sees the clicked message.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_private: bool,
 }
 
 pub fn room_id(team: &str, channel: &str) -> Result<RoomId, InvalidPayload> {

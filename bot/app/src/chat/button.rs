@@ -1,6 +1,6 @@
 //! The effect of a button, encoded as the text that chat platforms store with the button.
 
-use crate::cards::{Button, ButtonToken, Card, InvalidButtonToken, draw};
+use crate::cards::{Button, ButtonAction, ButtonToken, Card, InvalidButtonToken, draw};
 use crate::commands::grammar;
 use ledger::ChatEvent;
 
@@ -88,6 +88,14 @@ impl ButtonPayload {
             },
         }
     }
+}
+
+/// Whether a click settles what its card asks. Petrel never redraws a private copy of a card, so the
+/// platform removes the copy's buttons then.
+pub fn settles_card(event: &ChatEvent) -> bool {
+    use ButtonAction::{Approve, Cancel, Deny, Post, Retry, Skip, Undo};
+    let ChatEvent::Click { button, .. } = event else { return false };
+    matches!(ButtonAction::named(button), Some(Approve | Deny | Cancel | Retry | Skip | Undo | Post))
 }
 
 #[cfg(test)]

@@ -32,6 +32,8 @@ pub struct Interaction {
     /// parent.
     pub parent: String,
     pub used: InteractionSource,
+    /// Whether only the sender sees the message with the clicked button.
+    pub is_on_private_message: bool,
 }
 
 /// The person who caused the interaction, and the channel.
@@ -97,6 +99,12 @@ struct Payload {
     member: Option<GuildMember>,
     user: Option<HasId>,
     data: Option<Data>,
+    message: Option<ClickedMessage>,
+}
+
+#[derive(Deserialize)]
+struct ClickedMessage {
+    flags: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -211,7 +219,9 @@ fn check(payload: Payload) -> Result<DiscordPayload, InvalidInteraction> {
         _ => return Err(InvalidInteraction::Unknown(payload.kind)),
     };
     let from = Sender { guild, channel, user };
-    let interaction = Interaction { id: payload.id, token: payload.token, from, parent, used };
+    let flags = payload.message.and_then(|message| message.flags).unwrap_or_default();
+    let is_on_private_message = flags & serenity::all::MessageFlags::EPHEMERAL.bits() != 0;
+    let interaction = Interaction { id: payload.id, token: payload.token, from, parent, used, is_on_private_message };
     Ok(DiscordPayload::Interaction(Box::new(interaction)))
 }
 

@@ -138,7 +138,7 @@ async fn process(
     chosen: &OnceLock<Acknowledged>,
     now: Timestamp,
 ) -> Result<InteractionOutcome, LedgerError> {
-    let Interaction { id, token, from, parent, used } = interaction;
+    let Interaction { id, token, from, parent, used, is_on_private_message } = interaction;
     let address = |path: &str| app.config.address(path);
     let incident = thread::incident(app, &from).await?;
     if !matches!(used, InteractionSource::Completion(_))
@@ -178,6 +178,7 @@ async fn process(
         _ => (Acknowledged::Silent, true),
     };
     let acknowledged = *chosen.get_or_init(|| acknowledged);
+    let uses_up_copy = is_on_private_message && app::chat::button::settles_card(&event);
     let reply_to = Some(DiscordReplyTarget { acknowledged, token }.encode());
     let sent_at = snowflake::created_at(&id);
     let thread = incident.map(|_| from.channel);
@@ -187,7 +188,7 @@ async fn process(
             is_repeated: true,
             ..InteractionOutcome::only(repeated(acknowledged, &address))
         },
-        Some(inbound) if at_once => handle(app, inbound, acknowledged).await,
+        Some(inbound) if at_once => handle(app, inbound, acknowledged, uses_up_copy).await,
         Some(inbound) => {
             InteractionOutcome { then: Some(inbound), ..InteractionOutcome::only(acknowledged.response()) }
         }
@@ -207,7 +208,7 @@ fn repeated(acknowledged: Acknowledged, address: &dyn Fn(&str) -> String) -> Val
 
 /// Handles the event, and puts the answer into Discord's initial response. If that takes too long,
 /// the response is only an acknowledgement, and the outbox delivers the answer later.
-async fn handle(app: &App, inbound: ClaimedEvent, acknowledged: Acknowledged) -> InteractionOutcome {
+async fn handle(app: &App, inbound: ClaimedEvent, acknowledged: Acknowledged, uses_up_copy: bool) -> InteractionOutcome {
     let address = |path: &str| app.config.address(path);
     let mut task = tokio::spawn({
         let (app, inbound) = (app.clone(), inbound.clone());
@@ -218,6 +219,7 @@ async fn handle(app: &App, inbound: ClaimedEvent, acknowledged: Acknowledged) ->
             let response = response::private(&card, &address);
             InteractionOutcome { answered: Some((inbound, card)), ..InteractionOutcome::only(response) }
         }
+        Ok(Ok(Some(InboxOutcome::Shown))) if uses_up_copy => InteractionOutcome::only(response::without_buttons()),
         Ok(Ok(Some(InboxOutcome::Shown))) if acknowledged == Acknowledged::Silent => {
             InteractionOutcome::only(acknowledged.response())
         }

@@ -29,7 +29,7 @@ impl Discord {
         let data = &body["data"];
         let fits = match kind {
             4 | 5 => interaction.kind != 4,
-            6 => [3, 5].contains(&interaction.kind) && interaction.message.is_some(),
+            6 | 7 => [3, 5].contains(&interaction.kind) && interaction.message.is_some(),
             8 => interaction.kind == 4,
             9 => [2, 3].contains(&interaction.kind),
             _ => false,
@@ -57,6 +57,12 @@ impl Discord {
                 message.only_for = (flags & EPHEMERAL != 0).then(|| interaction.user.clone());
                 message.set_allowed_mentions(data);
                 original = Some(message.id);
+            }
+            7 => {
+                let clicked = interaction.message.and_then(|id| state.message(&interaction.channel, id));
+                let message = clicked.ok_or(UNKNOWN_MESSAGE)?;
+                let content = check::message(data, Some(&message.content))?;
+                message.edit(content);
             }
             8 => {
                 commands::check_choices(data)?;

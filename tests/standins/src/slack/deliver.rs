@@ -239,10 +239,17 @@ impl Slack {
             return no("used_url");
         }
         url.uses += 1;
-        let (channel, user) = (url.channel.clone(), url.user.clone());
+        let (channel, user, clicked) = (url.channel.clone(), url.user.clone(), url.clicked.clone());
         let Ok(said) = serde_json::from_slice::<Value>(body) else {
             return (StatusCode::BAD_REQUEST, "invalid_payload").into_response();
         };
+        if said["delete_original"] == true {
+            let message = clicked.and_then(|ts| state.channels.get_mut(&channel)?.messages.get_mut(&ts));
+            let Some(message) = message else { return no("message_not_found") };
+            message.deleted = true;
+            self.shared.changed.notify_waiters();
+            return "ok".into_response();
+        }
         let answered = post::say(state, &channel, &user, &said);
         self.shared.changed.notify_waiters();
         match answered {

@@ -254,6 +254,7 @@ impl Slack {
             anyhow::ensure!(button.get("url").is_none(), "'{label}' is a link");
             let trigger = state.trigger(user);
             let response = state.response(channel, user);
+            state.responses.get_mut(&response).expect("made above").clicked = Some(ts.to_string());
             let name = state.users[user].name.clone();
             let ephemeral = message.only_for.is_some();
             let mut action = json!({

@@ -137,6 +137,8 @@ pub(super) struct ResponseUrl {
     pub uses: u32,
     pub channel: String,
     pub user: String,
+    /// The `ts` of the message on which the person has clicked.
+    pub clicked: Option<String>,
 }
 
 pub(super) struct Upload {
@@ -258,7 +260,7 @@ impl State {
     pub fn response(&mut self, channel: &str, user: &str) -> String {
         let id = uuid::Uuid::new_v4().simple().to_string();
         let (channel, user) = (channel.to_string(), user.to_string());
-        let url = ResponseUrl { at: Instant::now(), uses: 0, channel, user };
+        let url = ResponseUrl { at: Instant::now(), uses: 0, channel, user, clicked: None };
         self.responses.insert(id.clone(), url);
         id
     }

@@ -66,4 +66,6 @@ async fn a_private_answer_reaches_a_slack_channel_when_its_reader_posts_it() {
 
     slack.click(&ann, &ops, &answer.ts, "Post to the room").await.expect("a button");
     wait::until("the posted answer", || async { seen_by(&bob) }).await;
+    let is_gone = || slack.seen_by(&ann, &ops).iter().all(|message| message.ts != answer.ts);
+    wait::until_true("the end of the private copy", is_gone).await;
 }
