@@ -4,6 +4,7 @@ mod approval;
 mod guard;
 mod incident;
 mod outcome;
+pub(crate) mod phone;
 mod run;
 mod states;
 mod title;

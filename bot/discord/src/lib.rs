@@ -25,6 +25,7 @@ use api::DiscordApi;
 use app::App;
 use app::chat::outbox;
 pub use check::check;
+pub use draw::message;
 use client::Discord;
 pub use incoming::endpoint::router;
 pub use incoming::receive::actor;

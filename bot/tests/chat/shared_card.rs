@@ -66,6 +66,7 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
 
     let labels = |card: &Card| Vec::from_iter(card.buttons.iter().map(|button| button.label.clone()));
     let (id, now) = (incident.subject.unwrap().as_incident(), Timestamp::now());
+    crate::draw::phone::assert_fits(&card, 2);
     let on_phone = app::cards::incident::incident(&env.app, id, false, now).await.unwrap().unwrap().folded();
     assert!(on_phone.text.as_deref().unwrap().starts_with("Problem: Sick at "), "{on_phone:?}");
     assert_eq!(labels(&on_phone), ["Approve", "Deny", "Details"]);

@@ -21,7 +21,7 @@ fn open_incident(alert: &str) -> Incident {
 
 /// Returns the card of an incident whose rule has requested `request`. `stop_reason` says why no
 /// further fix follows.
-fn incident_with_fix(request: Request, stop_reason: Option<&str>) -> Card {
+pub(super) fn incident_with_fix(request: Request, stop_reason: Option<&str>) -> Card {
     let id = request.id;
     let healing = json!({
         "rule": "crash loop", "request": id, "asked": now(),

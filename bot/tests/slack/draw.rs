@@ -86,41 +86,6 @@ fn the_incident_below_a_request_has_its_own_buttons() {
     assert!(shown.contains("Sick at Node n1") && shown.contains(address), "{shown}");
 }
 
-/// Returns the type of each block, and the lines that its texts take on a phone.
-fn on_a_phone(card: &Card) -> Vec<(String, usize)> {
-    const COLUMNS: usize = 40;
-    let blocks = serde_json::to_value(drawn(card).blocks).unwrap();
-    let measured = |block: &Value| {
-        let mut found = Vec::new();
-        texts(block, &mut found);
-        let lines = found.iter().flat_map(|(_, text)| text.lines());
-        let height: usize = lines.map(|line| line.chars().count().div_ceil(COLUMNS).max(1)).sum();
-        (block["type"].as_str().unwrap().to_string(), height)
-    };
-    blocks.as_array().unwrap().iter().map(measured).collect()
-}
-
-#[test]
-fn the_usual_cards_fit_two_screens_of_a_phone_and_have_their_buttons_on_the_first() {
-    const SCREEN: usize = 25;
-    let ended =
-        |outcome| with_run(verifying().end(outcome, examples::at(100)).unwrap(), Phase::Done, None, &[]);
-    for card in [
-        card(&view(request(ask(), needs(1)))),
-        card(&with_run(started(), Phase::Act, None, &[(Phase::Act, StepState::Intended)])),
-        card(&ended(Outcome::SUCCEEDED)),
-        card(&ended(examples::ended::undone("2 pods crash-loop"))),
-        app::cards::draw::refusal(&Refusal::OwnRequest),
-        grammar::overview(grammar::Grammar::built_in()),
-    ] {
-        let blocks = on_a_phone(&card);
-        let height = |blocks: &[(String, usize)]| blocks.iter().map(|(_, lines)| lines).sum::<usize>();
-        let buttons = blocks.iter().position(|(kind, _)| kind == "actions").map_or(0, |at| at + 1);
-        assert!(height(&blocks) <= 2 * SCREEN, "{}: {blocks:?}", card.title);
-        assert!(height(&blocks[..buttons]) <= SCREEN, "{}: {blocks:?}", card.title);
-    }
-}
-
 #[test]
 fn the_picture_of_an_answer_comes_before_its_fields_whose_lines_stay_lines() {
     let card = Card {

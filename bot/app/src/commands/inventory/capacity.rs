@@ -10,7 +10,7 @@ use crate::shown::Shown;
 use crate::{App, address};
 use std::time::Duration;
 
-const MAX_ROWS: usize = 15;
+pub const MAX_ROWS: usize = 15;
 const MAX_BUTTONS: usize = 3;
 /// How long the answer waits for the replays of standing plans.
 const PATIENCE: Duration = Duration::from_secs(10);
