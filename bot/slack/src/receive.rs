@@ -77,7 +77,8 @@ impl Receiver {
         };
         let is_form =
             matches!(&incoming, SlackPayload::Interaction(payload) if payload["type"] == "view_submission");
-        let is_private = matches!(&incoming, SlackPayload::Interaction(payload) if is_on_private_message(payload));
+        let is_private =
+            matches!(&incoming, SlackPayload::Interaction(payload) if is_on_private_message(payload));
         let thread_ts = match &incoming {
             SlackPayload::Event(payload) => payload["event"]["thread_ts"].as_str(),
             // Other messages of a thread can also stand in the channel, where their clicks get answers.

@@ -7,7 +7,8 @@ use ::forecast::{Forecast, Series};
 use actions::catalogue::workload::pods;
 use actions::policy::Scope;
 use actions::query::question::{
-    Answer, Plot, Query, QueryContext, QueryError, Result, flag, option, place, reference, scope_of, target, typed,
+    Answer, Plot, Query, QueryContext, QueryError, Result, flag, option, place, reference, scope_of, target,
+    typed,
 };
 use cluster::objects::accept;
 use cluster::views::{Bound, Hpa, Pod, ReplicaOwner, ReplicaRange, View, Workload, millis, requests};

@@ -221,7 +221,8 @@ fn check(payload: Payload) -> Result<DiscordPayload, InvalidInteraction> {
     let from = Sender { guild, channel, user };
     let flags = payload.message.and_then(|message| message.flags).unwrap_or_default();
     let is_on_private_message = flags & serenity::all::MessageFlags::EPHEMERAL.bits() != 0;
-    let interaction = Interaction { id: payload.id, token: payload.token, from, parent, used, is_on_private_message };
+    let interaction =
+        Interaction { id: payload.id, token: payload.token, from, parent, used, is_on_private_message };
     Ok(DiscordPayload::Interaction(Box::new(interaction)))
 }
 

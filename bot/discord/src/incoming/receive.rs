@@ -208,7 +208,12 @@ fn repeated(acknowledged: Acknowledged, address: &dyn Fn(&str) -> String) -> Val
 
 /// Handles the event, and puts the answer into Discord's initial response. If that takes too long,
 /// the response is only an acknowledgement, and the outbox delivers the answer later.
-async fn handle(app: &App, inbound: ClaimedEvent, acknowledged: Acknowledged, uses_up_copy: bool) -> InteractionOutcome {
+async fn handle(
+    app: &App,
+    inbound: ClaimedEvent,
+    acknowledged: Acknowledged,
+    uses_up_copy: bool,
+) -> InteractionOutcome {
     let address = |path: &str| app.config.address(path);
     let mut task = tokio::spawn({
         let (app, inbound) = (app.clone(), inbound.clone());
@@ -219,7 +224,9 @@ async fn handle(app: &App, inbound: ClaimedEvent, acknowledged: Acknowledged, us
             let response = response::private(&card, &address);
             InteractionOutcome { answered: Some((inbound, card)), ..InteractionOutcome::only(response) }
         }
-        Ok(Ok(Some(InboxOutcome::Shown))) if uses_up_copy => InteractionOutcome::only(response::without_buttons()),
+        Ok(Ok(Some(InboxOutcome::Shown))) if uses_up_copy => {
+            InteractionOutcome::only(response::without_buttons())
+        }
         Ok(Ok(Some(InboxOutcome::Shown))) if acknowledged == Acknowledged::Silent => {
             InteractionOutcome::only(acknowledged.response())
         }

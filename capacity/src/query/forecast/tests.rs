@@ -140,10 +140,12 @@ fn an_unreliable_forecast_has_no_number() {
 fn the_usual_answer_has_four_fields_and_a_button_for_the_rest() {
     let (past, now) = history(14);
     let horizon = Duration::from_secs(24 * 3600);
-    let question = LoadQuestion { namespace: Some("shop"), target: "deploy/checkout", metric: "cpu", horizon };
+    let question =
+        LoadQuestion { namespace: Some("shop"), target: "deploy/checkout", metric: "cpu", horizon };
     let line = question.explained_in("prod");
     assert_eq!(line, "forecast deploy/checkout --metric cpu --horizon 1440m --explain -n shop -c prod");
-    let answer = ForecastSubject { explain_with: Some(line.clone()), ..subject(None, None) }.answer(past, now);
+    let answer =
+        ForecastSubject { explain_with: Some(line.clone()), ..subject(None, None) }.answer(past, now);
     let labels: Vec<&str> = answer.fields.iter().map(|(label, _)| label.as_str()).collect();
     assert_eq!(labels, ["now", "peak", "requests", "limits"]);
     assert_eq!(answer.commands, [("Explain".to_string(), line)]);
