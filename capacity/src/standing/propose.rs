@@ -6,7 +6,6 @@ use super::review::{LEARNED, PlanReview, PlannedWorkload, compute};
 use crate::catalogue::{ProposalEvidence, ProposalSubject, scaling_in_words};
 use crate::load::LoadSource;
 use actions::catalogue::{PlanContext, PlanError};
-use cluster::Cluster;
 use connect::metric::SETTLED;
 use forecast::capacity::Relation;
 use forecast::capacity::scaling::{
@@ -76,7 +75,7 @@ pub(super) async fn proposal(context: PlanContext<'_>) -> Result<Proposal, PlanE
         None => cluster.capacity().calendar.ordinary(&cpu),
     };
     let start_up = workload.pod.start_up;
-    let (review, alone) = trial(cluster, &terms, workload, history).await?;
+    let (review, alone) = trial(source, &terms, workload, history, at).await?;
     Ok(Proposal { subject, terms, review, alone, start_up })
 }
 
@@ -94,17 +93,23 @@ pub async fn replay_of(source: LoadSource<'_>, request: &Request) -> Result<Opti
     let workload =
         PlannedWorkload::read(cluster, PlannedWorkload::view(cluster, &terms.workload).await?).await?;
     let history = learned_load(source, terms, at, LEARNED).await?;
-    Ok(Some(trial(cluster, terms, workload, history).await?.0))
+    Ok(Some(trial(source, terms, workload, history, at).await?.0))
 }
 
 /// Replays the plan. Also returns the usage of an autoscaler that Petrel has left alone with the
 /// plan's target and its lowest minimum.
 async fn trial(
-    cluster: &Cluster,
+    source: LoadSource<'_>,
     terms: &PodTerms,
     workload: PlannedWorkload,
     history: MinuteLoad,
+    at: Timestamp,
 ) -> Result<(PlanReview, PodUsage), PlanError> {
+    let cluster = source.cluster;
+    let replicas = match terms.previous {
+        PreviousScaling::Fixed(_) => Some(Box::pin(source.minutes(&terms.workload, "replicas", at, LEARNED)).await?),
+        PreviousScaling::Autoscaler(_) => None,
+    };
     let plan = PodPlan::begin(RequestId::new(), cluster.name(), terms.clone(), Timestamp::UNIX_EPOCH);
     let (shape, has) = (workload.shape(&plan, cluster), Duration::from_mins(known(&history).count() as u64));
     let tried = compute(move || {
@@ -116,7 +121,11 @@ async fn trial(
         };
         let review =
             |pods: &MinuteLoad| PlanReview::new(&workload, &shape, &Bounds::default(), &load, pods, pods);
-        Some((review(&pods), review(&alone.pods(&load, &shape.scaling)).record.planned))
+        let mut planned = review(&pods);
+        if let Some(replicas) = &replicas {
+            planned.limit_previous(replicas, &shape.scaling.pod);
+        }
+        Some((planned, review(&alone.pods(&load, &shape.scaling)).record.planned))
     });
     tried.await?.ok_or_else(|| {
         PlanError::Invalid(format!(

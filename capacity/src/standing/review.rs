@@ -111,6 +111,21 @@ impl PlanReview {
         }
     }
 
+    /// Counts fixed replicas only from the time on at which the workload had that many. Otherwise a
+    /// plan would claim to save pods that never ran.
+    pub(super) fn limit_previous(&mut self, replicas: &MinuteLoad, pod: &Replica) {
+        let mut most = f64::NAN;
+        let so_far = replicas.values().mapv(|count| {
+            most = most.max(count);
+            most
+        });
+        let (previous, so_far) = (&self.previous_pods, MinuteLoad::new(replicas.start(), so_far));
+        let so_far = so_far.before(previous.end(), previous.length());
+        let pods: Vec<f64> = previous.values().into_iter().zip(so_far.values()).map(|(pods, most)| pods.min(*most)).collect();
+        self.previous_pods = MinuteLoad::new(previous.start(), pods).where_known(previous);
+        self.record.previous = PodUsage::of(&self.load, &self.previous_pods, pod, Bounds::default().busy(pod.burst));
+    }
+
     /// Reads what has happened in a period. Leaves out the time of temporary changes, whose pods are
     /// not the plan's.
     pub async fn measure(
@@ -190,4 +205,27 @@ pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stati
     let failed =
         |_| PlanError::Invalid("Petrel failed to compute a forecast; please report this as a bug".into());
     tokio::task::spawn_blocking(work).await.map_err(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_saves_no_fixed_replicas_before_the_workload_had_them() {
+        let minutes = |values: [f64; 4]| MinuteLoad::new(0, values.to_vec());
+        let mut review = PlanReview {
+            load: minutes([5.0; 4]),
+            pods: minutes([6.0; 4]),
+            previous_pods: minutes([9.0; 4]),
+            cores_per_pod: 1.0,
+            requests: Resources::default(),
+            record: WatchRecord::default(),
+            slowest_start: None,
+        };
+        let pod = Replica { request: 1.0, idle: 0.0, burst: 2.0, start_up: Duration::ZERO };
+        review.limit_previous(&minutes([6.0, f64::NAN, 12.0, 3.0]), &pod);
+        assert_eq!(review.previous_pods, minutes([6.0, 6.0, 9.0, 9.0]));
+        assert!((review.record.previous.mean_pods() - 7.5).abs() < 1e-9, "{:?}", review.record);
+    }
 }
