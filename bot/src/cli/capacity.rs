@@ -12,13 +12,16 @@ use capacity::load::{LoadSource, LoadSurvey};
 use capacity::standing::{PlanReview, advise_plan, advise_pools, plan_candidates};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use jiff::tz::TimeZone;
-use model::{ObjectRef, Prices};
+use model::{Kind, LoadDay, LoadSummary, ObjectRef, Prices};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use web::console::draw::fleet::{FleetChart, file};
 
 /// The terminal shows this many workloads, and the HTML file their charts.
 const MAX_SHOWN: usize = 30;
+/// A longer time would blur the steps of a plan.
+const PLAN_SHOWN: Duration = Duration::from_hours(24);
 
 #[derive(clap::Args)]
 #[command(after_help = "Example: petrel capacity -n shop --out capacity.html")]
@@ -59,6 +62,11 @@ impl CapacityArgs {
         let format = self.out.as_deref().map(FileFormat::of).transpose()?;
         let cluster = self.laptop.connect()?.with_prometheus().await?;
         let cluster = cluster.context("found no Prometheus in the cluster; name it with --prometheus")?;
+        if let Some(name) = &self.namespace
+            && let Ok(None) = cluster.find(&Kind::Namespace.object(None, name)).await
+        {
+            bail!("there is no namespace {} in context {}", name.escape_debug(), cluster.name());
+        }
         cluster.renew_prices().await?;
         let prices = &cluster.capacity().prices.clone();
 
@@ -106,23 +114,24 @@ impl CapacityArgs {
         }
 
         Order::named(&self.by).sort(&mut rows);
-        if let Some((path, format)) = self.out.as_ref().zip(format) {
-            let records = rows.iter().map(|row| FleetRecord::of(row, prices));
-            let bytes = match format {
-                FileFormat::Csv => as_csv(records)?,
-                FileFormat::Json => serde_json::to_vec_pretty(&Vec::from_iter(records))?,
-                FileFormat::Html => {
-                    file(cluster.name(), &rows, &pools, prices, &charts(&rows, &survey, &plans)?)
-                        .into_string()
-                        .into_bytes()
-                }
-            };
-            std::fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))?;
-        }
         print(&draw::text(&card(&rows, &pools, MAX_SHOWN, prices), str::to_string))?;
         let Prices { core_hour, gib_hour, currency, .. } = prices;
         let source = if *prices == Prices::default() { "typical of large clouds" } else { "from OpenCost" };
-        print(&format!("Prices per hour, {source}: {core_hour:.4} {currency} a core, {gib_hour:.4} a GiB\n"))
+        let priced = format!("Prices per hour, {source}: {core_hour:.4} {currency} a core, {gib_hour:.4} a GiB");
+        print(&format!("{priced}\n"))?;
+        let Some((path, format)) = self.out.as_ref().zip(format) else { return Ok(()) };
+        let records = rows.iter().map(|row| FleetRecord::of(row, prices));
+        let bytes = match format {
+            FileFormat::Csv => as_csv(records)?,
+            FileFormat::Json => serde_json::to_vec_pretty(&Vec::from_iter(records))?,
+            FileFormat::Html => {
+                let (date, days) = (cluster.now().strftime("%F"), LoadSummary::COVERS / LoadDay::SECONDS);
+                let basis = format!("Petrel made this on {date}. Sizes follow the usage of up to {days} days. {priced}.");
+                let charts = charts(&rows, &survey, &plans)?;
+                file(cluster.name(), &basis, &rows, &pools, prices, &charts).into_string().into_bytes()
+            }
+        };
+        std::fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))
     }
 }
 
@@ -131,7 +140,7 @@ fn progress_bar(counted: &str) -> Result<ProgressBar> {
     Ok(ProgressBar::new(0).with_style(style).with_finish(ProgressFinish::AndClear))
 }
 
-/// Draws for the first workloads the replay of their plan, or else their usage.
+/// Draws for the first workloads the replay of their plan if that saves most, or else their usage.
 fn charts(
     rows: &[FleetRow],
     survey: &LoadSurvey,
@@ -145,8 +154,14 @@ fn charts(
                 == (&workload.kind, &workload.namespace, &workload.name)
         };
         let (name, points) = (format!("{} {}", row.namespace(), row.owner()), survey.cpu(&workload));
-        if let Some((_, review)) = plans.iter().find(|(planned, _)| is_own(planned)) {
-            let chart = PlanChart::of(&row.target, review.clone(), TimeZone::UTC);
+        if let Some((_, review)) = plans.iter().find(|(planned, _)| is_own(planned))
+            && row.saving() > row.size_saving()
+        {
+            let mut shown = review.clone();
+            for line in [&mut shown.load, &mut shown.pods, &mut shown.previous_pods] {
+                *line = line.before(line.end(), PLAN_SHOWN);
+            }
+            let chart = PlanChart::of(&row.target, shown, TimeZone::UTC);
             all.push(FleetChart { title: format!("{name}: {}", PlanChart::ALT), svg: chart.adaptive_svg()? });
         } else if points.len() > 1 {
             let (title, bound) = (format!("{name}: used and requested cores"), Some(row.requested.cores));
@@ -201,7 +216,7 @@ impl<'a> FleetRecord<'a> {
             saving: row.saving().amount(),
             size_saving: row.size_saving().amount(),
             plan_saving: row.plan_saving.map(Cents::amount),
-            advice: row.advice.join("; "),
+            advice: Vec::from_iter(row.advice.iter().cloned().chain(row.plan_in_words(prices))).join("; "),
         }
     }
 }

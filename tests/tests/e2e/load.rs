@@ -297,4 +297,31 @@ async fn petrel_capacity_shows_sizes_and_plans_with_only_a_kubeconfig() {
         "{table}{errors}"
     );
     assert!(run("shop.pdf", &only).await.1.contains("ends with .csv, .json or .html"));
+    assert!(run("none.csv", &["-n", "shpo"]).await.1.contains("there is no namespace shpo"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn petrel_capacity_adds_up_no_clusters_of_a_shared_prometheus() {
+    if !Prometheus::is_installed() {
+        return eprintln!("skipped: prometheus and promtool are not installed (./dev test installs them)");
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let cluster = tests::cluster::Cluster::practice("eu", folder.path(), 1).await.expect("a cluster");
+    let (now, mut past) = (ledger::Clock::system().now().as_second(), String::new());
+    for name in ["eu", "us"] {
+        for at in (now - 600..now + 3600).step_by(60) {
+            past += &format!("kube_node_info{{cluster=\"{name}\",node=\"node-1\"}} 1 {at}\n");
+        }
+    }
+    let prometheus = Prometheus::with_past(&past).await.expect("a prometheus");
+    let run = async |more: &[&str]| {
+        let mut command = tokio::process::Command::new(tests::process::program("petrel"));
+        command.args(["capacity", "--prometheus", &prometheus.url]).args(more);
+        let output = command.env("KUBECONFIG", &cluster.kubeconfig).output().await.expect("petrel");
+        (output.status.success(), String::from_utf8(output.stderr).expect("text"))
+    };
+    let (has_worked, errors) = run(&[]).await;
+    assert!(!has_worked && errors.contains("cluster=eu") && errors.contains("cluster=us"), "{errors}");
+    let (has_worked, errors) = run(&["--prometheus-label", "cluster=eu"]).await;
+    assert!(has_worked, "{errors}");
 }

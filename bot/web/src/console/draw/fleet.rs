@@ -48,7 +48,7 @@ impl CapacityPage<'_> {
                 }
             }
             @for pool in &self.fleet.pools {
-                p { (visible::line(&pool.in_words(self.prices))) " " a.button href=(pool_form(pool)) { "Propose a plan…" } }
+                p { (visible::line(&pool.in_words(self.prices))) " " a.button href=(pool_form(pool)) { "Propose a plan" } }
             }
             div.fleet-full { (capacity(self.full)) }
         };
@@ -149,7 +149,8 @@ impl FleetTable<'_> {
                     @for line in &row.advice { p { (visible::line(line)) } }
                     @if row.extra().is_positive() { p.small { "Costs " (row.extra().words(self.prices)) " more." } }
                     @if let Some(plan) = row.plan_in_words(self.prices) {
-                        p { (plan) @if self.is_page { " " a.button href=(plan_form(target)) { "Propose a plan…" } } }
+                        p { (plan) }
+                        @if self.is_page { p { a.button href=(plan_form(target)) { "Propose a plan" } } }
                     }
                 }
             }
@@ -172,9 +173,10 @@ fn pool_form(FleetPool { cluster, advice }: &FleetPool) -> String {
     )
 }
 
-/// Draws the rows and SVG charts as a standalone HTML file.
+/// Draws the rows and SVG charts as a standalone HTML file. `basis` says where its figures come from.
 pub fn file(
     cluster: &str,
+    basis: &str,
     rows: &[FleetRow],
     pools: &[FleetPool],
     prices: &Prices,
@@ -192,11 +194,12 @@ pub fn file(
             }
             body { main {
                 h1 { "Capacity of " (visible::line(cluster)) }
+                p.fleet-note { (basis) " A standing plan lets Petrel scale pods or nodes ahead of their load." }
                 (table.totals())
+                @for pool in pools { p.fleet-note { (visible::line(&pool.in_words(prices))) } }
                 div.fleet { (table.table()) }
-                @for pool in pools { p { (visible::line(&pool.in_words(prices))) } }
                 @for FleetChart { title, svg } in charts {
-                    p { img alt=(visible::line(title)) src={ "data:image/svg+xml;base64," (STANDARD.encode(svg)) }; }
+                    p { img.fleet-chart alt=(visible::line(title)) src={ "data:image/svg+xml;base64," (STANDARD.encode(svg)) }; }
                 }
             } }
         }
