@@ -152,7 +152,7 @@ fn any_load_gives_decisions_within_the_bounds() {
 
 fn pool_plan() -> PoolPlan {
     let [start_up, unneeded] = [5, 10].map(Duration::from_mins);
-    let pool = AutoscaledPool { node_cores: 8.0, start_up, unneeded, limit: 100 };
+    let pool = AutoscaledPool { node_cores: 8.0, start_up, unneeded, least: 0, limit: 100 };
     PoolPlan { pool, max_spare: 20, safety: Safety::Normal, clock: LocalClock::utc() }
 }
 

@@ -26,6 +26,8 @@ impl std::fmt::Display for Autoscaler {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Provider {
     pub autoscaler: Option<Autoscaler>,
+    /// The nodes that its autoscaler keeps even if they are empty.
+    pub min_nodes: u32,
     /// The size of a fixed pool, or the limit of an autoscaled one. `u32::MAX` without a limit.
     pub max_nodes: u32,
     /// The targets of `scale-nodes`, the smallest first. A pool can have one for each zone.
@@ -108,6 +110,7 @@ impl Sources {
         let found = self.karpenter.iter().find(|one| one.name() == name)?;
         Some(Provider {
             autoscaler: found.replicas.is_none().then_some(Autoscaler::Karpenter),
+            min_nodes: 0,
             max_nodes: found.replicas.unwrap_or_else(|| karpenter_max_nodes(found, pool)),
             targets: vec![Target::new(cluster.name(), None, "NodePool", name)],
         })
@@ -122,6 +125,7 @@ impl Sources {
         let object = Box::pin(cluster.get(&config.reference())).await.ok();
         Some(Provider {
             autoscaler: config.limit.is_some().then_some(Autoscaler::ClusterAutoscaler),
+            min_nodes: self.of_cloud(pool).map_or(0, |cloud| cloud.min_nodes),
             max_nodes: object.and_then(|object| config.size(&object)).unwrap_or(pool.size()),
             targets: vec![Target::new(
                 cluster.name(),
@@ -149,6 +153,7 @@ impl Sources {
         };
         Some(Provider {
             autoscaler: own.first()?.limit().map(|_| Autoscaler::ClusterAutoscaler),
+            min_nodes: own.iter().map(|one| one.minimum()).fold(0, u32::saturating_add),
             max_nodes: own.iter().map(|one| size(one)).fold(0, u32::saturating_add),
             targets: own.iter().map(target).collect(),
         })
@@ -159,8 +164,14 @@ impl Sources {
             .groups
             .iter()
             .filter(|group| group.is_of(&pool.name, pool.nodes().map(|node| node.name.as_str())));
+        let min_nodes = own.clone().map(NodeGroup::minimum).fold(0, u32::saturating_add);
         let max_nodes = own.map(NodeGroup::limit).reduce(u32::saturating_add)?;
-        Some(Provider { autoscaler: Some(Autoscaler::ClusterAutoscaler), max_nodes, targets: Vec::new() })
+        Some(Provider {
+            autoscaler: Some(Autoscaler::ClusterAutoscaler),
+            min_nodes,
+            max_nodes,
+            targets: Vec::new(),
+        })
     }
 }
 

@@ -117,7 +117,8 @@ impl CapacityArgs {
         print(&draw::text(&card(&rows, &pools, MAX_SHOWN, prices), str::to_string))?;
         let Prices { core_hour, gib_hour, currency, .. } = prices;
         let source = if *prices == Prices::default() { "typical of large clouds" } else { "from OpenCost" };
-        let priced = format!("Prices per hour, {source}: {core_hour:.4} {currency} a core, {gib_hour:.4} a GiB");
+        let priced =
+            format!("Prices per hour, {source}: {core_hour:.4} {currency} a core, {gib_hour:.4} a GiB");
         print(&format!("{priced}\n"))?;
         let Some((path, format)) = self.out.as_ref().zip(format) else { return Ok(()) };
         let records = rows.iter().map(|row| FleetRecord::of(row, prices));
@@ -126,7 +127,9 @@ impl CapacityArgs {
             FileFormat::Json => serde_json::to_vec_pretty(&Vec::from_iter(records))?,
             FileFormat::Html => {
                 let (date, days) = (cluster.now().strftime("%F"), LoadSummary::COVERS / LoadDay::SECONDS);
-                let basis = format!("Petrel made this on {date}. Sizes follow the usage of up to {days} days. {priced}.");
+                let basis = format!(
+                    "Petrel made this on {date}. Sizes follow the usage of up to {days} days. {priced}."
+                );
                 let charts = charts(&rows, &survey, &plans)?;
                 file(cluster.name(), &basis, &rows, &pools, prices, &charts).into_string().into_bytes()
             }

@@ -70,20 +70,33 @@ impl Laptop {
 /// The usage of equally named pods in several clusters would add up to a plausible, wrong number.
 async fn ensure_one_cluster(cluster: &Cluster) -> Result<()> {
     let prometheus = cluster.prometheus()?;
-    let query = format!("count by (cluster, cluster_name, k8s_cluster_name) (kube_node_info{{{}}})", prometheus.labels());
+    let query = format!(
+        "count by (cluster, cluster_name, k8s_cluster_name) (kube_node_info{{{}}})",
+        prometheus.labels()
+    );
     // The queries that follow report a Prometheus that does not answer.
     let Ok(answer) = prometheus.instant(&query, cluster.now()).await else { return Ok(()) };
     if answer.data.len() > 1 {
         let labels = answer.data.iter().filter_map(|one| one.labels.first_key_value());
-        let choices: Vec<String> = labels.take(10).map(|(name, value)| format!("{name}={}", value.escape_debug())).collect();
-        bail!("this Prometheus has several clusters; choose yours with --prometheus-label: {}", choices.join(", "));
+        let choices: Vec<String> =
+            labels.take(10).map(|(name, value)| format!("{name}={}", value.escape_debug())).collect();
+        bail!(
+            "this Prometheus has several clusters; choose yours with --prometheus-label: {}",
+            choices.join(", ")
+        );
     }
     Ok(())
 }
 
-fn open(mut config: ClusterConfig, prometheus: Option<&str>, labels: &BTreeMap<String, String>, port_forward: bool) -> Result<Cluster> {
+fn open(
+    mut config: ClusterConfig,
+    prometheus: Option<&str>,
+    labels: &BTreeMap<String, String>,
+    port_forward: bool,
+) -> Result<Cluster> {
     if let Some(url) = prometheus {
-        let table = serde_json::from_value(json!({"url": url, "labels": labels, "port_forward": port_forward}));
+        let table =
+            serde_json::from_value(json!({"url": url, "labels": labels, "port_forward": port_forward}));
         config.prometheus = Some(table.context("--prometheus is not valid")?);
     }
     let name = config.name.clone();

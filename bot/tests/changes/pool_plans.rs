@@ -281,5 +281,7 @@ async fn a_plan_is_advised_and_possible_only_for_a_pool_that_gains_from_it() {
     let steady = PoolShop::new("pool_steady", 2.0).await;
     assert_eq!(advice(&steady).await, []);
     let said = steady.env.said("ann", "spare-nodes pool/web").await;
-    assert!(said.contains("pool web gains nothing from spare nodes"), "{said}");
+    assert!(said.contains("pool web gains nothing from a standing plan"), "{said}");
+    let said = steady.env.said("ann", "spare-nodes pool/nodes").await;
+    assert!(said.contains("no autoscaler for pool nodes"), "{said}");
 }

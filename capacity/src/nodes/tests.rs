@@ -12,8 +12,12 @@ const MONTH: Duration = Duration::from_secs(30 * 86_400);
 fn outlook(layout: &Layout, per_day: f64, limit: Option<u32>) -> PoolOutlook<'_> {
     let now = layout.pools()[0].requested().cpu;
     let cpu = (0..28 * 24).rev().map(|age| now - per_day * f64::from(age) / 24.0).collect();
-    let provider =
-        |max_nodes| Provider { autoscaler: Some(Autoscaler::Karpenter), max_nodes, targets: Vec::new() };
+    let provider = |max_nodes| Provider {
+        autoscaler: Some(Autoscaler::Karpenter),
+        min_nodes: 0,
+        max_nodes,
+        targets: Vec::new(),
+    };
     let providers = limit.map(|limit| ("web".to_string(), provider(limit))).into_iter().collect();
     let history = vec![PoolHistory { cpu, ..PoolHistory::default() }];
     PoolOutlook::of_all(layout, layout.pools(), providers, history, MONTH).remove(0)
@@ -71,7 +75,9 @@ fn an_autoscaled_pool_gets_spare_nodes_before_its_morning_rise_within_its_limit(
         (0..10 * 24).map(|hour| if (8..18).contains(&(hour % 24)) { 14.0 } else { 2.0 }).collect();
     let end: Timestamp = "2027-01-10T23:00:00Z".parse().unwrap();
     let spare = |autoscaler, max_nodes| {
-        let providers = [("web".to_string(), Provider { autoscaler, max_nodes, targets: Vec::new() })].into();
+        let providers =
+            [("web".to_string(), Provider { autoscaler, min_nodes: 0, max_nodes, targets: Vec::new() })]
+                .into();
         let history = vec![PoolHistory { cpu: cpu.clone(), memory: Vec::new(), end }];
         let spare = PoolOutlook::of_all(&layout, layout.pools(), providers, history, MONTH).remove(0).spare;
         spare.map(|spare| (spare.nodes, spare.from.to_string()))

@@ -85,8 +85,9 @@ pub async fn advise_pools(source: LoadSource<'_>) -> Result<Vec<PoolAdvice>, Pla
     pools.sort_by(|a, b| b.capacity().cpu.total_cmp(&a.capacity().cpu));
     pools.truncate(MAX_REPLAYED_POOLS);
     for pool in &pools {
-        let (node, limit) = (Box::pin(measure_node(cluster, pool)).await?, providers[&pool.name].max_nodes);
-        let planned = PlannedPool { name: pool.name.clone(), layout: layout.clone(), node, limit };
+        let (node, provider) = (Box::pin(measure_node(cluster, pool)).await?, &providers[&pool.name]);
+        let (least, limit) = (provider.min_nodes, provider.max_nodes);
+        let planned = PlannedPool { name: pool.name.clone(), layout: layout.clone(), node, least, limit };
         let trial = planned.trial(source, MAX_SPARE_NODES, SafetyLevel::default(), cluster.now() - SETTLED);
         let review = match Box::pin(trial).await {
             Ok(trial) if trial.gains => trial.review,
@@ -96,9 +97,13 @@ pub async fn advise_pools(source: LoadSource<'_>) -> Result<Vec<PoolAdvice>, Pla
         let WatchRecord { planned, previous, .. } = review.record;
         let daily =
             |minutes: u32| (1440.0 * f64::from(minutes) / f64::from(planned.minutes.max(1))).round() as u32;
+        let pending_minutes = (daily(planned.short_minutes), daily(previous.short_minutes));
+        if pending_minutes.0 >= pending_minutes.1 {
+            continue;
+        }
         advised.push(PoolAdvice {
             pool: pool.name.clone(),
-            pending_minutes: (daily(planned.short_minutes), daily(previous.short_minutes)),
+            pending_minutes,
             extra: -review.saved_per_month(&cluster.capacity().prices),
         });
     }

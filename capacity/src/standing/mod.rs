@@ -13,8 +13,8 @@ mod shape;
 
 pub use advice::{PoolAdvice, advise_plan, advise_pools, plan_candidates};
 pub use load::{learned_load, planned_load};
-pub(crate) use pool::PlannedPool;
 pub use pool::review_pool;
+pub(crate) use pool::{PlannedPool, PoolTrial};
 pub(crate) use pool_node::measure_node;
 pub(crate) use propose::propose;
 pub use propose::replay_of;

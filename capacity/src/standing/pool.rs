@@ -28,6 +28,7 @@ pub(crate) struct PlannedPool {
     pub name: String,
     pub layout: Layout,
     pub node: PoolNode,
+    pub least: u32,
     /// `u32::MAX` if the pool has no limit, or Petrel does not know it.
     pub limit: u32,
 }
@@ -37,6 +38,8 @@ pub(crate) struct PoolTrial {
     pub review: PlanReview,
     /// Whether the waiting that the plan ends is worth its nodes.
     pub gains: bool,
+    /// The hours in which cores were pending, with the plan and without it. They decide `gains`.
+    pub pending_core_hours: (f64, f64),
     /// The most spare nodes that it has used.
     pub most_nodes: u32,
 }
@@ -46,8 +49,9 @@ impl PlannedPool {
     pub async fn of_plan(source: LoadSource<'_>, terms: &SpareTerms) -> Result<PlannedPool> {
         let layout = Box::pin(Layout::read(source.cluster, source.ledger)).await?;
         let provider = Box::pin(providers(source.cluster, &layout)).await?.remove(&terms.pool);
-        let limit = provider.map_or(u32::MAX, |provider| provider.max_nodes);
-        Ok(PlannedPool { name: terms.pool.clone(), layout, node: terms.node, limit })
+        let (least, limit) =
+            provider.map_or((0, u32::MAX), |provider| (provider.min_nodes, provider.max_nodes));
+        Ok(PlannedPool { name: terms.pool.clone(), layout, node: terms.node, least, limit })
     }
 
     /// Measures the times of the nodes again. Their size stays that of the approved placeholders.
@@ -62,8 +66,13 @@ impl PlannedPool {
     pub fn steering(&self, cluster: &Cluster, max_spare: u32, level: SafetyLevel) -> PoolPlan {
         let [start_up, unneeded] =
             [self.node.start_up_s, self.node.unneeded_s].map(u64::from).map(Duration::from_secs);
-        let pool =
-            AutoscaledPool { node_cores: self.node.room().cores, start_up, unneeded, limit: self.limit };
+        let pool = AutoscaledPool {
+            node_cores: self.node.room().cores,
+            start_up,
+            unneeded,
+            least: self.least,
+            limit: self.limit,
+        };
         PoolPlan { pool, max_spare, safety: safety(level), clock: cluster.capacity().calendar.clock() }
     }
 
@@ -105,6 +114,7 @@ impl PlannedPool {
             Some(PoolTrial {
                 review: compare(&plan, node, &load, load.length(), &decisions),
                 gains: plan.loss(&planned) < plan.loss(&usual),
+                pending_core_hours: (planned.missing, usual.missing),
                 most_nodes: (most / plan.pool.node_cores - 1e-9).ceil() as u32,
             })
         });

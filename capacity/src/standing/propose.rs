@@ -107,7 +107,9 @@ async fn trial(
 ) -> Result<(PlanReview, PodUsage), PlanError> {
     let cluster = source.cluster;
     let replicas = match terms.previous {
-        PreviousScaling::Fixed(_) => Some(Box::pin(source.minutes(&terms.workload, "replicas", at, LEARNED)).await?),
+        PreviousScaling::Fixed(_) => {
+            Some(Box::pin(source.minutes(&terms.workload, "replicas", at, LEARNED)).await?)
+        }
         PreviousScaling::Autoscaler(_) => None,
     };
     let plan = PodPlan::begin(RequestId::new(), cluster.name(), terms.clone(), Timestamp::UNIX_EPOCH);

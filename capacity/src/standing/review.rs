@@ -121,9 +121,11 @@ impl PlanReview {
         });
         let (previous, so_far) = (&self.previous_pods, MinuteLoad::new(replicas.start(), so_far));
         let so_far = so_far.before(previous.end(), previous.length());
-        let pods: Vec<f64> = previous.values().into_iter().zip(so_far.values()).map(|(pods, most)| pods.min(*most)).collect();
+        let pods: Vec<f64> =
+            previous.values().into_iter().zip(so_far.values()).map(|(pods, most)| pods.min(*most)).collect();
         self.previous_pods = MinuteLoad::new(previous.start(), pods).where_known(previous);
-        self.record.previous = PodUsage::of(&self.load, &self.previous_pods, pod, Bounds::default().busy(pod.burst));
+        self.record.previous =
+            PodUsage::of(&self.load, &self.previous_pods, pod, Bounds::default().busy(pod.burst));
     }
 
     /// Reads what has happened in a period. Leaves out the time of temporary changes, whose pods are

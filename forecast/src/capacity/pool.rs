@@ -13,14 +13,15 @@ pub struct AutoscaledPool {
     pub start_up: Duration,
     /// How long a node must be unneeded until the autoscaler removes it.
     pub unneeded: Duration,
-    /// The most nodes.
+    /// The fewest and the most nodes.
+    pub least: u32,
     pub limit: u32,
 }
 
 impl AutoscaledPool {
     fn nodes(&self, cores: f64) -> u32 {
         // Tolerate rounding errors, which could otherwise add a node.
-        ((cores / self.node_cores * (1.0 - 1e-12)).ceil() as u32).min(self.limit)
+        ((cores / self.node_cores * (1.0 - 1e-12)).ceil() as u32).max(self.least).min(self.limit)
     }
 
     /// Simulates the pool for the cores that its pods request in each minute. `spare` returns the
@@ -80,6 +81,7 @@ mod tests {
         node_cores: 8.0,
         start_up: Duration::from_mins(5),
         unneeded: Duration::from_mins(10),
+        least: 0,
         limit: 100,
     };
 
@@ -107,6 +109,11 @@ mod tests {
     #[test]
     fn pods_above_the_limit_stay_pending() {
         assert_eq!(job(AutoscaledPool { limit: 2, ..POOL }, |_| 50.0), [120.0, 10.0, 10.0 * 4.0]);
+    }
+
+    #[test]
+    fn no_pod_waits_in_a_pool_whose_minimum_has_room_for_it() {
+        assert_eq!(job(AutoscaledPool { least: 3, ..POOL }, |_| 0.0), [180.0, 0.0, 0.0]);
     }
 
     #[test]

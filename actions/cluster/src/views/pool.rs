@@ -213,6 +213,8 @@ pub struct NodeGroup {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct GroupHealth {
+    #[serde(default)]
+    min_size: u32,
     max_size: u32,
     /// The number of machines that the cloud should run.
     cloud_provider_target: Option<u32>,
@@ -242,6 +244,10 @@ impl NodeGroup {
 
     pub fn is_scaled_to_zero(&self) -> bool {
         self.health.cloud_provider_target == Some(0)
+    }
+
+    pub fn minimum(&self) -> u32 {
+        self.health.min_size
     }
 
     pub fn limit(&self) -> u32 {

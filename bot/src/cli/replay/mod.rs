@@ -59,7 +59,10 @@ impl RecordingArgs {
     fn replay(&self, plan: &impl Reported) -> Result<()> {
         let load = self.load().with_context(|| format!("cannot read {}", self.file.display()))?;
         let is_input = |out: &PathBuf| out.canonicalize().ok() == self.file.canonicalize().ok();
-        anyhow::ensure!(!self.out.as_ref().is_some_and(|out| out.exists() && is_input(out)), "--out would overwrite the file to replay");
+        anyhow::ensure!(
+            !self.out.as_ref().is_some_and(|out| out.exists() && is_input(out)),
+            "--out would overwrite the file to replay"
+        );
         let followed = follow(&load, self.learn, plan).with_context(|| {
             let [has, learn] = [load.length(), self.learn].map(duration::show);
             format!(

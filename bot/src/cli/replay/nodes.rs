@@ -46,7 +46,7 @@ impl NodesCommand {
         let NodesCommand::Replay(args) = self;
         let PoolReplayArgs { node_cores, start_up, unneeded, .. } = *args;
         let [limit, max_spare] = [args.max, args.max_spare].map(|nodes| nodes.unwrap_or(MAX_REPLICAS));
-        let pool = AutoscaledPool { node_cores, start_up, unneeded, limit };
+        let pool = AutoscaledPool { node_cores, start_up, unneeded, least: 0, limit };
         let (safety, clock) = (args.recording.safety(), args.recording.clock());
         args.recording.replay(&PoolPlan { pool, max_spare, safety, clock })
     }

@@ -83,7 +83,7 @@ impl<'a> PoolOwner<'a> {
             Setting::Karpenter(found) => found.replicas.is_none().then_some(Autoscaler::Karpenter),
             Setting::Configured(config) => config.limit.is_some().then_some(Autoscaler::ClusterAutoscaler),
         };
-        Provider { autoscaler, max_nodes: self.size, targets: Vec::new() }
+        Provider { autoscaler, min_nodes: 0, max_nodes: self.size, targets: Vec::new() }
     }
 
     /// Returns JSON pointers to the numbers of nodes in the object's status. A limit has none.

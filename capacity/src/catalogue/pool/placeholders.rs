@@ -3,7 +3,7 @@
 
 use actions::catalogue::effect::{Diff, Effect};
 use actions::catalogue::prelude::*;
-use actions::nodes::{ClusterNode, Layout, SPARE_PREFIX, providers};
+use actions::nodes::{ClusterNode, Layout, Provider, SPARE_PREFIX, providers};
 use cluster::is_dns_label;
 use cluster::objects::configuration::SPARE_LABEL;
 use model::{Flow, Kind};
@@ -13,20 +13,17 @@ const PRIORITY_CLASS: &str = "petrel-spare";
 const PRIORITY: i32 = -10;
 const IMAGE: &str = "registry.k8s.io/pause:3.10";
 
-/// Returns the limit of a pool, or `u32::MAX`. Fails if the pool has no autoscaler.
-pub(super) async fn autoscaled_limit(
+/// Returns `None` if Petrel does not know who gives a pool its nodes. Fails if that is no autoscaler.
+pub(super) async fn autoscaler(
     context: PlanContext<'_>,
     layout: &Layout,
     pool: &str,
-    blast: &mut BlastRadius,
-) -> Result<u32> {
-    match Box::pin(providers(context.cluster, layout)).await?.get(pool) {
-        Some(provider) if provider.adds_nodes() => Ok(provider.max_nodes),
-        Some(_) => Err(PlanError::Invalid(format!("pool {pool} has no autoscaler; use `scale-nodes`"))),
-        None => {
-            blast.notes.push(Note::NoPoolAutoscaler);
-            Ok(u32::MAX)
+) -> Result<Option<Provider>> {
+    match Box::pin(providers(context.cluster, layout)).await?.remove(pool) {
+        Some(provider) if !provider.adds_nodes() => {
+            Err(PlanError::Invalid(format!("pool {pool} has no autoscaler; use `scale-nodes`")))
         }
+        found => Ok(found),
     }
 }
 

@@ -128,8 +128,10 @@ async fn for_some_time(
     let layout = Layout::read(context.cluster, context.ledger).await?;
     let pool = named_pool(&layout, &context.target.name)?;
     let mut blast = effect::scaled(0, nodes);
-    if pool.size() + nodes > placeholders::autoscaled_limit(context, &layout, &pool.name, &mut blast).await? {
-        blast.notes.push(Note::PoolLimit);
+    match placeholders::autoscaler(context, &layout, &pool.name).await? {
+        Some(provider) if pool.size() + nodes > provider.max_nodes => blast.notes.push(Note::PoolLimit),
+        Some(_) => {}
+        None => blast.notes.push(Note::NoPoolAutoscaler),
     }
     let object = placeholders::reference(context, &pool.name);
     let [usual_cpu, usual_memory] = pool.template().placeholder();

@@ -5,7 +5,7 @@ use super::owner::named_pool;
 use super::placeholders;
 use crate::load::LoadSource;
 use crate::nodes::MAX_SPARE_NODES;
-use crate::standing::{PlanReview, PlannedPool, measure_node};
+use crate::standing::{PlanReview, PlannedPool, PoolTrial, measure_node};
 use actions::catalogue::effect::{Diff, scaled};
 use actions::catalogue::prelude::*;
 use actions::nodes::Layout;
@@ -39,20 +39,25 @@ pub(super) async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     let (safety, layout) =
         (safety.unwrap_or_default(), Box::pin(Layout::read(cluster, context.ledger)).await?);
     let (pool, mut blast) = (named_pool(&layout, name)?, BlastRadius::default());
-    let limit = placeholders::autoscaled_limit(context, &layout, name, &mut blast).await?;
+    let Some(provider) = placeholders::autoscaler(context, &layout, name).await? else {
+        return Err(PlanError::Invalid(format!(
+            "Petrel has found no autoscaler for pool {name}, so it cannot tell what a standing plan would do"
+        )));
+    };
+    let (least, limit) = (provider.min_nodes, provider.max_nodes);
     let approved = context.approved.and_then(|basis| SpareBasis::deserialize(basis).ok());
     let node = match approved {
         Some(basis) => basis.node,
         None => Box::pin(measure_node(cluster, &pool)).await?,
     };
-    let planned = PlannedPool { name: name.clone(), layout: layout.clone(), node, limit };
+    let planned = PlannedPool { name: name.clone(), layout: layout.clone(), node, least, limit };
     let source = LoadSource { cluster, ledger: context.ledger };
     let trial =
         Box::pin(planned.trial(source, max.unwrap_or(MAX_SPARE_NODES), safety, context.at - SETTLED)).await?;
     if !trial.gains && approved.is_none() {
-        let (minutes, replayed) = (trial.review.record.previous.short_minutes, replayed(&trial.review));
+        let (time, result) = (replayed(&trial.review), result(&cluster.capacity().prices, &trial));
         return Err(PlanError::Nothing(format!(
-            "pool {name} gains nothing from spare nodes: in a replay of the last {replayed}, pods were pending for {minutes} min without them"
+            "pool {name} gains nothing from a standing plan. Its last {time}, replayed with one: {result}"
         )));
     }
     let max_nodes = max.or(approved.map(|basis| basis.max_nodes)).unwrap_or(trial.most_nodes.max(1));
@@ -76,7 +81,7 @@ pub(super) async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     let buffer = new.get(1).map(|(buffer, _)| buffer.clone());
     let terms =
         SpareTerms { pool: name.clone(), placeholders: object, buffer, node, max_nodes, safety, hours };
-    blast.facts = facts(&cluster.capacity().prices, &terms, &trial.review);
+    blast.facts = facts(&cluster.capacity().prices, &terms, &trial);
     let lasts = hours.map(|hours| format!(", for {hours} h")).unwrap_or_default();
     let summary = format!("keep up to {} in pool {name} by its forecast{lasts}", spare_nodes(max_nodes));
     let mut plan = Box::pin(placeholders::create(context, new, blast, summary)).await?;
@@ -135,16 +140,21 @@ fn replayed(review: &PlanReview) -> String {
     show(Duration::from_hours(review.load.length().as_secs().div_ceil(3600)))
 }
 
-fn facts(prices: &Prices, terms: &SpareTerms, review: &PlanReview) -> Vec<(String, String)> {
-    let (planned, previous, most) =
-        (review.record.planned, review.record.previous, spare_nodes(terms.max_nodes));
-    let replay = format!(
-        "pods pending for {} min instead of {} min; nodes for {} instead of {}",
+/// Compares the replay with the same time without a plan.
+fn result(prices: &Prices, trial: &PoolTrial) -> String {
+    let (review, (with, without)) = (&trial.review, trial.pending_core_hours);
+    let (planned, previous) = (review.record.planned, review.record.previous);
+    format!(
+        "pods pending for {} min instead of {} min, or {with:.1} core hours instead of {without:.1}; nodes for {} instead of {}",
         planned.short_minutes,
         previous.short_minutes,
         prices.words(review.cost(&planned, prices)),
         prices.words(review.cost(&previous, prices))
-    );
+    )
+}
+
+fn facts(prices: &Prices, terms: &SpareTerms, trial: &PoolTrial) -> Vec<(String, String)> {
+    let (review, replay, most) = (&trial.review, result(prices, trial), spare_nodes(terms.max_nodes));
     let held = match terms.buffer {
         Some(_) => "a CapacityBuffer while its controller reports it ready, else placeholder pods",
         None => "placeholder pods, which give way to all other pods",
