@@ -186,7 +186,7 @@ async fn one_request_covers_every_step_the_report_and_the_way_back() {
 
     let ann = Browser::sign_in(serve::router(shop.env.app.clone()), "ann").await;
     let page = ann.get(&format!("/requests/{}", request.id)).await.text;
-    for words in ["So far", "End the plan", "The standing plan set the minimum from 3 to "] {
+    for words in ["is running", "So far", "End the plan", "The standing plan set the minimum from 3 to "] {
         assert!(page.contains(words), "{words}: {page}");
     }
     let saved = shop.plan().await.progress.saved.expect("a saving");
@@ -218,6 +218,8 @@ async fn one_request_covers_every_step_the_report_and_the_way_back() {
     shop.look(23, 0).await;
     shop.has_ended("Its time is over").await;
     assert_eq!(shop.spec(), hpa()["spec"]);
+    let page = ann.get(&format!("/requests/{}", request.id)).await.text;
+    assert!(page.contains("has ended") && !page.contains("End the plan"), "{page}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -124,7 +124,13 @@ impl SpareMover {
             .layout
             .pool(&pool.name)
             .map_or(0.0, |own| announced_cores(&own, node, &turn.announced, until));
-        let load = latest.values().iter().rev().copied().find(|cores| !cores.is_nan()).unwrap_or(0.0);
+        let load = latest.values().iter().rev().copied().find(|cores| !cores.is_nan());
+        // Without Prometheus, the nodes know their requests. These include the placeholder pods.
+        let own = Placeholders { buffered: 0, ..plan.state.written }.nodes() * node.cores;
+        let load = load
+            .or_else(|| Some(pool.layout.pool(&pool.name)?.requested().cpu - own))
+            .unwrap_or(0.0)
+            .max(0.0);
         Ok(SpareDecision::within(pool.limit, node.cores, load, model.decide(&latest, announced)))
     }
 }

@@ -1015,7 +1015,7 @@ spec:
                     - target
                     type: object
                   spare-nodes:
-                    description: Keep empty nodes ready in an autoscaled pool for some time
+                    description: Keep empty nodes ready in an autoscaled pool, by its forecast or for some time
                     properties:
                       cpu:
                         description: Cores to reserve for each node, such as 3; by default most of a node

@@ -10,18 +10,27 @@ use model::{
 };
 use serde::Deserialize;
 
-/// Adds what the running plan of a request has saved, and the button that ends it.
+/// Adds whether the plan of a request runs. If so, also what it has saved, and the button that ends it.
 pub(super) async fn describe(app: &App, request: &Request, card: &mut Card) -> Result<(), LedgerError> {
     if request.plan.flow.standing.is_empty() || request.state != RequestState::Succeeded {
         return Ok(());
     }
-    let plan = app.ledger.standing().of_workload(&request.plan.target).await?;
-    let Some(plan) = plan.filter(|plan| plan.request() == request.id && plan.progress().ending.is_none())
-    else {
+    let cluster = &request.plan.target.cluster;
+    let mut own = app.ledger.standing().active(Some(cluster)).await?;
+    own.retain(|plan| plan.request() == request.id && plan.progress().ending.is_none());
+    let state = if own.is_empty() { "has ended" } else { "is running" };
+    card.fields.insert(0, CardField::key("Standing plan", Shown::own(state.to_string())));
+    // A runbook can have other changes beside its plans.
+    if !matches!(request.plan.flow.standing.as_slice(), [terms] if terms.target(cluster).key() == request.plan.target.key())
+    {
+        return Ok(());
+    }
+    let Some(plan) = own.pop() else {
+        card.buttons.retain(|button| !button.is(ButtonAction::Undo));
         return Ok(());
     };
-    if let Some(field) = saved_so_far(&plan, &app.prices_in(&request.plan.target.cluster)) {
-        card.fields.insert(0, field);
+    if let Some(field) = saved_so_far(&plan, &app.prices_in(cluster)) {
+        card.fields.insert(1, field);
     }
     if let Some(undo) = card.buttons.iter_mut().find(|button| button.is(ButtonAction::Undo)) {
         *undo = end_button(&plan);

@@ -18,7 +18,7 @@ pub struct SpareNodes;
 
 const DEFINITION: Definition = Definition {
     name: "spare-nodes",
-    about: "Keep empty nodes ready in an autoscaled pool for some time",
+    about: "Keep empty nodes ready in an autoscaled pool, by its forecast or for some time",
     targets: Targets { kinds: &[POOL], refusal: "is not a node pool", many: false },
     parameters: &[
         Parameter::after_target(

@@ -160,9 +160,9 @@ fn facts(prices: &Prices, terms: &SpareTerms, trial: &PoolTrial) -> Vec<(String,
         None => "placeholder pods, which give way to all other pods",
     };
     let extra = prices.words((-review.saved_per_month(prices)).max(0.0));
-    let end = terms
-        .hours
-        .map_or(format!("with spare-nodes pool/{} 0", terms.pool), |hours| format!("after {hours} h"));
+    let namespace = terms.placeholders.namespace.as_deref().unwrap_or_default();
+    let command = format!("with spare-nodes pool/{} 0 -n {namespace}", terms.pool);
+    let end = terms.hours.map_or(command, |hours| format!("after {hours} h"));
     vec![
         ("Plan".into(), format!("every minute, up to {most}; {} safety", terms.safety.as_str())),
         (format!("Last {}, replayed", replayed(review)), replay),

@@ -139,6 +139,7 @@ pub async fn turn(
                 let card = Box::pin(report_card(app, cluster, &request, &plan, now)).await;
                 post(app, &request, &key, &card).await?;
                 follower.reported(plan, now).await?;
+                app.ledger.chat().redraw(&[request.id]).await?;
             }
             (PlanNotice::Report(plan), None) => follower.reported(plan, now).await?,
             (PlanNotice::Refused(_) | PlanNotice::Cramped(..), None) => {}
