@@ -301,3 +301,38 @@ async fn the_limit_of_a_namespace_counts_automatic_fixes_and_no_proposals() {
     assert_eq!(waiting.len(), 12);
     assert_eq!(reasons, ["automatic fixes have changed 10 workloads of the namespace within an hour"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_proposal_is_withdrawn_if_a_repeated_look_finds_a_symptom() {
+    let rules = folder_with_rule(r#"on alert "Errors" { then [ scale(workload, replicas: +1) ] }"#);
+    let shop = Shop::start().await;
+    let config = shop.config() + &heal_config(rules.path());
+    let env =
+        Environment { app: environment::app(shop.ledger("shared_unread").await, &config, POLICY), shop };
+    env.app.healer.rules.reload().unwrap();
+    let url = json!([{"name": "URL", "value": "http://ledger"}]);
+    env.apply(deployment(
+        "shop",
+        "orders",
+        &json!({"containers": [{"name": "app", "image": IMAGE, "env": url}]}),
+    ));
+    env.apply(deployment(
+        "shop",
+        "ledger",
+        &json!({"containers": [{"name": "app", "image": "shop/app:crash"}]}),
+    ));
+    let spec = json!({"selector": {"app": "ledger"}, "ports": [{"port": 80}]});
+    let metadata = json!({"name": "ledger", "namespace": "shop"});
+    env.apply(json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}));
+    env.settled().await;
+    env.faults().fail_only("/services");
+    env.faults().fail_share(1.0, 500);
+    fire(&env, [labels("Errors", "shop", "orders")]).await;
+    reconcile_until(&env, &["orders: "]).await;
+    assert!(open_incidents(&env).await[0].1.is_cause_unread());
+    env.faults().clear();
+    reconcile_until(&env, &[]).await;
+    let withdrawn = requests(&env, RequestState::Cancelled).await;
+    let (incident, handling) = open_incidents(&env).await.remove(0);
+    assert!(withdrawn.len() == 1 && handling.is_symptom(&incident.group), "{handling:?}");
+}

@@ -23,6 +23,7 @@ pub use neighbours::acquit_release;
 use crate::Healer;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{IncidentFilter, Result};
+use model::IncidentId;
 use model::incident::{Diagnosis, Handling, Incident};
 
 /// Petrel looks at a new problem and at a symptom this often, and at an old problem less often.
@@ -44,6 +45,7 @@ pub async fn diagnose(
         Some(event) => Box::pin(find::find_cause(healer, &incident.group, event, now)).await,
         None => Ok(None),
     };
+    let is_unread = found.is_err();
     // The last cause of this alert still holds. `link` decides how long a symptom stays one.
     let found = found.unwrap_or_else(|find::Unreadable| {
         let last =
@@ -54,9 +56,20 @@ pub async fn diagnose(
     let source = found.as_ref().and_then(|cause| cause.source(&incident.group));
     let decide = |own: &Incident, handling: &Handling, related: &[(Incident, Handling)]| Diagnosis {
         is_outdated: false,
+        is_unread,
         ..link::conclude(own, handling, found, related, now)
     };
     healer.ledger.incidents().store_diagnosis(incident.id, source.as_ref(), decide).await
+}
+
+/// Repeats a look that has failed, if that is due. Returns true if the incident is then a symptom.
+pub async fn turns_out_a_symptom(healer: &Healer, id: IncidentId, now: Timestamp) -> Result<bool> {
+    let stored = healer.ledger.incidents().incident(id).await?;
+    let Some((incident, handling)) = stored.filter(|(_, handling)| handling.is_cause_unread()) else {
+        return Ok(false);
+    };
+    let diagnosed = Box::pin(diagnose(healer, &incident, &handling, now)).await?;
+    Ok(diagnosed.is_some_and(|(own, handling)| handling.is_symptom(&own.group)))
 }
 
 /// Whether a later outage of the same object is open. What Petrel finds then is the cause of that one.

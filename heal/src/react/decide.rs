@@ -154,6 +154,10 @@ impl Decider<'_> {
             checked if checked < incident.active as usize => {
                 format!("no healing rule matches the {checked} alerts that Petrel has checked")
             }
+            _ if handling.is_cause_unread() => {
+                "no healing rule matches the alerts so far; the cluster has not answered, so the cause is unknown"
+                    .into()
+            }
             _ => "no healing rule matches the alerts so far".into(),
         });
         let change = self.change(Handling { note: Some(note), ..handling.clone() }, wait);

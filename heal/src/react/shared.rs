@@ -64,7 +64,7 @@ pub(super) async fn readers(healer: &Healer, id: IncidentId, now: Timestamp) -> 
         }
     }
     let is_unexplored = |(other, theirs): &(Incident, Handling)| {
-        theirs.diagnosis.is_none()
+        (theirs.diagnosis.is_none() || theirs.is_cause_unread())
             && now.duration_since(other.times.detected) < LONGEST_WAIT
             && name_of(&other.group).is_some()
     };

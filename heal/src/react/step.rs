@@ -341,6 +341,12 @@ async fn follow(
                 .await;
         }
         RequestState::Awaiting
+            if !execution.acted
+                && on_heap(|| crate::cause::turns_out_a_symptom(healer, incident.id, now)).await? =>
+        {
+            return Box::pin(withdraw(healer, request, &Reason::Symptom.to_string(), now)).await;
+        }
+        RequestState::Awaiting
             if on_heap(|| shared::is_outgrown(healer, incident, execution, &view, now)).await? =>
         {
             return Box::pin(withdraw(healer, request, shared::OUTGROWN, now)).await;

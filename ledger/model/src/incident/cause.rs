@@ -27,6 +27,9 @@ pub struct Diagnosis {
     /// Whether the object has changed since, so that Petrel must look again before a rule starts.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_outdated: bool,
+    /// Whether the cluster did not answer the last look in time.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unread: bool,
 }
 
 /// The finding that explains an incident. It has names and numbers, and no free text from a cluster.

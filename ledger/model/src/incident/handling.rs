@@ -112,6 +112,11 @@ impl Handling {
         }
     }
 
+    /// Whether the incident has no cause only because Petrel could not look for one.
+    pub fn is_cause_unread(&self) -> bool {
+        self.diagnosis.as_ref().is_some_and(|last| last.is_unread && last.cause.is_none())
+    }
+
     /// Like [`Handling::cause`], but also after the cause has gone.
     pub fn last_cause(&self) -> Option<&Cause> {
         Some(&self.diagnosis.as_ref()?.last_found.as_ref()?.1)
