@@ -96,13 +96,19 @@ impl App {
             self.may_act_on_incident(IncidentAction::Take, who, &access, now).is_ok()
         };
         let mut needs = AttentionItems { unchecked: open.more, ..AttentionItems::default() };
+        let causes = open.rows.iter().filter(|(incident, _)| may_take(incident));
+        let causes: HashMap<_, _> = causes.map(|(incident, _)| (incident.id, incident.severity)).collect();
         for (incident, handling) in open.rows {
+            // The incident of a cause stands for its symptoms, unless they are worse.
+            let cause = handling.parent().and_then(|parent| causes.get(&parent));
+            let is_covered =
+                incident.escalated.is_none() && cause.is_some_and(|worst| *worst >= incident.severity);
             // After Petrel has checked the rules, the incident has a running rule, a note or a stop
             // reason.
             let rules_were_checked =
                 handling.execution.is_some() || handling.note.is_some() || handling.stop_reason.is_some();
             let needs_person = rules_were_checked && is_unattended(&incident, &handling, &silences, now);
-            if needs_person && may_take(&incident) {
+            if needs_person && !is_covered && may_take(&incident) {
                 needs.incidents.push(incident);
             } else if incident.attended_by() == Some(&who.person.0) {
                 needs.taken.push(incident);

@@ -384,7 +384,8 @@ async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
         CardSubject::Incident(id) => {
             let card = incident::incident(app, *id, false, app.now()).await;
             let card = card.map_err(|error| error.to_string())?;
-            card.ok_or_else(|| "its incident does not exist".into())
+            let card = card.ok_or("its incident does not exist")?;
+            Box::pin(symptom::shrunk(app, &delivery.room, *id, card)).await.map_err(|error| error.to_string())
         }
         CardSubject::Summary => {
             Box::pin(summary::summary(app, delivery, app.now())).await.map_err(|error| error.to_string())
