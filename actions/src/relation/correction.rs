@@ -1,12 +1,32 @@
 //! A person's last word counts: decides which of their requests a command corrects.
 
 use super::SAME_START;
-use jiff::Timestamp;
-use model::{Ask, ObjectRef, Request, Target, Timing, action_name};
+use jiff::{SignedDuration, Timestamp};
+use model::{PodChange, Ask, ObjectRef, Request, Target, Timing, action_name};
 use serde_json::Value;
 
 /// Pairs of actions that set one field to its two values.
 const OPPOSITES: [[&str; 2]; 2] = [[action_name::PAUSE, action_name::RESUME], ["cordon", "uncordon"]];
+
+/// How long after its success a `scale` can still be corrected.
+const REGRET: SignedDuration = SignedDuration::from_mins(10);
+
+/// Returns since when the successes count that a command may correct, if any do. `scale` up raises the
+/// maximum of an autoscaler within seconds, and no other number lowers it for good.
+pub fn corrects_successes_since(ask: &Ask, now: Timestamp) -> Option<Timestamp> {
+    let is_lasting_scale = ask.action == action_name::SCALE && ask.parameters["for_s"].is_null();
+    is_lasting_scale.then(|| now - REGRET)
+}
+
+/// Returns true for such a success.
+pub fn has_raised_maximum(done: &Request) -> bool {
+    let is_maximum = |name: &String| ["maxReplicas", "maxReplicaCount"].contains(&name.as_str());
+    let mut fields = done.plan.effects.iter().flat_map(|effect| effect.fields());
+    done.ask.action == action_name::SCALE
+        && !done.plan.is_temporary()
+        && done.plan.blast.change == PodChange::Added
+        && fields.any(|path| path.last().is_some_and(is_maximum))
+}
 
 /// Returns true if a typed command corrects `older`, should its plan change the same fields. A file can
 /// contain the target of any request.

@@ -43,7 +43,7 @@ async fn views(ledger: &Ledger, mut ids: Vec<RequestId>) -> Result<Vec<RequestVi
 }
 
 impl Gate {
-    /// Returns the open requests that a typed command corrects if it changes their fields, and those
+    /// Returns the requests that a typed command corrects if it changes their fields, and those
     /// that they correct. Only its plan shows the fields.
     pub(super) async fn may_be_corrected(
         &self,
@@ -51,7 +51,7 @@ impl Gate {
         policy: &Policy,
         now: Timestamp,
     ) -> Result<Vec<RequestView>, LedgerError> {
-        use RequestState::{Approved, Awaiting, Running, Verifying};
+        use RequestState::{Approved, Awaiting, Running, Succeeded, Unverified, Verifying};
         if !is_by_person(policy, ask) {
             return Ok(Vec::new());
         }
@@ -63,6 +63,12 @@ impl Gate {
             ..RequestFilter::default()
         };
         let mut open = self.ledger.requests().list(&filter).await?;
+if let updated_after @ Some(_) = relation::corrects_successes_since(ask, now) {
+let (states, targets) = (vec![Succeeded, Unverified], vec![ask.target.key()]);
+// Only the newest success counts, because it may have undone the others.
+let newest = RequestFilter { states, targets, updated_after, limit: 1, whole_plans: true, ..filter };
+open.extend(self.ledger.requests().list(&newest).await?.into_iter().filter(relation::has_raised_maximum));
+}
         open.retain(|older| relation::may_be_corrected(ask, repeated::has_file(ask), older, now));
         let ids = open.iter().map(|older| older.id).chain(open.iter().flat_map(corrected_ids)).collect();
         views(&self.ledger, ids).await

@@ -3,6 +3,8 @@
 use crate::runner::changes::apply::ask_to_apply;
 use crate::runner::changes::autoscaled::{HPA, KEDA, environment, state};
 use crate::runner::environment::{Environment, deployment, eventually};
+use crate::runner::people::end_early;
+use crate::runner::plans::paused;
 use crate::runner::releases::release::{Helm, WORKLOAD};
 use engine::gate::SubmitOutcome;
 use jiff::Timestamp;
@@ -32,6 +34,16 @@ async fn verifying(env: &Environment, id: RequestId) -> RequestId {
     let request = env.until(id, &[Verifying]).await.request;
     assert_eq!(request.state, Verifying, "{:?}", request.note);
     id
+}
+
+/// Like [`verifying`], but also for a cap, which is checked in a step of its run.
+async fn checking(env: &Environment, id: RequestId) -> RequestId {
+eventually("the check", async || {
+let view = env.view(id).await;
+view.request.state == Verifying || view.steps.len() > 1
+})
+.await;
+id
 }
 
 /// Returns a Deployment with two containers. Its pods never get ready with the image [`TYPO`].
@@ -83,8 +95,8 @@ async fn a_failed_correction_of_a_file_also_restores_the_fields_that_it_has_not_
 #[tokio::test]
 async fn a_correction_moves_the_bounds_that_the_autoscaler_had_before() {
     let cases = [
-        (HPA, "scale deploy/web 6", "scale deploy/web 4", [4, 10]),
-        (HPA, "scale deploy/web 6", "scale deploy/web 3", [2, 10]),
+        (HPA, "scale deploy/web 6", "scale deploy/web 4", [4, 4]),
+        (HPA, "scale deploy/web 6", "scale deploy/web 3", [2, 3]),
         (KEDA, "scale deploy/web 1", "scale deploy/web 5", [5, 10]),
         (HPA, "hpa set deploy/web --min 12", "hpa set deploy/web --min 4", [4, 10]),
         (HPA, "hpa set deploy/web --max 20", "scale deploy/web 12", [12, 20]),
@@ -95,15 +107,9 @@ async fn a_correction_moves_the_bounds_that_the_autoscaler_had_before() {
         // No verification ends by itself.
         parts.stable_for = Duration::from_hours(1);
         let _runner = parts.runner("w1", Duration::from_secs(5)).await;
-        // A cap is checked in a step of its run.
-        let id = typed(&env, wrong).await;
-        let is_checking = async || {
-            let view = env.view(id).await;
-            view.request.state == Verifying || view.steps.len() > 1
-        };
-        eventually("the check", is_checking).await;
-        env.practice.settled().await;
-        let id = verifying(&env, typed(&env, right).await).await;
+        checking(&env, typed(&env, wrong).await).await;
+env.practice.settled().await;
+let id = checking(&env, typed(&env, right).await).await;
         let [min, _, max] = state(&env).await;
         assert_eq!([min, max], expected, "{wrong}, {right}");
         let ann = examples::actor("ann");
@@ -116,6 +122,21 @@ async fn a_correction_moves_the_bounds_that_the_autoscaler_had_before() {
         let [min, _, max] = state(&env).await;
         assert_eq!([min, max], [2, 10], "the undo of {right}");
     }
+}
+
+#[tokio::test]
+async fn a_cap_that_ends_during_its_check_gives_both_bounds_back_to_the_older_one() {
+let env = environment("correction_cap_ended", HPA, 4).await;
+let runner = env.runner("w1").await;
+paused(&env, typed(&env, "scale deploy/web 1").await).await;
+runner.stop().await;
+let mut parts = env.parts();
+parts.stable_for = Duration::from_hours(1);
+let _runner = parts.runner("w2", Duration::from_secs(5)).await;
+let id = checking(&env, typed(&env, "scale deploy/web 2").await).await;
+end_early(&env, id).await;
+env.ends(id, RolledBack).await;
+assert_eq!(state(&env).await, [1, 1, 1]);
 }
 
 #[tokio::test]
