@@ -105,19 +105,12 @@ impl Layers {
         self.active().rfind(stays).map_or(&self.base, |layer| &layer.value)
     }
 
-    /// Returns the value that the field must have at this time.
-    pub fn due(&self, at: Timestamp) -> &Value {
-        self.due_among(self.active(), at)
-    }
-
-    fn due_among<'a>(
-        &'a self,
-        mut layers: impl DoubleEndedIterator<Item = &'a Layer>,
-        at: Timestamp,
-    ) -> &'a Value {
-        let newest = layers.rfind(|layer| layer.until.is_none_or(|end| at < end));
-        newest.map_or(&self.base, |layer| &layer.value)
-    }
+    /// Returns the value that the field must have at this time. The layer of a request that is `ending`
+/// does not count.
+pub fn due(&self, at: Timestamp, ending: Option<RequestId>) -> &Value {
+let counts = |layer: &&Layer| Some(layer.request) != ending && layer.until.is_none_or(|end| at < end);
+self.active().rfind(counts).map_or(&self.base, |layer| &layer.value)
+}
 
     /// Returns the minimum that a standing plan may set if it wants this one. The plan never goes
     /// below a layer.
@@ -189,7 +182,7 @@ impl Layers {
             _ if own.value != *live && (is_covered || others().any(|other| other.value == *live)) => {
                 Some(LayerEnd::Leave)
             }
-            LayerState::Active => Some(LayerEnd::Write(self.due_among(others(), now))),
+            LayerState::Active => Some(LayerEnd::Write(self.due(now, Some(request)))),
         }
     }
 
@@ -316,7 +309,7 @@ mod tests {
     fn the_end_of_a_layer_uncovers_the_newest_other_one() {
         let mut field = Field::new(3);
         let [first, second, third] = [6, 8, 10].map(|value| field.succeed(For, value, &[]));
-        assert_eq!((field.layers.due(at(0)), field.layers.lasting()), (&json!(10), &json!(3)));
+        assert_eq!((field.layers.due(at(0), None), field.layers.lasting()), (&json!(10), &json!(3)));
         assert_eq!(*field.end(second), 10);
         assert_eq!(*field.end(third), 6);
         assert_eq!(*field.end(first), 3);
@@ -431,7 +424,7 @@ mod tests {
                 if field.layers.active().next().is_some() {
                     prop_assert_eq!(field.layers.lasting(), &json!(lasting));
                     if field.layers.active().all(|layer| layer.until.is_none()) {
-                        prop_assert_eq!(field.layers.due(at(1)), &field.live);
+                        prop_assert_eq!(field.layers.due(at(1), None), &field.live);
                     }
                 }
             }
