@@ -172,10 +172,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let rule = format!(
         "{factor}x the busy hours of the last 8 days with an autoscaler, or else {factor}x the replicas"
     );
-    let facts = [
-        fact("Workloads", &changes),
+    let lead = (asked.lead_s > 0).then(|| text::duration::duration(asked.lead_s.into()));
+let facts = [
+fact("Workloads", &changes),
         Some(("Sized for".to_string(), rule)),
-        fact("Unchanged", &unchanged),
+        lead.map(|lead| ("Lead time".to_string(), format!("{lead} more, for nodes and pods to start"))),
+fact("Unchanged", &unchanged),
         fact("Nodes", &node_facts),
         Some(("Extra cost".to_string(), extra_cost(context, &added, lasts_s))),
     ];
