@@ -2,7 +2,7 @@
 
 use super::SAME_START;
 use jiff::{SignedDuration, Timestamp};
-use model::{PodChange, Ask, ObjectRef, Request, Target, Timing, action_name};
+use model::{Ask, ObjectRef, PodChange, Request, Target, Timing, action_name};
 use serde_json::Value;
 
 /// Pairs of actions that set one field to its two values.

@@ -10,7 +10,9 @@ mod order;
 #[cfg(test)]
 mod tests;
 
-pub use correction::{corrects_successes_since, has_raised_maximum, is_later, is_taken_back, may_be_corrected, yields_target};
+pub use correction::{
+    corrects_successes_since, has_raised_maximum, is_later, is_taken_back, may_be_corrected, yields_target,
+};
 pub use obsolete::{Replanned, can_make_obsolete, may_be_obsolete, why_obsolete};
 pub use order::{
     approved_at, is_later_command, is_newer_break_glass, is_other_rebuild, overwrites_since, runs_at_once,

@@ -63,12 +63,15 @@ impl Gate {
             ..RequestFilter::default()
         };
         let mut open = self.ledger.requests().list(&filter).await?;
-if let updated_after @ Some(_) = relation::corrects_successes_since(ask, now) {
-let (states, targets) = (vec![Succeeded, Unverified], vec![ask.target.key()]);
-// Only the newest success counts, because it may have undone the others.
-let newest = RequestFilter { states, targets, updated_after, limit: 1, whole_plans: true, ..filter };
-open.extend(self.ledger.requests().list(&newest).await?.into_iter().filter(relation::has_raised_maximum));
-}
+        if let updated_after @ Some(_) = relation::corrects_successes_since(ask, now) {
+            let (states, targets) = (vec![Succeeded, Unverified], vec![ask.target.key()]);
+            // Only the newest success counts, because it may have undone the others.
+            let newest =
+                RequestFilter { states, targets, updated_after, limit: 1, whole_plans: true, ..filter };
+            open.extend(
+                self.ledger.requests().list(&newest).await?.into_iter().filter(relation::has_raised_maximum),
+            );
+        }
         open.retain(|older| relation::may_be_corrected(ask, repeated::has_file(ask), older, now));
         let ids = open.iter().map(|older| older.id).chain(open.iter().flat_map(corrected_ids)).collect();
         views(&self.ledger, ids).await

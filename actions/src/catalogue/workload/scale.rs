@@ -149,10 +149,10 @@ fn new_bounds(
         return (range, patch, Some(BOTH_BOUNDS.into()));
     }
     // Its surplus pods go only with a cap.
-let (removes, [_, max]) = (wanted < now && !at_least, bounds.pointers());
-let range = if removes { range.at_most(wanted) } else { range };
-let cap = (range.max < bounds.origin.max).then_some(max);
-let (range, patch) = bounds.change(range, [!lowers, lowers || removes]);
+    let (removes, [_, max]) = (wanted < now && !at_least, bounds.pointers());
+    let range = if removes { range.at_most(wanted) } else { range };
+    let cap = (range.max < bounds.origin.max).then_some(max);
+    let (range, patch) = bounds.change(range, [!lowers, lowers || removes]);
     (range, patch, cap)
 }
 

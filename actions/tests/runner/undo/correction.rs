@@ -38,12 +38,12 @@ async fn verifying(env: &Environment, id: RequestId) -> RequestId {
 
 /// Like [`verifying`], but also for a cap, which is checked in a step of its run.
 async fn checking(env: &Environment, id: RequestId) -> RequestId {
-eventually("the check", async || {
-let view = env.view(id).await;
-view.request.state == Verifying || view.steps.len() > 1
-})
-.await;
-id
+    eventually("the check", async || {
+        let view = env.view(id).await;
+        view.request.state == Verifying || view.steps.len() > 1
+    })
+    .await;
+    id
 }
 
 /// Returns a Deployment with two containers. Its pods never get ready with the image [`TYPO`].
@@ -108,8 +108,8 @@ async fn a_correction_moves_the_bounds_that_the_autoscaler_had_before() {
         parts.stable_for = Duration::from_hours(1);
         let _runner = parts.runner("w1", Duration::from_secs(5)).await;
         checking(&env, typed(&env, wrong).await).await;
-env.practice.settled().await;
-let id = checking(&env, typed(&env, right).await).await;
+        env.practice.settled().await;
+        let id = checking(&env, typed(&env, right).await).await;
         let [min, _, max] = state(&env).await;
         assert_eq!([min, max], expected, "{wrong}, {right}");
         let ann = examples::actor("ann");
@@ -126,17 +126,17 @@ let id = checking(&env, typed(&env, right).await).await;
 
 #[tokio::test]
 async fn a_cap_that_ends_during_its_check_gives_both_bounds_back_to_the_older_one() {
-let env = environment("correction_cap_ended", HPA, 4).await;
-let runner = env.runner("w1").await;
-paused(&env, typed(&env, "scale deploy/web 1").await).await;
-runner.stop().await;
-let mut parts = env.parts();
-parts.stable_for = Duration::from_hours(1);
-let _runner = parts.runner("w2", Duration::from_secs(5)).await;
-let id = checking(&env, typed(&env, "scale deploy/web 2").await).await;
-end_early(&env, id).await;
-env.ends(id, RolledBack).await;
-assert_eq!(state(&env).await, [1, 1, 1]);
+    let env = environment("correction_cap_ended", HPA, 4).await;
+    let runner = env.runner("w1").await;
+    paused(&env, typed(&env, "scale deploy/web 1").await).await;
+    runner.stop().await;
+    let mut parts = env.parts();
+    parts.stable_for = Duration::from_hours(1);
+    let _runner = parts.runner("w2", Duration::from_secs(5)).await;
+    let id = checking(&env, typed(&env, "scale deploy/web 2").await).await;
+    end_early(&env, id).await;
+    env.ends(id, RolledBack).await;
+    assert_eq!(state(&env).await, [1, 1, 1]);
 }
 
 #[tokio::test]

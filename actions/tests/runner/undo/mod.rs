@@ -5,6 +5,7 @@ pub mod correction;
 pub mod dead_node;
 pub mod ended;
 mod random;
+mod random_bounds;
 pub mod rollout;
 pub mod setting;
 pub mod signals;

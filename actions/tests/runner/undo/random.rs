@@ -155,7 +155,7 @@ async fn play(number: usize, mut events: Vec<Event>) {
 
 #[tokio::test]
 async fn the_last_lasting_value_remains_and_each_card_is_true_after_any_sequence() {
-    let (mut random, sequences) = (TestRunner::default(), prop::collection::vec(event(), 14));
+    let (mut random, sequences) = (TestRunner::deterministic(), prop::collection::vec(event(), 14));
     let games =
         (0..4).map(|number| Box::pin(play(number, sequences.new_tree(&mut random).unwrap().current())));
     futures::future::join_all(games).await;

@@ -173,11 +173,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         "{factor}x the busy hours of the last 8 days with an autoscaler, or else {factor}x the replicas"
     );
     let lead = (asked.lead_s > 0).then(|| text::duration::duration(asked.lead_s.into()));
-let facts = [
-fact("Workloads", &changes),
+    let facts = [
+        fact("Workloads", &changes),
         Some(("Sized for".to_string(), rule)),
         lead.map(|lead| ("Lead time".to_string(), format!("{lead} more, for nodes and pods to start"))),
-fact("Unchanged", &unchanged),
+        fact("Unchanged", &unchanged),
         fact("Nodes", &node_facts),
         Some(("Extra cost".to_string(), extra_cost(context, &added, lasts_s))),
     ];

@@ -106,11 +106,11 @@ impl Layers {
     }
 
     /// Returns the value that the field must have at this time. The layer of a request that is `ending`
-/// does not count.
-pub fn due(&self, at: Timestamp, ending: Option<RequestId>) -> &Value {
-let counts = |layer: &&Layer| Some(layer.request) != ending && layer.until.is_none_or(|end| at < end);
-self.active().rfind(counts).map_or(&self.base, |layer| &layer.value)
-}
+    /// does not count.
+    pub fn due(&self, at: Timestamp, ending: Option<RequestId>) -> &Value {
+        let counts = |layer: &&Layer| Some(layer.request) != ending && layer.until.is_none_or(|end| at < end);
+        self.active().rfind(counts).map_or(&self.base, |layer| &layer.value)
+    }
 
     /// Returns the minimum that a standing plan may set if it wants this one. The plan never goes
     /// below a layer.

@@ -48,16 +48,17 @@ pub(super) fn end_of_temporary(view: &RequestView) -> Option<String> {
     }
     // A request that takes a cap ends it, and may leave the lasting minimum.
     let by = ended_early_by(view);
-    let of_cap = view.others(Relation::OverriddenBy).filter(|_| by.is_some() && request.plan.has_lasting_part());
+    let of_cap =
+        view.others(Relation::OverriddenBy).filter(|_| by.is_some() && request.plan.has_lasting_part());
     if let Some(newer) = view.others(Relation::ReplacedBy).chain(of_cap).next() {
         return Some(format!("ended, because request {} has replaced it", newer.short()));
     }
-    
+
     Some(by.map_or("ended".into(), |by| without_console(&format!("ended early by {by}"))))
 }
 
 fn ended_early_by(view: &RequestView) -> Option<&String> {
-view.temporary.as_ref()?.ended_by.as_ref().filter(|_| view.request.plan.is_temporary())
+    view.temporary.as_ref()?.ended_by.as_ref().filter(|_| view.request.plan.is_temporary())
 }
 
 /// Returns the request that has taken the place of a cancelled one.
@@ -274,9 +275,9 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
             // Report a failing undo even if somebody has cancelled the temporary change.
             _ if view.run.as_ref().is_some_and(|run| run.undo_is_late) => progress().unwrap_or_default(),
             (Some(_), None) if let Some(by) = ended_early_by(view) => {
-without_console(&format!("Ending early, as {by} has asked."))
-}
-(Some(by), None) => format!("{}. It stops at the next safe point.", cancelled_by(request, by)),
+                without_console(&format!("Ending early, as {by} has asked."))
+            }
+            (Some(by), None) => format!("{}. It stops at the next safe point.", cancelled_by(request, by)),
             (None, None) => match temporary_until(view).filter(|_| !is_undoing(view)) {
                 Some(until) if until < now => {
                     "The time is over. Petrel undoes this change as soon as the target is free.".into()
