@@ -90,6 +90,8 @@ async fn health_ends_only_an_outage_that_it_has_seen_and_can_measure() {
         ("idle", ("TargetDown", "warning"), vec![worse(), Health::TooLittleTraffic], true),
         ("unknown", ("TargetDown", "warning"), vec![worse(), Health::Unreadable], false),
         ("unseen", ("TargetDown", "warning"), vec![good()], false),
+        ("queue", ("QueueStuck", "critical"), vec![worse(), good()], false),
+        ("backup", ("BackupFailure", "critical"), vec![worse(), good()], false),
         ("disk", ("DiskFull", "critical"), vec![worse(), good()], false),
     ] {
         let mut sim = Simulation::new(&format!("episode_{name}")).await;

@@ -24,7 +24,7 @@ use crate::Healer;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{IncidentFilter, Result};
 use model::IncidentId;
-use model::incident::{Diagnosis, Handling, Incident};
+use model::incident::{Cause, Diagnosis, Handling, Incident};
 
 /// Petrel looks at a new problem and at a symptom this often, and at an old problem less often.
 const SHORTEST_PAUSE: SignedDuration = SignedDuration::from_secs(50);
@@ -54,12 +54,32 @@ pub async fn diagnose(
     });
     let found = Box::pin(zone::add(healer, &incident.group, found)).await?;
     let source = found.as_ref().and_then(|cause| cause.source(&incident.group));
-    let decide = |own: &Incident, handling: &Handling, related: &[(Incident, Handling)]| Diagnosis {
-        is_outdated: false,
-        is_unread,
-        ..link::conclude(own, handling, found, related, now)
+    let decide = |own: &Incident, handling: &Handling, related: &[(Incident, Handling)]| {
+        keep_cause(
+            handling,
+            Diagnosis { is_outdated: false, is_unread, ..link::conclude(own, handling, found, related, now) },
+        )
     };
     healer.ledger.incidents().store_diagnosis(incident.id, source.as_ref(), decide).await
+}
+
+/// Lets the record keep the cause of an alert if a later look explains less.
+fn keep_cause(handling: &Handling, mut next: Diagnosis) -> Diagnosis {
+    let is_same_alert = handling.diagnosis.as_ref().is_some_and(|last| last.alert == next.alert);
+    if let Some((known, event)) =
+        handling.last_cause().zip(handling.leading_event()).filter(|_| is_same_alert)
+        && let Some((_, found)) = &mut next.last_found
+        && explains_less(found, known, event.started)
+    {
+        found.clone_from(known);
+    }
+    next
+}
+
+/// Whether `found` is only a guess, or a change that came after the alert `began`, such as its repair.
+fn explains_less(found: &Cause, known: &Cause, began: Timestamp) -> bool {
+    found.finding.change.as_ref().is_some_and(|change| change.at > began)
+        || found.finding.unsure && !known.finding.unsure
 }
 
 /// Repeats a look that has failed, if that is due. Returns true if the incident is then a symptom.
@@ -106,4 +126,22 @@ pub fn next_look(incident: &Incident, handling: &Handling) -> Timestamp {
         false => (age / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE),
     };
     last.at.saturating_add(pause).unwrap_or(Timestamp::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use diagnosis::{ChangeKind, Fault, ObjectRef};
+    use model::examples::{self, at};
+
+    #[test]
+    fn neither_a_later_change_nor_a_guess_replaces_a_cause() {
+        let (web, fault) = (ObjectRef::new("Deployment", "shop", "web"), Fault::ZeroReplicas);
+        let mut known = examples::cause(web, fault, Some(ChangeKind::Edit));
+        known.finding.unsure = false;
+        let mut guess = known.clone();
+        guess.finding.unsure = true;
+        assert!(explains_less(&known, &known, at(-60)) && explains_less(&guess, &known, at(60)));
+        assert!(!explains_less(&known, &guess, at(60)));
+    }
 }

@@ -15,8 +15,9 @@ const MAX_NAMED: usize = 12;
 /// Returns the sentence about the cause, and the permissions to read it.
 pub fn sentence(incident: &Incident, handling: &Handling) -> Option<(String, Vec<Access>)> {
     // A repair removes the cause, and the incident keeps it.
-    let is_repaired = !incident.holds_alerts() || incident.times.acted.is_some();
-    let cause = if is_repaired { handling.last_cause() } else { handling.cause() }?;
+    let is_repaired = !incident.holds_alerts() || !incident.healings.is_empty();
+    let cause =
+        handling.last_cause().filter(|_| is_repaired || handling.cause().is_some()).or(handling.cause())?;
     let mut needs = vec![Access { query: permission::DESCRIBE.into(), ..guard::incident(&incident.group) }];
     let callee = cause.elsewhere(&incident.group).filter(|_| cause.callee().is_some());
     needs.extend(callee.as_ref().map(guard::incident));
@@ -80,9 +81,9 @@ pub(super) async fn add(
         // While a rule or another incident has the fix, nobody has to look for one.
         let needs_person =
             incident.end.is_none() && handling.execution.is_none() && handling.parent().is_none();
-        if let Some(cause) =
-            handling.cause().filter(|_| needs_person && heal::cause_last_seen(handling).is_none())
-        {
+        if let Some(cause) = handling.cause().filter(|cause| {
+            needs_person && handling.last_cause() == Some(*cause) && heal::cause_last_seen(handling).is_none()
+        }) {
             sentence = format!("{sentence}\n{}", draw::advice(cause));
         }
         card.begin_with_cause(sentence, needs);

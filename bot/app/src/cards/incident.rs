@@ -10,9 +10,10 @@ use crate::shown::Shown;
 use crate::timeline::{TimelineLine, TimelineObject, TimelineSubject};
 use crate::{App, timeline};
 use actions::policy::Access;
+use diagnosis::ChangeKind;
 use jiff::Timestamp;
 use ledger::{ActionSuccessRate, LedgerError, RequestFilter, RequestView};
-use model::incident::{End, Handling, Incident, Silence};
+use model::incident::{Cause, End, Handling, Incident, Silence};
 use model::{IncidentId, RequestId, RequestState, Target, WORKLOADS, action_name};
 
 /// Returns the card of an incident, or `None` if it does not exist. While a fix is proposed or
@@ -141,6 +142,7 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
     }) = &subject
         && WORKLOADS.contains(kind)
         && is_open
+        && !handling.cause().is_some_and(is_own_deletion)
     {
         let policy = app.policy.current();
         let is_symptom = handling.is_symptom(&incident.group);
@@ -171,6 +173,11 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
         ..Button::new("open", &format!("Show {kind}"), ButtonStyle::Plain)
     }));
     buttons
+}
+
+fn is_own_deletion(cause: &Cause) -> bool {
+    let change = cause.finding.change.as_ref();
+    change.is_some_and(|change| matches!(change.kind, ChangeKind::Deletion) && change.object == cause.subject)
 }
 
 /// Adds to the button "Roll back" the release to which it returns. Removes it if no good one is left.
