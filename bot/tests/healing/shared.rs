@@ -336,3 +336,17 @@ async fn a_proposal_is_withdrawn_if_a_repeated_look_finds_a_symptom() {
     let (incident, handling) = open_incidents(&env).await.remove(0);
     assert!(withdrawn.len() == 1 && handling.is_symptom(&incident.group), "{handling:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_config_map_that_somebody_has_repaired_loses_its_proposal() {
+    let env = without_workers("shared_by_hand", "[heal]\n").await;
+    break_config_map(&env, "one", &["a", "b"]).await;
+    crash(&env, &["a", "b"]).await;
+    reconcile_until(&env, &["one: a b"]).await;
+    configure(&env, "one", "better", 3).await;
+    for _ in 0..3 {
+        reconcile_all(&env).await;
+        advance(&env, 11);
+        assert_eq!(proposals(&env).await, Vec::<String>::new());
+    }
+}

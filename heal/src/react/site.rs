@@ -1,6 +1,7 @@
 //! What goes on at the object of an incident, apart from its alerts.
 
 use crate::healer::Healer;
+use crate::why::edits::is_changed_again;
 use actions::watcher::release_digest;
 use cluster::views::{View, Workload};
 use cluster::{ClusterError, Missing, owner};
@@ -69,6 +70,14 @@ pub async fn why_outdated(
     const GONE: &str = "its object is gone";
     let target = &request.plan.target;
     let Some(uid) = target.uid.as_deref() else { return Ok(None) };
+    let parameters = &request.ask.parameters;
+    if request.plan.action == action_name::RESTORE
+        && parameters["only"] == true
+        && let Some(version) = parameters["version"].as_u64()
+        && is_changed_again(&healer.ledger, target, version as u32 + 1).await?
+    {
+        return Ok(Some("somebody has changed these values again"));
+    }
     let is_own = group.target().is_some_and(|own| own.key() == target.key());
     let release = execution.release.as_deref().filter(|_| is_own && !execution.acted);
     // Thousands of proposals can wait, so the watcher's knowledge comes first.

@@ -4,7 +4,7 @@
 use super::{ComputedStep, StepTarget};
 use crate::healer::Healer;
 use crate::react::shared;
-use crate::why::edits::is_edit;
+use crate::why::edits::{is_changed_again, is_edit};
 use actions::catalogue::PlanError;
 use diagnosis::ChangeKind;
 use ledger::VersionFilter;
@@ -53,6 +53,9 @@ pub(super) async fn restore(
     };
     if is_restore_by_rule(healer, bad).await? {
         return Err(PlanError::Nothing(format!("a rule has already restored {kind} {name}")));
+    }
+    if is_changed_again(&healer.ledger, &at.target, bad.number).await? {
+        return Err(PlanError::Nothing(format!("somebody has changed these values of {kind} {name} again")));
     }
     let mut parameters = json!({ "version": previous.number, "only": true });
     if change.is_some() && cause.and_then(Cause::config_map).is_some() {
