@@ -176,7 +176,7 @@ async fn the_fix_of_a_folded_incident_can_be_approved_in_the_room() {
         cards.iter().find(|card| text(card).contains("1 to approve")).cloned().ok_or(cards)
     })
     .await;
-    env.titled("ops", "bob", ": needs approval").await;
+    env.titled("ops", "bob", ": approval requested").await;
     assert_eq!(summary.buttons[0].line.as_deref(), Some("waiting"));
     let fix = env.app.requests_needing_approval().await.unwrap()[0].short();
     assert!(env.said("bob", "waiting").await.contains(&fix));

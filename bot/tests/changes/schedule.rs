@@ -146,7 +146,7 @@ async fn a_schedule_keeps_one_card_with_its_newest_proposal() {
     nightly.next().await;
     let second = nightly.card_from(replicas + 1).await;
     assert_ne!(first.subject, second.subject);
-    assert!(nightly.env.result("ops").await.contains("needs approval"), "an edit notifies nobody");
+    assert!(nightly.env.result("ops").await.contains("approval requested"), "an edit notifies nobody");
     // Petrel cancels the old request a moment after it has changed the card.
     let both = [RequestState::Awaiting, RequestState::Cancelled];
     eventually("the end of the old request", async || nightly.states().await == both).await;

@@ -182,7 +182,11 @@ async fn the_menu_names_workload_and_cluster_of_an_incident_that_needs_a_person(
     env.incident().await;
     eventually("the incident in the menu", async || {
         let page = ann.get("/help").await.text;
-        if page.contains("<strong>Look at:</strong> checkout (Sick) in prod-eu") { Ok(()) } else { Err(page) }
+        if page.contains("<strong>Look at:</strong> Sick at shop/Deployment checkout in prod-eu") {
+            Ok(())
+        } else {
+            Err(page)
+        }
     })
     .await;
 }

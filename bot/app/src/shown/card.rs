@@ -155,7 +155,7 @@ mod tests {
     fn guests_learn_the_result_of_a_request_without_its_target() {
         let request = model::examples::request("checkout", model::examples::needs(1));
         let seen = card_for(Audience::Guests, draw::needs_approval(&request, &Default::default()));
-        assert_eq!(seen.title, format!("Request {}: needs approval", request.id.short()));
+        assert_eq!(seen.title, format!("Request {}: approval requested", request.id.short()));
         assert!(seen.is_line() && seen.news.is_none() && seen.cluster.is_none(), "{seen:?}");
     }
 

@@ -8,7 +8,7 @@ use app::{App, address};
 use jiff::Timestamp;
 use ledger::{LedgerError, RoomMessage};
 use model::event::Severity;
-use model::incident::{Group, Incident};
+use model::incident::Incident;
 use model::{Actor, Person, Request};
 use std::collections::BTreeSet;
 
@@ -123,14 +123,10 @@ impl AttentionLink {
     }
 
     fn incident(verb: &str, incident: &Incident) -> AttentionLink {
-        let subject = match &incident.group {
-            Group::Workload { workload, .. } => workload.name.clone(),
-            group => group.place(),
-        };
         AttentionLink {
             link: format!("/incidents/{}", incident.id),
             verb: verb.into(),
-            what: format!("{subject} ({})", incident.problem()),
+            what: incident.title(),
             cluster: incident.group.cluster().unwrap_or_default().to_string(),
             why: None,
             severity: Some(incident.severity),
@@ -157,7 +153,7 @@ mod tests {
         let verb = |card: &Card, reader: &str| {
             AttentionLink::of_card(card.clone(), String::new(), &Person(reader.into())).map(|need| need.verb)
         };
-        assert_eq!(verb(&update, "ann").as_deref(), Some("Needs approval"));
+        assert_eq!(verb(&update, "ann").as_deref(), Some("Approval requested"));
         assert_eq!(verb(&update, "bob"), None);
         assert_eq!(verb(&break_glass, "bob").as_deref(), Some("Break-glass by ann"));
         assert_eq!(verb(&break_glass, "ann"), None);

@@ -54,9 +54,13 @@ pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
 }
 
 /// Announces that an earlier card in the room now shows a new plan or request that needs approval.
+/// The line is never edited, so it names an event and not a state.
 pub fn needs_approval(request: &Request, labels: &BTreeMap<String, String>) -> Card {
-    let says =
-        if request.revision > 1 { "the plan has changed and needs approval" } else { "needs approval" };
+    let says = if request.revision > 1 {
+        "the plan has changed, approval requested again"
+    } else {
+        "approval requested"
+    };
     about(request, labels, Tone::Waiting, says)
 }
 

@@ -38,7 +38,7 @@ impl<'a> BodyLayout<'a> {
         };
         let folded_fields = own_fields.split_off(visible_count.min(own_fields.len()));
         let mut visible_fields = match card.incident.as_deref() {
-            Some(incident) if size == BodySize::Short => problem_and_cause(incident),
+            Some(incident) if size == BodySize::Short => problem_and_cause(card, incident),
             _ => Vec::new(),
         };
         visible_fields.extend(own_fields);
@@ -63,8 +63,10 @@ impl<'a> BodyLayout<'a> {
 
 /// Returns the title and the likely cause of a folded incident as fields. Approvers of a fix need
 /// to read these first.
-fn problem_and_cause(incident: &Card) -> Vec<CardField> {
-    let mut fields = vec![CardField::new("Problem", Shown::own(quoted(&incident.title)))];
+fn problem_and_cause(fix: &Card, incident: &Card) -> Vec<CardField> {
+    // The text of a fix begins with the problem, unless the reader may not see its cause.
+    let problem = fix.cause.is_none().then(|| CardField::new("Problem", Shown::own(quoted(&incident.title))));
+    let mut fields = Vec::from_iter(problem);
     fields.extend(incident.fields.iter().find(|field| field.has_role(FieldRole::LikelyCause)).cloned());
     fields
 }
