@@ -30,14 +30,19 @@ async fn an_allowed_pause_needs_at_most_27_statements_and_9_commits() {
             let id = env.api("ann").request_for(&format!("pause deploy/{name}{}", env.scope_options())).await;
             // Ask past the proxy, which would count these statements too.
             let view = async || env.ledger.requests().view(id.parse().ok()?).await.ok()?;
-            wait::until("the success", || async { view().await.filter(|view| view.request.has_succeeded) })
-                .await;
+            let succeeded = || async { view().await.filter(|view| view.request.has_succeeded) };
+            assert_eq!(wait::until("the success", succeeded).await.run.expect("a run").attempt, 1);
             // The runner logs this line after its last statement.
             let is_end = |line: &str| line.contains("the run ended") && line.contains(&id);
             wait::until_true("the end of the run", || env.logs().lines().any(is_end)).await;
         };
         let mut transactions = env.proxy.record(pause).await;
         transactions.retain(is_about_requests);
+        // The run was claimed once. Further claims have found nothing, and depend on the machine's speed.
+        let mut is_claimed = false;
+        transactions.retain(|one| {
+            one.label().as_deref() != Some("run.claim") || !std::mem::replace(&mut is_claimed, true)
+        });
         rounds.push(transactions);
     }
     // Periodic workers and a conflict in the cluster add statements to some rounds.
