@@ -38,6 +38,8 @@ pub(super) struct RolledBackRevision {
     pub by: RequestId,
     /// When that request ended.
     pub at: Timestamp,
+    /// Whether a healing rule has rolled it back, as the fix of an incident.
+    pub was_blamed: bool,
 }
 
 /// A revision that a rollback can restore.
@@ -88,7 +90,9 @@ async fn deployment_changes(
         }
         let view = ledger.requests().view(request.id).await?;
         let Some(number) = view.and_then(|view| first_revision(&view, uid)) else { continue };
-        let rolled_back = |number| RolledBackRevision { number, by: request.id, at: request.updated_at };
+        let was_blamed = !is_short_lived && request.ask.healing_rule.is_some();
+        let rolled_back =
+            |number| RolledBackRevision { number, by: request.id, at: request.updated_at, was_blamed };
         if is_short_lived {
             own.short_lived.push(number);
         } else {

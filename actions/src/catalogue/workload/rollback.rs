@@ -164,7 +164,10 @@ impl<'a> WorkloadHistory<'a> {
         // A Rollout keeps old pods on purpose.
         let has_older_pods = subject.workload.kind == Kind::Deployment
             && self.revisions.iter().any(|one| one.number < release.revision.number && one.pods > 0);
-        !was_healthy.unwrap_or(!has_older_pods)
+        // A quick fix can come before the verdict about a release.
+        let mut blamed = self.own_changes.rolled_back.iter().filter(|earlier| earlier.was_blamed);
+        blamed.any(|earlier| earlier.number == release.revision.number)
+            || !was_healthy.unwrap_or(!has_older_pods)
     }
 
     fn was_rolled_back(&self, subject: &LiveTarget, release: &RollbackTarget<'_>) -> bool {

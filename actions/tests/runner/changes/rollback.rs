@@ -92,6 +92,19 @@ async fn the_second_of_two_rollbacks_does_not_return_to_the_broken_release() {
 }
 
 #[tokio::test]
+async fn a_release_that_a_rule_has_rolled_back_returns_only_by_its_number() {
+    let env = Environment::new("runner_rollback_after_fix").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    env.ends(env.ask("set-image deploy/checkout app=shop/app:2").await, RequestState::Succeeded).await;
+    let mut fix = env.planned("rollback deploy/checkout", |_| {}).await;
+    fix.ask.healing_rule = Some("back".into());
+    env.ends(env.submit(&fix).await, RequestState::Succeeded).await;
+    let why = env.refused("rollback deploy/checkout").await;
+    assert!(why.ends_with("no earlier release was healthy; to go back anyway, add --to 2"), "{why}");
+}
+
+#[tokio::test]
 async fn a_restart_does_not_cancel_a_waiting_rollback() {
     let env = Environment::new("runner_rollback_after_restart").await;
     env.deployment("checkout", 1).await;
