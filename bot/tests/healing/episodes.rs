@@ -108,3 +108,18 @@ async fn health_ends_only_an_outage_that_it_has_seen_and_can_measure() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_late_alert_about_crashes_that_have_ended_opens_no_second_outage() {
+    let mut sim = Simulation::new("episode_echo").await;
+    fire(&sim, "dead", "CrashLoopBackOff", "warning").await;
+    let (began, mut labels) = (sim.now, alert_labels("dead"));
+    labels["alertname"] = "CrashLoopBackOff".into();
+    labels["severity"] = "warning".into();
+    sim.advance_minutes(1);
+    let end = json!({"status": "resolved", "startsAt": began, "endsAt": sim.now, "labels": labels});
+    environment::report(&sim.app, json!([end]), sim.now).await;
+    fire(&sim, "dead", "KubePodCrashLooping", "warning").await;
+    assert_eq!(open_incidents_after(&mut sim, 5).await, 0);
+    assert_eq!(open_incidents_after(&mut sim, 30).await, 1, "an alert that lasts has an incident");
+}

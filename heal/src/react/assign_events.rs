@@ -4,6 +4,7 @@
 
 use super::audit::{actor, actor_of, headline};
 use super::owners::Owners;
+use super::recovery::is_echo;
 use crate::healer::{Healer, Rooms};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
@@ -223,6 +224,11 @@ impl BatchDraft {
         // Petrel may have found another object for the alert when it last began.
         let known = Vec::from_iter(of_group.chain(own.filter(|incident| incident.end.is_none())));
         let candidate = if change == AlertChange::Began { Incident::for_alert(&known, &alert) } else { own };
+        if let Some(ended) = candidate.filter(|one| change == AlertChange::Began && is_echo(&alert, one, now))
+        {
+            let alert = Alert { incident: Some(ended.id), ..alert };
+            return self.record_change(alert, change, None, firing);
+        }
         let new_id = IncidentId::new();
         let (alert, mut incident) = assign_to_incident(alert, change, candidate.cloned(), group, new_id, now);
         if let Some(new) = incident.take_if(|incident| incident.id == new_id) {

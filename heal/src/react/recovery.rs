@@ -163,7 +163,8 @@ pub(super) async fn notice(
         if !incident.holds_alerts() || !has_harm_ended(&alerts, &health, handling.execution.is_some()) {
             return (None, None);
         }
-        let change = end_harm(incident, handling, now);
+        let change =
+            end_harm(incident, handling, health.iter().map(|one| one.since).max().unwrap_or(now), now);
         let next = (change.incident.clone(), change.handling.clone());
         (Some(change), Some(next))
     };
@@ -171,8 +172,8 @@ pub(super) async fn notice(
     Ok(healer.ledger.incidents().change_incident(incident.id, &none, now, decide).await?.flatten())
 }
 
-fn end_harm(incident: Incident, handling: Handling, now: Timestamp) -> HealingChange {
-    let incident = incident.record_end_of_harm(now);
+fn end_harm(incident: Incident, handling: Handling, at: Timestamp, now: Timestamp) -> HealingChange {
+    let incident = incident.record_end_of_harm(at, now);
     let ended = incident.end.as_ref().map(|end| HealingEntry {
         kind: entry_kind::INCIDENT_ENDED,
         actor: actor_of(&incident).to_string(),
@@ -185,13 +186,23 @@ fn end_harm(incident: Incident, handling: Handling, now: Timestamp) -> HealingCh
     HealingChange { entries: Vec::from_iter(ended), ..HealingChange::new(incident, handling, now) }
 }
 
+/// Whether an alert that has just begun only reports the crashes of an incident that has ended.
+/// Petrel has seen these crashes itself, and so would see their return first.
+pub(super) fn is_echo(alert: &Alert, ended: &Incident, now: Timestamp) -> bool {
+    alert.name == "KubePodCrashLooping"
+        && ended.names.contains(ProblemKind::CrashLoopBackOff.name())
+        && ended.ended_at().is_some_and(|at| now.duration_since(at) < ALERT_LAG)
+}
+
 /// Reports the alerts again that have outlasted their outage for too long.
 pub async fn report_outlasting_alerts(healer: &Healer, now: Timestamp) -> Result<()> {
     let firing = healer.ledger.incidents().firing_alerts(None).await?;
     let ids: BTreeSet<IncidentId> = firing.iter().filter_map(|(alert, _)| alert.incident).collect();
     let incidents = healer.ledger.incidents().incidents_with(&Vec::from_iter(ids)).await?;
-    let ends: HashMap<IncidentId, Timestamp> =
-        incidents.iter().filter_map(|(incident, _)| Some((incident.id, incident.harm_ended?))).collect();
+    let ends: HashMap<IncidentId, Timestamp> = incidents
+        .iter()
+        .filter_map(|(incident, _)| Some((incident.id, incident.harm_ended.or(incident.ended_at())?)))
+        .collect();
     for (alert, mut event) in firing {
         let Some(ended) = alert.incident.and_then(|id| ends.get(&id)) else { continue };
         let patience = match Harm::of(&alert.name) {

@@ -24,7 +24,7 @@ pub struct Incident {
     pub group: Group,
     /// The highest severity that it has had.
     pub severity: Severity,
-    /// When Petrel saw the end of the harm, if alerts still fired then. They no longer count.
+    /// When the harm ended, if Petrel saw that while alerts still fired. They no longer count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub harm_ended: Option<Timestamp>,
     /// When an alert last made the incident worse.
@@ -280,8 +280,8 @@ impl Incident {
     }
 
     /// Lets the remaining alerts go. Only a running healing still keeps the incident open.
-    pub fn record_end_of_harm(mut self, now: Timestamp) -> Incident {
-        (self.harm_ended, self.active) = (Some(now), 0);
+    pub fn record_end_of_harm(mut self, ended: Timestamp, now: Timestamp) -> Incident {
+        (self.harm_ended, self.active) = (Some(ended.max(self.times.detected).min(now)), 0);
         for healing in &mut self.healings {
             if let Some(awaited) = healing.awaits {
                 healing.record_end_of(awaited.alert, now);
@@ -296,7 +296,7 @@ impl Incident {
 
     /// Returns when the problem was seen to end.
     pub fn recovered_at(&self) -> Option<Timestamp> {
-        self.times.recovered.filter(|_| self.end != Some(End::Expired))
+        self.harm_ended.or(self.times.recovered).filter(|_| self.end != Some(End::Expired))
     }
 
     /// Returns who took over this incident. Ignores a takeover of an earlier incident, or of an

@@ -329,7 +329,7 @@ fn status(incident: &Incident, handling: &Handling, fix: Fix) -> String {
     let times = &incident.times;
     match (&incident.end, incident.attended_by(), &handling.execution) {
         (Some(end @ End::Healed { .. }), ..) => {
-            let lasted = times.recovered.map(|at| at.duration_since(times.began).as_secs());
+            let lasted = incident.recovered_at().map(|at| at.duration_since(times.began).as_secs());
             format!("{} in {}", self::end(end), length(lasted.unwrap_or_default()))
         }
         // Only the adoption of unsigned history ends an incident without a recovery.
