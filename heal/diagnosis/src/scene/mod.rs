@@ -210,16 +210,21 @@ impl<'a> Scene<'a> {
                 }
             }
         }
+        let addresses = self.workloads.iter().flat_map(|one| &one.addresses);
+        let called = BTreeSet::from_iter(addresses.map(|one| one.service.clone()));
         for (id, service, selector) in lost {
+            // Such a selector is no mistake: it names the workload that is gone.
+            let names_own_pods = selector.values().any(|value| *value == id.name);
             // The workload behind a Service can be gone. A caller or a worker with a similar name is no substitute.
             let could_serve = |one: &Workload<'_>| {
                 let calls_it = one.addresses.iter().any(|address| address.service == *id);
                 let has_port =
                     ports(service).iter().any(|port| pod::ports(one.spec).any(|own| is_target(port, own)));
-                let has_service = !one.services.is_empty()
-                    || one.snapshot.contains(&one.id.sibling("Service", &one.id.name));
+                let namesake = one.id.sibling("Service", &one.id.name);
+                let has_service =
+                    !one.services.is_empty() || one.snapshot.contains(&namesake) || called.contains(&namesake);
                 one.id.name == id.name
-                    || !calls_it && (id.name.starts_with(&one.id.name) || has_port && !has_service)
+                    || !calls_it && (id.name.starts_with(&one.id.name) || has_port && !has_service && !names_own_pods)
             };
             let likeness = |one: &Workload<'_>| {
                 let labels = one.label_sets().take(1).flatten().flatten();

@@ -49,6 +49,10 @@ fn a_service_must_lead_to_its_pods() {
         ("Service api: Service selects no pods. … no pod has app=api. No fix.", |s| {
             s.remove("Deployment/api").remove("ReplicaSet/api-1").remove("Pod/api-1-a").remove("Service/web").log("web", 20, "api:8080: connection refused");
         }),
+        // `db` has the same port and no Service.
+        ("Service api: Service selects no pods. … no pod has app=api. No fix.", |s| {
+            service(without_api(s), json!({"ports": [{"port": 8080, "targetPort": 5432}]})).remove("Service/db").log("web", 20, "api:8080: connection refused");
+        }),
         ("Service api: Missing Service. Deployment api runs, but its callers", |s| _ = s.remove("Service/api")),
         ("", |s| s.remove("Service/api").unlisted.push("Service")),
         ("ResourceQuota team: Quota used up. … new Service", |s| {
