@@ -225,6 +225,9 @@ impl<'a> Gathering<'a> {
             let mut calls = Vec::new();
             for (workload, measured) in next.into_iter().zip(all) {
                 self.unread.extend(measured.has_gaps.then(|| Unread::new("metrics", Obstacle::NoAnswer)));
+                if !is_callee(&workload) && measured.lacks_history() {
+                    self.unread.insert(Unread::new("metrics", Obstacle::NoHistory));
+                }
                 calls.extend(measured.callees.into_iter().map(|callee| (workload.clone(), callee)));
                 self.snapshot.signals.insert(workload, measured.signals);
             }

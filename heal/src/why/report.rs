@@ -35,6 +35,7 @@ pub enum Obstacle {
     NoAnswer,
     TooMany,
     NoPrometheus,
+    NoHistory,
     NotInFile,
 }
 
@@ -132,6 +133,7 @@ impl Report {
                 Obstacle::NoAnswer => "no answer",
                 Obstacle::TooMany => "too many to read all",
                 Obstacle::NoPrometheus => "no Prometheus found",
+                Obstacle::NoHistory => "no earlier requests to compare with",
                 Obstacle::NotInFile => "not in the file",
             };
             format!("{} ({why})", cluster::objects::listed(&what, " and "))

@@ -17,6 +17,15 @@ pub(super) struct Measured {
     pub has_gaps: bool,
 }
 
+impl Measured {
+    /// Errors and latency count only in comparison with the time before.
+    pub fn lacks_history(&self) -> bool {
+        let Series { normal, recent } = &self.signals.requests;
+        let has_requests = |steps: &[f64]| steps.iter().any(|requests| *requests > 0.0);
+        has_requests(recent) && !has_requests(normal)
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct Meter<'a> {
     pub prometheus: &'a Prometheus,
@@ -81,5 +90,22 @@ pub(crate) fn of_traffic(traffic: &Traffic) -> Signals {
         errors: series(|step| step.failed / step.requests),
         latency: series(|step| step.seconds / step.timed),
         ..Signals::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_without_earlier_ones_cannot_be_judged() {
+        for (normal, recent, lacks) in
+            [(f64::NAN, 5.0, true), (0.0, 5.0, true), (5.0, 5.0, false), (0.0, 0.0, false)]
+        {
+            let requests = Series { normal: vec![normal], recent: vec![recent] };
+            let measured =
+                Measured { signals: Signals { requests, ..Signals::default() }, ..Measured::default() };
+            assert_eq!(measured.lacks_history(), lacks, "{normal} then {recent}");
+        }
     }
 }

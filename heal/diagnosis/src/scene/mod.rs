@@ -221,10 +221,12 @@ impl<'a> Scene<'a> {
                 let has_port =
                     ports(service).iter().any(|port| pod::ports(one.spec).any(|own| is_target(port, own)));
                 let namesake = one.id.sibling("Service", &one.id.name);
-                let has_service =
-                    !one.services.is_empty() || one.snapshot.contains(&namesake) || called.contains(&namesake);
+                let has_service = !one.services.is_empty()
+                    || one.snapshot.contains(&namesake)
+                    || called.contains(&namesake);
                 one.id.name == id.name
-                    || !calls_it && (id.name.starts_with(&one.id.name) || has_port && !has_service && !names_own_pods)
+                    || !calls_it
+                        && (id.name.starts_with(&one.id.name) || has_port && !has_service && !names_own_pods)
             };
             let likeness = |one: &Workload<'_>| {
                 let labels = one.label_sets().take(1).flatten().flatten();
