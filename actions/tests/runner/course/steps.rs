@@ -192,7 +192,9 @@ async fn a_run_that_somebody_stops_ends_what_it_has_begun() {
 /// People approve, and later choose to undo the failed run.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_run_that_dies_after_each_write_makes_each_change_once() {
-    let env = environment("steps_dying").await;
+    let mut env = environment("steps_dying").await;
+    // The test cannot advance the clock, because it does not know which worker waits for a lost write.
+    env.can_arrive_for = Duration::from_secs(5);
     let approve = approve(&[], Value::Null);
     let note = json!({"metadata": {"annotations": {"example.org/ended": "early"}}});
     let note = Step::Patch { object: object("cart"), kind: PatchKind::Merge, body: note };

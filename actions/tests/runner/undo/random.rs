@@ -134,7 +134,9 @@ impl Expectation {
 }
 
 async fn play(number: usize, mut events: Vec<Event>) {
-    let env = Environment::new(&format!("layers_random_{number}")).await;
+    let mut env = Environment::new(&format!("layers_random_{number}")).await;
+    // A restart can leave a write without an answer.
+    env.can_arrive_for = Duration::from_secs(5);
     env.deployment("web", ORIGINAL).await;
     let (mut runner, mut expected) =
         (env.runner("w0").await, Expectation { lasting: ORIGINAL, ..Expectation::default() });
