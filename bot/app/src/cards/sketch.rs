@@ -27,7 +27,7 @@ impl Sketch {
         });
         let last = self.points.last().map_or(f64::NAN, |(_, value)| *value);
         format!(
-            "{}: now {}, between {} and {} in the last hour",
+            "{}: last {}, between {} and {} in the hour before",
             self.title,
             short(last),
             short(least),
@@ -159,6 +159,6 @@ mod tests {
     #[test]
     fn the_alternative_text_has_the_current_value_and_the_range() {
         let sketch = sketch(vec![(0, 1.0), (60, 4.0), (120, 2.5)]);
-        assert_eq!(sketch.alt(), "errors: now 2.5, between 1 and 4 in the last hour");
+        assert_eq!(sketch.alt(), "errors: last 2.5, between 1 and 4 in the hour before");
     }
 }
