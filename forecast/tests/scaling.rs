@@ -174,6 +174,18 @@ fn spare_nodes_end_most_waiting_for_little_money() {
 }
 
 #[test]
+fn no_pod_waits_for_a_job_that_begins_at_the_same_minute_of_every_day() {
+    for (start_up, node_cores) in [(1, 8.0), (3, 16.0), (5, 8.0)] {
+        let pool = AutoscaledPool { start_up: Duration::from_mins(start_up), node_cores, ..pool_plan().pool };
+        let load = MinuteLoad::new(START, Vec::from_iter((0..5 * DAY).map(|minute| 3.0 * job(minute))));
+        let followed = follow(&load, days(4), &PoolPlan { pool, ..pool_plan() }).unwrap();
+        let (planned, usual) = (followed.planned, followed.usual);
+        assert_eq!((planned.under_minutes, usual.under_minutes), (0.0, start_up as f64), "{start_up} min");
+        assert!(planned.requested < 1.06 * usual.requested, "{start_up} min: {planned:?} {usual:?}");
+    }
+}
+
+#[test]
 fn the_nodes_of_a_trial_agree_with_its_replay() {
     let plan = pool_plan();
     assert_eq!(plan.trial(&load(1, job)), None);

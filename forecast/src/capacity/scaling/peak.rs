@@ -20,6 +20,8 @@ pub(super) struct PeakForecast {
     last: f64,
     /// How much capacity above the last load has the lowest loss. It can be negative.
     pub headroom: f64,
+    /// How far above the last load the rise leads that comes at this time on every day.
+    pub sure_rise: f64,
 }
 
 impl PeakForecast {
@@ -72,8 +74,12 @@ impl PeakModel {
 
         let local = LocalHistory::new(&past, &slots, ahead);
         let examples = || past.iter().zip(&lasts);
-        let rows = (examples().zip(recents))
-            .flat_map(|((past, last), recent)| features(*last, recent, &local.outlook(past.slot)));
+        let mut sure_peaks = Vec::with_capacity(past.len());
+        let rows = examples().zip(recents).flat_map(|((past, last), recent)| {
+            let outlook = local.outlook(past.slot);
+            sure_peaks.push(past.level + f64::from(outlook.sure_rise));
+            features(*last, recent, &outlook)
+        });
         let rows = Array2::from_shape_vec((past.len(), FEATURES), rows.collect()).ok()?;
         let rises: Array1<f64> = examples().map(|(past, last)| past.peak - last).collect();
         let [median, high] = [0.5, HIGH].map(|level| quantile::fit(&rows, &rises, level));
@@ -92,8 +98,8 @@ impl PeakModel {
         let mut outlooks: Vec<_> = (next..next + week as i64).map(|slot| local.outlook(slot)).collect();
         outlooks.rotate_right(next.rem_euclid(week as i64) as usize);
         let model = PeakModel { unit, slots, week: outlooks, median, high, headroom };
-        let forecasts = (minutes.iter().zip(lasts).zip(rows.rows()))
-            .map(|((minute, last), row)| (history.time_at(*minute), model.predict(last, row)))
+        let forecasts = (minutes.iter().zip(lasts).zip(rows.rows()).zip(sure_peaks))
+            .map(|(((minute, last), row), sure)| (history.time_at(*minute), model.predict(last, row, sure)))
             .collect();
         Some((model, forecasts))
     }
@@ -101,9 +107,9 @@ impl PeakModel {
     /// Forecasts the peak after the end of `latest`. Returns `None` if the present load is unknown.
     pub fn forecast(&self, latest: &MinuteLoad) -> Option<PeakForecast> {
         let recent = LatestLoad::of(latest.values(), self.unit)?;
-        let row: Array1<f64> =
-            features(recent.last(), recent.features(), self.outlook(latest.end())).collect();
-        Some(self.predict(recent.last(), row.view()))
+        let outlook = self.outlook(latest.end());
+        let row: Array1<f64> = features(recent.last(), recent.features(), outlook).collect();
+        Some(self.predict(recent.last(), row.view(), recent.level() + f64::from(outlook.sure_rise)))
     }
 
     /// Returns the highest peak of the history at this time of day.
@@ -120,11 +126,12 @@ impl PeakModel {
         &self.week[self.slots.at(time).rem_euclid(self.week.len() as i64) as usize]
     }
 
-    fn predict(&self, last: f64, row: ArrayView1<'_, f64>) -> PeakForecast {
+    fn predict(&self, last: f64, row: ArrayView1<'_, f64>, sure_peak: f64) -> PeakForecast {
         let [median, high, headroom] =
             [&self.median, &self.high, &self.headroom].map(|coefficients| row.dot(coefficients) * self.unit);
         let last = last * self.unit;
-        PeakForecast { median: last + median, spread: (high - median).max(0.0), last, headroom }
+        let sure_rise = sure_peak * self.unit - last;
+        PeakForecast { median: last + median, spread: (high - median).max(0.0), last, headroom, sure_rise }
     }
 }
 

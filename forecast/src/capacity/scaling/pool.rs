@@ -1,7 +1,7 @@
 //! Decides how much spare capacity a pool needs until a new node can be ready.
 
 use super::load::MINUTE;
-use super::peak::PeakModel;
+use super::peak::{PeakForecast, PeakModel};
 use super::provisioning::{Lever, Provisioning};
 use super::review::TRIAL;
 use super::{HINDSIGHT, LOOK_BACK, LocalClock, MinuteLoad, PodUsage, Safety, Steering};
@@ -99,7 +99,27 @@ impl PoolPlan {
     /// Rounds up to whole placeholders, within the bounds.
     fn spare_cores(&self, wanted: f64) -> f64 {
         let size = self.pool.node_cores / PLACEHOLDERS;
-        (f64::from((wanted / size).ceil() as u32) * size).min(self.most_spare_cores())
+        // The seasons have single precision, whose error must not add a placeholder.
+        (f64::from((wanted / size - 1e-3).ceil() as u32) * size).min(self.most_spare_cores())
+    }
+}
+
+/// Which spare cores follow from a forecast.
+#[derive(Debug, Clone, Copy)]
+enum Reserve {
+    Nothing,
+    Fitted,
+    /// At least the rise that comes on every day. One such rise a day is too rare to move the fit.
+    Recurring,
+}
+
+impl Reserve {
+    fn of(self, peak: &PeakForecast) -> f64 {
+        match self {
+            Reserve::Nothing => 0.0,
+            Reserve::Fitted => peak.headroom,
+            Reserve::Recurring => peak.headroom.max(peak.sure_rise),
+        }
     }
 }
 
@@ -109,17 +129,24 @@ pub struct PoolModel {
     plan: PoolPlan,
     /// `None` if the history has less than a day of values.
     peaks: Option<PeakModel>,
-    /// Whether spare nodes lower the loss in a replay of the history.
-    gains: bool,
+    /// It has the lowest loss in a replay of the history.
+    reserve: Reserve,
 }
 
 impl PoolModel {
     pub fn learn(history: &MinuteLoad, plan: &PoolPlan) -> Self {
         let history = history.learnable();
         let (peaks, past) = PeakModel::learn(&history, &plan.provisioning(), &plan.clock).unzip();
-        let decisions = past.into_iter().flatten().map(|(at, peak)| (at, plan.spare_cores(peak.headroom)));
-        let gains = plan.loss(&plan.replay(&history, decisions)) < plan.loss(&plan.replay(&history, []));
-        PoolModel { plan: plan.clone(), peaks, gains }
+        let losses = [Reserve::Nothing, Reserve::Fitted, Reserve::Recurring].map(|reserve| {
+            let decisions = past.iter().flatten().map(|(at, peak)| (*at, plan.spare_cores(reserve.of(peak))));
+            (plan.loss(&plan.replay(&history, decisions)), reserve)
+        });
+        let best = losses.into_iter().min_by(|a, b| a.0.total_cmp(&b.0));
+        PoolModel {
+            plan: plan.clone(),
+            peaks,
+            reserve: best.map_or(Reserve::Nothing, |(_, reserve)| reserve),
+        }
     }
 
     /// Returns whether the history was long enough to forecast.
@@ -133,8 +160,11 @@ impl PoolModel {
     /// `announced` is how many more cores the plans of the pool's workloads will request before a new
     /// node can be ready. The history contains their earlier steps, so the forecast is not added to it.
     pub fn decide(&self, latest: &MinuteLoad, announced: f64) -> f64 {
-        let forecast = self.peaks.as_ref().filter(|_| self.gains).map_or(0.0, |peaks| {
-            peaks.forecast(latest).map_or_else(|| peaks.highest_rise_at(latest.end()), |peak| peak.headroom)
+        let gains = !matches!(self.reserve, Reserve::Nothing);
+        let forecast = self.peaks.as_ref().filter(|_| gains).map_or(0.0, |peaks| {
+            peaks
+                .forecast(latest)
+                .map_or_else(|| peaks.highest_rise_at(latest.end()), |peak| self.reserve.of(&peak))
         });
         self.plan.spare_cores(forecast.max(announced))
     }

@@ -48,6 +48,8 @@ pub(super) struct SeasonalOutlook {
     /// The mean and the highest rise from the level to the peak at this time of day.
     rise: f32,
     pub highest_rise: f32,
+    /// The rise that has come at this time on every other day, or 0 with fewer than two of them.
+    pub sure_rise: f32,
     /// The root mean square of the rises around this time of day.
     unrest: f32,
     /// The mean rise at this minute of the hour, where cron jobs show.
@@ -130,6 +132,8 @@ impl LocalHistory {
         let [hour, day, week] = self.seasons;
         let mean = |values, period| mean_of(others(values, place, period));
         let most = |values| others(values, place, day).reduce(f64::max);
+        let least =
+            |values| others(values, place, day).nth(1).and(others(values, place, day).reduce(f64::min));
         let peak = mean(&self.peaks, day).unwrap_or(usual_peak);
         let rise = mean(&self.rises, day).unwrap_or(usual_rise);
         let trend_rise = self.trend.as_ref().map_or(0.0, |trend| {
@@ -141,6 +145,7 @@ impl LocalHistory {
             highest_peak: most(&self.peaks).unwrap_or(highest) as f32,
             rise: rise as f32,
             highest_rise: most(&self.rises).unwrap_or(usual_rise) as f32,
+            sure_rise: least(&self.rises).unwrap_or(0.0) as f32,
             unrest: mean(&self.unrest, day).unwrap_or(usual_square).sqrt() as f32,
             hourly_rise: mean(&self.rises, hour).unwrap_or(usual_rise) as f32,
             weekday_peak: mean(&self.peaks, week).map_or(0.0, |weekday| weekday - peak) as f32,
