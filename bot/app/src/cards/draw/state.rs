@@ -74,6 +74,8 @@ fn undone_by(view: &RequestView) -> Option<RequestId> {
 /// Says until when a temporary change is in effect, and what its end does.
 fn in_effect(view: &RequestView, until: Timestamp) -> String {
     let newer = Vec::from_iter(view.others(Relation::OverriddenBy).map(|id| id.short())).join(" or ");
+    // A newer request may have changed the lasting sizes since the plan.
+    let sizes = lasting_sizes(&view.request.plan).filter(|_| newer.is_empty());
     let except =
         if newer.is_empty() { newer } else { format!(", except while request {newer} overrides it") };
     let plan = &view.request.plan;
@@ -81,7 +83,7 @@ fn in_effect(view: &RequestView, until: Timestamp) -> String {
     let older =
         older.map(|id| format!("the change of request {} while that lasts, and then to ", id.short()));
     let advice = if plan.flow.cap.is_some() { " For a lasting cap, use `hpa set --max`." } else { "" };
-    let then = match lasting_sizes(plan) {
+    let then = match sizes {
         Some(sizes) => format!("returns to {}{sizes}", older.unwrap_or_default()),
         None => "undoes this change".into(),
     };
