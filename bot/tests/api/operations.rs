@@ -413,8 +413,11 @@ async fn an_outage_of_the_cluster_does_not_end_waiting_operations() {
         let before = faults.failures();
         eventually("two failed calls", async || faults.failures() >= before + 2).await;
     };
+    // Other workers call the cluster too, and their failures do not show that this one has noticed.
+    faults.fail_only("/operations");
     faults.fail_share(1.0, 403);
     two_more_failures().await;
+    faults.fail_only("");
     drop(full);
     two_more_failures().await;
     faults.clear();
