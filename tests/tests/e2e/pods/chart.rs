@@ -84,12 +84,18 @@ async fn the_chart_runs_with_its_log_agent_and_keeps_its_data_in_an_upgrade() {
     let mut dying = service("prices", &[]);
     container(&mut dying)["image"] = format!("{IMAGES}:dies").into();
     cluster.create(dying).await.expect("a workload");
-    let has_finding = async || {
-        let line = format!("timeline deploy/prices -n {namespace} -c main");
-        let answer = api.ask(&uuid::Uuid::new_v4().to_string(), &line).await.ok()?;
-        answer.to_string().contains("no prices").then_some(())
+    // The title of the incident names the crashes as soon as their alert has joined it.
+    let sql = sqlx::PgPool::connect(&owner_url).await.expect("the database");
+    let finding = async || -> Option<String> {
+        let query = "select incident::text from alert where name = 'no prices' and incident is not null";
+        sqlx::query_scalar(query).fetch_optional(&sql).await.expect("the alerts")
     };
-    wait::until("the incident about a log line", has_finding).await;
+    let line = format!("incident {}", wait::until("the incident about a log line", finding).await);
+    let has_finding = async || {
+        let answer = api.ask(&uuid::Uuid::new_v4().to_string(), &line).await.ok()?;
+        answer.to_string().contains("prices").then_some(())
+    };
+    wait::until("its card", has_finding).await;
 
     install("2").await;
     wait::until("the same incident, with the same token", has_finding).await;
