@@ -1,27 +1,15 @@
 //! The OpenAPI v3 documents of the API server. Each group version has a document with its schemas.
 
 use crate::resource::{Registry, Resource};
-use k8s_openapi::{
-    api::{
-        admissionregistration::v1::ValidatingWebhookConfiguration,
-        apps::v1 as appsv1,
-        autoscaling::v2::HorizontalPodAutoscaler,
-        batch::v1 as batchv1,
-        coordination::v1::Lease,
-        core::v1 as corev1,
-        discovery::v1::EndpointSlice,
-        networking::v1::{Ingress, NetworkPolicy},
-        policy::v1::PodDisruptionBudget,
-        rbac::v1 as rbacv1,
-        scheduling::v1::PriorityClass,
-        storage::v1::StorageClass,
-    },
-    apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
-    apimachinery::pkg::apis::meta::v1::ObjectMeta,
-    schemars::{JsonSchema, SchemaGenerator, generate::SchemaSettings},
-};
 use serde_json::{Map, Value, json};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+
+const METADATA: &str = "#/components/schemas/io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
+const NAMES: &str = "x-kubernetes-group-version-kind";
+
+/// The schemas of the built-in kinds and of their parts, by name. `schemas.py` writes the file.
+static BUILT_IN: LazyLock<Map<String, Value>> =
+    LazyLock::new(|| serde_json::from_str(include_str!("schemas.json")).expect("schemas.json is an object"));
 
 /// Returns the path of a kind's group version, such as `api/v1` or `apis/apps/v1`.
 fn path(resource: &Resource) -> String {
@@ -50,17 +38,18 @@ pub(crate) fn document(kinds: &[Arc<Resource>]) -> Value {
     // that clients let the server check for unknown fields.
     let patch = |resource: &Arc<Resource>| {
         let parameters = json!([{"name": "fieldValidation", "in": "query"}]);
-        let patch = json!({"x-kubernetes-group-version-kind": names(resource), "parameters": parameters, "responses": {}});
+        let patch = json!({NAMES: names(resource), "parameters": parameters, "responses": {}});
         (format!("/{}/{}", path(resource), resource.plural), json!({"patch": patch}))
     };
-    let mut generator = SchemaSettings::openapi3().into_generator();
-    let mut named: Vec<(String, &Arc<Resource>)> = Vec::new();
+    let mut schemas = Map::new();
     for resource in kinds {
-        named.push((add(resource, &mut generator), resource));
-    }
-    let mut schemas = generator.take_definitions(true);
-    for (name, resource) in named {
-        schemas[&name]["x-kubernetes-group-version-kind"] = json!([names(resource)]);
+        let names = json!([names(resource)]);
+        let built_in = BUILT_IN.iter().find(|(_, schema)| schema[NAMES] == names);
+        let (name, mut schema) =
+            built_in.map_or_else(|| custom(resource), |(name, schema)| (name.clone(), schema.clone()));
+        schema[NAMES] = names;
+        add_referenced(&schema, &mut schemas);
+        schemas.insert(name, schema);
     }
     json!({
         "openapi": "3.0.0",
@@ -70,67 +59,32 @@ pub(crate) fn document(kinds: &[Arc<Resource>]) -> Value {
     })
 }
 
-/// Adds the schema of a kind, and all schemas that it refers to. Returns its name.
-fn add(resource: &Resource, to: &mut SchemaGenerator) -> String {
-    fn typed<T: JsonSchema>(to: &mut SchemaGenerator) -> String {
-        to.subschema_for::<T>();
-        T::schema_name().into_owned()
+/// Adds all built-in schemas that a value refers to, directly or through others.
+fn add_referenced(value: &Value, to: &mut Map<String, Value>) {
+    let name = value["$ref"].as_str().and_then(|reference| reference.rsplit('/').next());
+    if let Some((name, schema)) = name.and_then(|name| BUILT_IN.get_key_value(name))
+        && !to.contains_key(name)
+    {
+        to.insert(name.clone(), schema.clone());
+        add_referenced(schema, to);
     }
-    let built_in: fn(&mut SchemaGenerator) -> String = match resource.id().as_str() {
-        "namespaces" => typed::<corev1::Namespace>,
-        "nodes" => typed::<corev1::Node>,
-        "pods" => typed::<corev1::Pod>,
-        "services" => typed::<corev1::Service>,
-        "configmaps" => typed::<corev1::ConfigMap>,
-        "secrets" => typed::<corev1::Secret>,
-        "serviceaccounts" => typed::<corev1::ServiceAccount>,
-        "events" => typed::<corev1::Event>,
-        "endpoints" => typed::<corev1::Endpoints>,
-        "persistentvolumes" => typed::<corev1::PersistentVolume>,
-        "persistentvolumeclaims" => typed::<corev1::PersistentVolumeClaim>,
-        "limitranges" => typed::<corev1::LimitRange>,
-        "resourcequotas" => typed::<corev1::ResourceQuota>,
-        "deployments.apps" => typed::<appsv1::Deployment>,
-        "replicasets.apps" => typed::<appsv1::ReplicaSet>,
-        "statefulsets.apps" => typed::<appsv1::StatefulSet>,
-        "daemonsets.apps" => typed::<appsv1::DaemonSet>,
-        "controllerrevisions.apps" => typed::<appsv1::ControllerRevision>,
-        "jobs.batch" => typed::<batchv1::Job>,
-        "cronjobs.batch" => typed::<batchv1::CronJob>,
-        "horizontalpodautoscalers.autoscaling" => typed::<HorizontalPodAutoscaler>,
-        "poddisruptionbudgets.policy" => typed::<PodDisruptionBudget>,
-        "leases.coordination.k8s.io" => typed::<Lease>,
-        "validatingwebhookconfigurations.admissionregistration.k8s.io" => {
-            typed::<ValidatingWebhookConfiguration>
-        }
-        "customresourcedefinitions.apiextensions.k8s.io" => typed::<CustomResourceDefinition>,
-        "ingresses.networking.k8s.io" => typed::<Ingress>,
-        "networkpolicies.networking.k8s.io" => typed::<NetworkPolicy>,
-        "storageclasses.storage.k8s.io" => typed::<StorageClass>,
-        "priorityclasses.scheduling.k8s.io" => typed::<PriorityClass>,
-        "endpointslices.discovery.k8s.io" => typed::<EndpointSlice>,
-        "roles.rbac.authorization.k8s.io" => typed::<rbacv1::Role>,
-        "rolebindings.rbac.authorization.k8s.io" => typed::<rbacv1::RoleBinding>,
-        "clusterroles.rbac.authorization.k8s.io" => typed::<rbacv1::ClusterRole>,
-        "clusterrolebindings.rbac.authorization.k8s.io" => typed::<rbacv1::ClusterRoleBinding>,
-        _ => return custom(resource, to),
-    };
-    built_in(to)
+    match value {
+        Value::Object(fields) => fields.values().for_each(|field| add_referenced(field, to)),
+        Value::Array(items) => items.iter().for_each(|item| add_referenced(item, to)),
+        _ => {}
+    }
 }
 
-/// Adds the schema of a custom kind, and the fields that all objects have. Returns its name.
-fn custom(resource: &Resource, to: &mut SchemaGenerator) -> String {
+/// Returns the name and the schema of a custom kind, with the fields that all objects have.
+fn custom(resource: &Resource) -> (String, Value) {
     let mut schema = match &resource.schema {
         Value::Null => json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true}),
         schema => schema.clone(),
     };
-    let metadata = to.subschema_for::<ObjectMeta>();
     let fields = [("apiVersion", json!({"type": "string"})), ("kind", json!({"type": "string"}))];
-    for (name, field) in fields.into_iter().chain([("metadata", json!(metadata))]) {
+    for (name, field) in fields.into_iter().chain([("metadata", json!({"$ref": METADATA}))]) {
         schema["properties"][name] = field;
     }
     let group: Vec<&str> = resource.group.rsplit('.').collect();
-    let name = format!("{}.{}.{}", group.join("."), resource.version, resource.kind);
-    to.definitions_mut().insert(name.clone(), schema);
-    name
+    (format!("{}.{}.{}", group.join("."), resource.version, resource.kind), schema)
 }
