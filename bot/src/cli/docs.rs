@@ -80,6 +80,28 @@ mod tests {
     }
 
     #[test]
+    fn every_call_of_the_program_in_the_manual_parses() {
+        let pages = glob::glob(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/*/*.md")).unwrap().flatten();
+        let mut checked = 0;
+        for page in pages {
+            let text = std::fs::read_to_string(&page).unwrap().replace("\\\n", " ");
+            let blocks =
+                text.split("```").filter(|block| block.starts_with("sh\n") || block.starts_with("console\n"));
+            let lines = blocks.flat_map(str::lines).map(|line| line.trim_start_matches([' ', '$']));
+            for line in lines.filter(|line| line.starts_with("petrel ")) {
+                // A quoted text is one argument.
+                let plain = Vec::from_iter(line.split('"').step_by(2)).join("text");
+                let words = plain.split_whitespace().take_while(|word| !["|", ">", "#"].contains(word));
+                if let Err(error) = PetrelArgs::command().try_get_matches_from(words) {
+                    panic!("{}: {line}\n{error}", page.display());
+                }
+                checked += 1;
+            }
+        }
+        assert!(checked > 30, "only {checked} calls were found");
+    }
+
+    #[test]
     fn docs_metrics_is_current() {
         assert_current(Docs::Metrics, "metrics", "OWN-METRICS.md");
     }

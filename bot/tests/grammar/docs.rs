@@ -13,6 +13,7 @@ fn load_built_in_runbooks() {
 
 fn handwritten_pages() -> impl Iterator<Item = PathBuf> {
     let pages = glob::glob(&format!("{DOCS}/*/*.md")).unwrap().flatten();
+    let pages = pages.chain([PathBuf::from(format!("{DOCS}/../README.md"))]);
     pages.filter(|page| !["COMMANDS.md", "PROGRAM.md"].iter().any(|generated| page.ends_with(generated)))
 }
 

@@ -26,6 +26,29 @@ fn the_roles_of_the_chart_are_those_that_the_commands_need() {
 }
 
 #[test]
+fn the_values_of_the_first_steps_grant_rights_only_when_their_page_says_so() {
+    let Some(helm) = Helm::find() else { return };
+    let mut values = serde_json::Map::new();
+    for (page, may_change, acts_alone) in
+        [("READ-ONLY", false, false), ("FIRST-CHANGE", true, false), ("ACT-ALONE", true, true)]
+    {
+        let text = fs::read_to_string(deploy_folder().join(format!("../docs/start/{page}.md"))).expect(page);
+        for block in text.split("```").filter_map(|block| block.strip_prefix("yaml\n")) {
+            values.extend(documents(block)[0].as_object().expect("values").clone());
+        }
+        let objects = helm.render(&Value::Object(values.clone()).to_string());
+        let verbs = Value::from(cluster_role_rules(&objects)).to_string();
+        assert_eq!(
+            ["\"create\"", "\"patch\"", "\"delete\""].map(|verb| verbs.contains(verb)),
+            [may_change; 3],
+            "{page}"
+        );
+        assert_eq!(data_entry(&objects, "policy.toml").contains("petrel/rollback"), acts_alone, "{page}");
+        assert_eq!(policy_of(&objects).contact(), Some("ann"), "{page}");
+    }
+}
+
+#[test]
 fn a_cluster_that_impersonates_people_gets_the_role_that_petrel_rbac_prints() {
     const VALUES: &str = "
 people:
