@@ -28,11 +28,19 @@ impl Drop for WakeListener {
 }
 
 impl Ledger {
-    /// Wakes workers in all processes. Call this after the commit.
+    /// Wakes workers in all processes. Call this after the commit. After a change of a request, its
+    /// card is due too.
     pub(crate) fn wake(&self, wake: Wake) {
-        // Sending fails only while the process shuts down.
-        let _ = self.waker.payloads.send(format!("{} {}", self.waker.name, wake.payload()));
-        self.waker.apply_event(wake);
+        let is_card_due = matches!(wake, Wake::Asked(_) | Wake::Request(_));
+        self.wake_with_card(wake, is_card_due);
+    }
+
+    /// Like [`Ledger::wake`], for a caller that knows whether a room shows the request's card.
+    pub(crate) fn wake_with_card(&self, wake: Wake, is_shown: bool) {
+        if is_shown {
+            self.waker.send(Wake::Card);
+        }
+        self.waker.send(wake);
     }
 
     /// Subscribes to wake-ups of this process. With [`Ledger::listen`], wake-ups of other processes

@@ -10,9 +10,10 @@ use model::{RequestId, RoomId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{broadcast, mpsc};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;
 
-/// Minimum time between two batches of notifications. All changes of a short run fit into two.
+/// Minimum time between two batches of notifications. All changes of a short run fit into one.
 const GATHER: Duration = Duration::from_millis(50);
 /// Number of wake-ups that are buffered for a slow receiver.
 const MAX_BUFFERED_WAKEUPS: usize = 4096;
@@ -44,7 +45,12 @@ pub enum Wake {
 }
 
 impl Wake {
-    pub(crate) fn payload(&self) -> String {
+    /// Returns true if the workers of this process usually do the work, so others can hear of it late.
+    fn may_wait(&self) -> bool {
+        matches!(self, Wake::Run | Wake::Card | Wake::Notice | Wake::Asked(_) | Wake::Request(_))
+    }
+
+    fn payload(&self) -> String {
         match self {
             Wake::Run => "run".into(),
             Wake::Card => "card".into(),
@@ -90,42 +96,56 @@ pub(crate) struct Waker {
     /// Identifies this process, so that it can ignore its own notifications.
     pub(crate) name: Arc<str>,
     pub(crate) heard: broadcast::Sender<Wake>,
-    pub(crate) payloads: mpsc::UnboundedSender<String>,
+    unsent: mpsc::UnboundedSender<Wake>,
 }
 
 impl Waker {
     /// Starts a task that sends notifications. It ends when the last clone is dropped.
     pub(crate) fn start(pool: Pool) -> Waker {
-        let (payloads, mut waiting) = mpsc::unbounded_channel();
-        tokio::spawn(async move {
-            let mut batch: Vec<String> = Vec::new();
-            while waiting.recv_many(&mut batch, 1000).await > 0 {
-                batch.sort_unstable();
-                batch.dedup();
-                let query = sqlx::query!(
-                    "/* notify */ select pg_notify('petrel', payload)
-                     from unnest($1::text[]) payload, set_config('synchronous_commit', 'off', true)",
-                    &batch
-                );
-                let sent = query.execute(&pool).await;
-                if let Err(error) = sent {
-                    tracing::debug!(%error, wakes = batch.len(), "cannot notify workers; they poll instead");
-                }
-                batch.clear();
-                tokio::time::sleep(GATHER).await;
-            }
-        });
-        let name = Uuid::new_v4().simple().to_string()[..8].into();
-        Waker { name, heard: broadcast::Sender::new(MAX_BUFFERED_WAKEUPS), payloads }
+        let (unsent, waiting) = mpsc::unbounded_channel();
+        let name: Arc<str> = Uuid::new_v4().simple().to_string()[..8].into();
+        tokio::spawn(notify_others(pool, name.clone(), waiting));
+        Waker { name, heard: broadcast::Sender::new(MAX_BUFFERED_WAKEUPS), unsent }
     }
 
-    /// Wakes workers of this process. After a change of a request, its card is due too.
+    /// Wakes workers of all processes.
+    pub(crate) fn send(&self, wake: Wake) {
+        // Sending fails only while the process shuts down.
+        let _ = self.unsent.send(wake.clone());
+        self.apply_event(wake);
+    }
+
+    /// Wakes workers of this process.
     pub(crate) fn apply_event(&self, wake: Wake) {
-        if let Wake::Asked(_) | Wake::Request(_) = wake {
-            let _ = self.heard.send(Wake::Card);
-        }
         // Sending fails only if there are no receivers.
         let _ = self.heard.send(wake);
+    }
+}
+
+async fn notify_others(pool: Pool, name: Arc<str>, mut waiting: mpsc::UnboundedReceiver<Wake>) {
+    let mut rests_until = Instant::now();
+    while let Some(first) = waiting.recv().await {
+        let (mut batch, gathers_until) = (vec![first], Instant::now() + GATHER);
+        while batch.last().is_some_and(Wake::may_wait)
+            && Instant::now() < gathers_until
+            && let Ok(Some(wake)) = timeout_at(gathers_until, waiting.recv()).await
+        {
+            batch.push(wake);
+        }
+        sleep_until(rests_until).await;
+        batch.extend(std::iter::from_fn(|| waiting.try_recv().ok()));
+        let mut payloads = Vec::from_iter(batch.iter().map(|wake| format!("{name} {}", wake.payload())));
+        payloads.sort_unstable();
+        payloads.dedup();
+        let query = sqlx::query!(
+            "/* notify */ select pg_notify('petrel', payload)
+             from unnest($1::text[]) payload, set_config('synchronous_commit', 'off', true)",
+            &payloads
+        );
+        if let Err(error) = query.execute(&pool).await {
+            tracing::debug!(%error, wakes = payloads.len(), "cannot notify workers; they poll instead");
+        }
+        rests_until = Instant::now() + GATHER;
     }
 }
 

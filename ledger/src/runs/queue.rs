@@ -47,6 +47,7 @@ struct ClaimedRow {
     plan: Option<Vec<u8>>,
     key: Option<String>,
     has_steps: bool,
+    is_shown: bool,
 }
 
 row! {
@@ -129,10 +130,12 @@ impl Runs<'_> {
                         'digest', encode((request).digest, 'hex'))
                     from claimed),
                  redrawn as (
-                    update card set version = version + 1 from claimed where card.request = (claimed.request).id)
+                    update card set version = version + 1 from claimed where card.request = (claimed.request).id
+                    returning card.request, exists (select from delivery d where d.card = card.id) as is_shown)
                  select claimed.request as "request!: RequestRow", run as "run!: ClaimedRun",
                     p.plan as "plan?", p.key as "key?",
-                    exists (select from step where step.run = (claimed.run).id) as "has_steps!"
+                    exists (select from step where step.run = (claimed.run).id) as "has_steps!",
+                    exists (select from redrawn where is_shown and redrawn.request = (claimed.run).request) as "is_shown!"
                  from claimed left join encrypted_plan p on p.request = (run).request and p.revision = (run).revision"#,
                 utc(now),
                 i32::try_from(most).unwrap_or(i32::MAX),
@@ -168,7 +171,7 @@ impl Runs<'_> {
     /// several attempts to claim it.
     async fn approved_claim(self, row: ClaimedRow, now: Timestamp) -> Result<Option<Claim>> {
         let (id, ClaimedRun { token, approval, row: run }) = (row.request.id(), row.run);
-        self.wake(Wake::Request(id));
+        self.wake_with_card(Wake::Request(id), row.is_shown);
         let Some(run) = run.run(&self) else { return self.end_forged(id, FORGED, now).await };
         let needs_other_key = row.request.ask.needs_other_key(&self.keys)
             || row.request.plan.needs_other_key(&self.keys)

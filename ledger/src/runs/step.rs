@@ -38,8 +38,8 @@ impl Runs<'_> {
         let row = StepRow::intended(fence.run, phase, index, intent, now);
         let body =
             json!({"run": fence.run, "token": fence.token, "phase": phase, "index": index, "intent": intent});
-        let request = self.write_intent(fence, &row, Some(&body)).await?;
-        self.wake(Wake::Request(request));
+        let (request, is_shown) = self.write_intent(fence, &row, Some(&body)).await?;
+        self.wake_with_card(Wake::Request(request), is_shown);
         Ok(())
     }
 
@@ -131,10 +131,11 @@ impl Runs<'_> {
             .transpose()
     }
 
-    /// Writes a step's intent, and the log entry with the body `entry` if there is one.
-    async fn write_intent(self, fence: &Fence, row: &StepRow, entry: Option<&Value>) -> Result<RequestId> {
-        let query = sqlx::query_scalar!(
-            "/* step.intend */ with held as materialized (
+    /// Writes a step's intent, and the log entry with the body `entry` if there is one. Returns the
+    /// request, and whether a room must show the change.
+    async fn write_intent(self, fence: &Fence, row: &StepRow, entry: Option<&Value>) -> Result<(RequestId, bool)> {
+        let query = sqlx::query!(
+            r#"/* step.intend */ with held as materialized (
                  select request, worker from run where id = $1 and token = $2 and worker is not null
                  for no key update
              ), written as (
@@ -149,8 +150,9 @@ impl Runs<'_> {
                  returning request
              ), redrawn as (
                  update card set version = version + 1 from recorded where card.request = recorded.request
+                 returning exists (select from delivery d where d.card = card.id) as is_shown
              )
-             select request from held",
+             select request as "request!", exists (select from redrawn where is_shown) as "is_shown!" from held"#,
             row.run,
             fence.token,
             row.phase,
@@ -161,8 +163,8 @@ impl Runs<'_> {
             entry_kind::STEP_INTENDED,
             entry.map(body_text)
         );
-        let request = query.fetch_optional(&self.pool).await.map_err(sql("write a step's intent"))?;
-        request.map(RequestId).ok_or(LedgerError::Fenced(fence.run))
+        let held = query.fetch_optional(&self.pool).await.map_err(sql("write a step's intent"))?;
+        held.map(|held| (RequestId(held.request), held.is_shown)).ok_or(LedgerError::Fenced(fence.run))
     }
 
     /// Ends a step, and writes its log entry. Writes nothing and returns `None` unless the worker
