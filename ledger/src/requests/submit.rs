@@ -4,7 +4,6 @@ use super::change::NewRun;
 use super::limit;
 use super::request_row::RequestRow;
 use crate::audit::entry_body::body_text;
-use crate::database::connection::DbConnection;
 use crate::database::time::utc;
 use crate::requests::request_row::{AskColumns, PlanColumns};
 use crate::runs::encrypted_plan;
@@ -72,8 +71,8 @@ impl Requests<'_> {
     ) -> Result<StoreOutcome> {
         // If the request has a planned start, its limits are checked at that start, not now.
         let limits = if request.planned_wait(request.created_at).is_some() { &[] } else { limits };
-        let is_one_statement =
-            limits.is_empty() && !matches!(origin, RequestOrigin::Agent { .. } | RequestOrigin::Rule(_));
+        let has_limits = !limits.is_empty() && request.state == RequestState::Approved;
+        let is_one_statement = !has_limits && !matches!(origin, RequestOrigin::Agent { .. });
         let outcome = if is_one_statement {
             insert_request(&self.pool, &self.keys, request, plan, origin).await?.then_some(StoreOutcome::New)
         } else {
@@ -89,7 +88,8 @@ impl Requests<'_> {
         };
         if outcome == StoreOutcome::New {
             self.wake_runner_if_approved(request);
-            self.wake(Wake::Asked(request.id));
+            let has_older_card = matches!(origin, RequestOrigin::Rule(_) | RequestOrigin::Renewal(_));
+            self.wake_with_card(Wake::Asked(request.id), has_older_card || request.ask.room.is_some());
             if request.state == RequestState::Awaiting || request.ask.break_glass {
                 self.wake(Wake::Notice);
             }
@@ -97,7 +97,7 @@ impl Requests<'_> {
         Ok(outcome)
     }
 
-    /// Stores a request that has limits or an incident. Returns `None` if its key is taken.
+    /// Stores a request that has limits or a budget. Returns `None` if its key is taken.
     async fn insert_in_transaction(
         self,
         request: &Request,
@@ -118,10 +118,6 @@ impl Requests<'_> {
         {
             return Ok(Some(StoreOutcome::OverBudget(*requests_per_hour)));
         }
-        if let RequestOrigin::Rule(waiting) = origin {
-            attach_to_incident(&mut tx, waiting, request).await?;
-            share_incident_card(&mut tx, waiting, request.id).await?;
-        }
         tx.commit().await.map_err(db_error)?;
         Ok(Some(StoreOutcome::New))
     }
@@ -137,8 +133,8 @@ impl Requests<'_> {
     }
 }
 
-/// Inserts the signed row of a request, with its log entry, run, encrypted plan and card. Writes
-/// nothing and returns `false` if its idempotency key is taken.
+/// Inserts the signed row of a request, with its log entry, run, encrypted plan and card, and
+/// tells its incident. Writes nothing and returns `false` if its idempotency key is taken.
 async fn insert_request(
     database: impl PgExecutor<'_>,
     keys: &Keys,
@@ -149,7 +145,13 @@ async fn insert_request(
     let (entry, run) = (submission_entry(request, plan), NewRun::of(request, keys, None));
     let encrypted = encrypted_plan::encrypt(keys, request, plan)?;
     // Every request has a card, even without a room. That of a rule shares the card of its incident.
-    let card = (!matches!(origin, RequestOrigin::Rule(_))).then(CardId::new);
+    let waiting = if let RequestOrigin::Rule(waiting) = origin { Some(waiting) } else { None };
+    let rooms = match waiting {
+        Some(waiting) => &waiting.rooms[..],
+        None if request.state == RequestState::Refused => &[],
+        None => request.ask.room.as_slice(),
+    };
+    let rooms: Vec<String> = rooms.iter().map(|room| room.0.clone()).collect();
     let renews = if let RequestOrigin::Renewal(older) = origin { Some(older.0) } else { None };
     let (ask, plan) = (AskColumns::new(request)?, PlanColumns::new(request)?);
     let changes: Vec<String> = request.plan.changed().iter().map(|key| key.replace('\0', "")).collect();
@@ -165,7 +167,7 @@ async fn insert_request(
              $22, $23::text::json, $24, $25, $26, $27::text::json, $28, $29,
              $30, $31, $32, $33, $34, $35, $36)
          on conflict (key) do nothing
-         returning id, actor, room, revision, digest, state, break_glass, expires_at, created_at
+         returning id, actor, revision, digest, state, break_glass, expires_at, created_at
          ), recorded as (
              insert into entry (at, kind, actor, request, body)
              select created_at, $37, actor, id, $38::text::json from made
@@ -180,13 +182,24 @@ async fn insert_request(
          ), moved_card as (
              update card set request = made.id, version = version + 1 from made where card.request = $49
              returning card.id
-         ), new_card as (
-             insert into card (id, request)
-             select $50, id from made where $50::uuid is not null and not exists (select from moved_card)
+         ), attached as (
+             -- An incident that is due already stays due.
+             update incident i
+             set request_state = made.state, due_at = case when i.due_at > made.created_at then $52 else i.due_at end
+             from made where i.id = $51 and i.request = made.id and i.ended_at is null
+             returning i.id
+         ), own_card as (
+             -- Reads `attached` to lock the incident before its card. An incident has no card yet if no
+             -- room showed incidents when it opened.
+             insert into card (id, request, incident)
+             select $50, id, $51 from made, (select count(*) from attached) locked
+             where not exists (select from moved_card)
+             on conflict (incident) do update set request = excluded.request, version = card.version + 1
              returning id, version
          ), shown as (
              insert into delivery (card, room, wanted)
-             select new_card.id, room, version from new_card, made where room is not null and state <> 'refused'
+             select id, room, version from own_card, unnest($53::text[]) as room
+             on conflict do nothing
          )
          select id from made",
         ask.id,
@@ -238,7 +251,10 @@ async fn insert_request(
         encrypted.as_ref().map(|plan| plan.key.as_str()),
         encrypted.as_ref().map(|plan| &plan.bytes[..]),
         renews,
-        card.map(|card| card.0)
+        CardId::new().0,
+        waiting.map(|waiting| waiting.incident.0),
+        waiting.map(|waiting| utc(waiting.due_at)),
+        &rooms[..]
     );
     Ok(query.fetch_optional(database).await.map_err(sql("submit a request"))?.is_some())
 }
@@ -268,47 +284,4 @@ fn submission_entry(request: &Request, plan: &Plan) -> Value {
         "target": plan.target, "summary": request.plan.summary, "digest": request.digest,
         "decision": request.decision, "policy": request.policy, "state": request.state,
     })
-}
-
-/// Records in an incident that its request now exists. An incident that is due already stays due.
-async fn attach_to_incident(
-    tx: &mut DbConnection,
-    waiting: &WaitingIncident,
-    request: &Request,
-) -> Result<()> {
-    let query = sqlx::query!(
-        "update incident set request_state = $3, due_at = case when due_at > $4 then $5 else due_at end
-         where id = $1 and request = $2 and ended_at is null",
-        waiting.incident.0,
-        request.id.0,
-        request.state.as_str(),
-        utc(request.created_at),
-        utc(waiting.due_at)
-    );
-    query.execute(tx).await.map(drop).map_err(sql("wait for a request"))
-}
-
-/// Shows a request on the card of its incident, in all rooms of the incident.
-async fn share_incident_card(
-    tx: &mut DbConnection,
-    waiting: &WaitingIncident,
-    request: RequestId,
-) -> Result<()> {
-    let rooms: Vec<String> = waiting.rooms.iter().map(|room| room.0.clone()).collect();
-    let query = sqlx::query!(
-        "/* incident.card */ with shared_card as (
-             -- An incident has no card yet if no room showed incidents when it opened.
-             insert into card (id, incident, request) values ($1, $2, $3)
-             on conflict (incident) do update set request = excluded.request, version = card.version + 1
-             returning id, version
-         )
-         insert into delivery (card, room, wanted)
-         select id, room, version from shared_card cross join unnest($4::text[]) as room
-         on conflict do nothing",
-        CardId::new().0,
-        waiting.incident.0,
-        request.0,
-        &rooms
-    );
-    query.execute(tx).await.map(drop).map_err(sql("show a request on the card of its incident"))
 }

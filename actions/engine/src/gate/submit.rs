@@ -68,8 +68,11 @@ impl Gate {
         // Round the time to the database's precision. The runner later plans again with the stored
         // time, and must get the same plan.
         let now = model::to_the_microsecond(now);
-        if let Some(request) = self.ledger.requests().request_by_key(&ask.key).await? {
-            return Ok(SubmitOutcome::Request { request: Box::new(request), is_new: false });
+        // A rule repeats a request only after a crash. Storing or rejecting it then finds the first.
+        if !matches!(origin, RequestOrigin::Rule(_))
+            && let Some(known) = self.known_request(&ask).await?
+        {
+            return Ok(known);
         }
         let mut ask = sanitize(ask);
         let policy = self.policy.current();
@@ -136,6 +139,12 @@ impl Gate {
         let new_request =
             |decision| Request::new(id, ask.clone(), masked.clone(), decision, version.to_string(), now);
         self.store(new_request, decision, &plan, &limits, origin, &who).await
+    }
+
+    /// Returns the stored request that has the same idempotency key.
+    async fn known_request(&self, ask: &Ask) -> Result<Option<SubmitOutcome>, LedgerError> {
+        let known = self.ledger.requests().request_by_key(&ask.key).await?;
+        Ok(known.map(|request| SubmitOutcome::Request { request: Box::new(request), is_new: false }))
     }
 
     /// Finds the requester, and writes their name and groups into `ask`.
@@ -262,6 +271,10 @@ impl Gate {
             }
             Unplanned::Ledger(error) => return Err(error),
         };
+        // The change of an earlier call can be the reason why this one has no plan.
+        if let Some(known) = self.known_request(ask).await? {
+            return Ok(known);
+        }
         self.record_rejection(ask, &rejection.reason(), rule, now).await?;
         Ok(SubmitOutcome::Rejected(rejection))
     }
