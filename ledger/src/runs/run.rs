@@ -17,13 +17,14 @@ use crate::requests::request_row::{PlanColumns, Success};
 use crate::runs::lock::{Locked, LockedRun, lock_run, lock_run_and_request};
 use crate::signed::Document;
 use crate::{ConcurrencyLimit, LedgerError, LimitReached, Result, Runs, Wake, sql};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use model::outcome::Ending;
 use model::{
-    Actor, Decision, Digest, Fence, Keys, MaskedPlanWithDigest, Outcome, Plan, ProgressLine, Request,
+    Actor, Claim, Decision, Digest, Fence, Keys, MaskedPlanWithDigest, Outcome, Plan, ProgressLine, Request,
     RequestId, RequestState, RunFailure, RunId, UndoCause, Vote, entry_kind,
 };
 use serde_json::{Value, json};
+use sqlx::PgExecutor;
 use std::collections::BTreeMap;
 
 /// A new plan for a request, with the policy's decision.
@@ -331,19 +332,49 @@ impl Runs<'_> {
         if begins_plans {
             standing::begin(&mut tx, &self, &request).await?;
         }
-        let body =
-            json!({"run": run.id, "attempt": run.attempt, "state": request.state, "note": request.note});
-        let is_target_awaited = write_end(&mut tx, &self.keys, run.id, &request, &runner, &body).await?;
+        let ended = write_end(&mut *tx, &self.keys, fence, run.attempt, &request, false).await?;
+        let ended = ended.ok_or(LedgerError::Fenced(fence.run))?;
         tx.commit().await.map_err(db_error)?;
-        self.requests().wake_for(&request);
+        self.wake_after_end(&request, ended);
         others.into_iter().for_each(|other| self.wake(Wake::Request(other)));
         if begins_plans {
             self.wake(Wake::Plan);
         }
-        if is_target_awaited {
+        Ok(request)
+    }
+
+    /// Like [`Self::end_run`], with one statement for a lasting change that has been carried out and
+    /// concerns no other request.
+    pub async fn end_claimed_run(self, claim: &Claim, outcome: &Outcome, now: Timestamp) -> Result<Request> {
+        let Request { plan, ask, .. } = &claim.request;
+        let stands_alone = !plan.has_layers() && plan.flow.standing.is_empty() && ask.undoes().is_none();
+        if stands_alone && outcome.state().is_carried_out() {
+            let expected = Request { state: RequestState::Verifying, cancel: None, ..claim.request.clone() };
+            let request = expected.end(outcome.clone(), now).map_err(|refusal| corrupt("end a run", refusal))?;
+            let ended = write_end(&self.pool, &self.keys, &claim.fence, claim.run.attempt, &request, true).await?;
+            if let Some(ended) = ended {
+                self.wake_after_end(&request, ended);
+                return Ok(request);
+            }
+        }
+        Box::pin(self.end_run(&claim.fence, outcome, now)).await
+    }
+
+    fn wake_after_end(self, request: &Request, ended: EndedRun) {
+        self.wake_with_card(Wake::Request(request.id), ended.is_shown);
+        // The trigger `request_moved` writes no notice about a quick success that needed no votes.
+        let is_routine = request.state == RequestState::Succeeded
+            && matches!(request.decision, Decision::Allow { .. })
+            && request.updated_at.duration_since(request.created_at) < SignedDuration::from_mins(1);
+        if !is_routine {
+            self.wake(Wake::Notice);
+        }
+        if request.ask.actor.is_alert() {
+            self.wake(Wake::Incident);
+        }
+        if ended.is_target_awaited {
             self.wake(Wake::Run);
         }
-        Ok(request)
     }
 
     /// Returns a run to the queue, so that another worker can continue at once. Decrements
@@ -437,35 +468,59 @@ async fn notify_approvers_of_refusal(tx: &mut DbConnection, request: &Request) -
     query.execute(tx).await.map(drop).map_err(sql("store a new plan"))
 }
 
-/// Ends a locked run and its request, and writes the log entry. Signs a success, for
-/// [`Request::has_succeeded`]. Returns whether a queued run waits for the same target.
+/// Who has work after the end of a run.
+#[derive(Clone, Copy)]
+struct EndedRun {
+    /// A queued run waits for the same target.
+    is_target_awaited: bool,
+    /// A room may show a card that has changed.
+    is_shown: bool,
+}
+
+/// Ends a run and its request, and writes the log entry. Signs a success, for
+/// [`Request::has_succeeded`]. Writes nothing and returns `None` if the worker does not hold the run,
+/// or with `only_if_undisturbed` if the request is cancelled or not verifying.
 async fn write_end(
-    tx: &mut DbConnection,
+    database: impl PgExecutor<'_>,
     keys: &Keys,
-    run: RunId,
+    fence: &Fence,
+    attempt: u32,
     ended: &Request,
-    runner: &str,
-    entry: &Value,
-) -> Result<bool> {
-    let query = sqlx::query_scalar!(
-        r#"/* run.end */ with ended as (
+    only_if_undisturbed: bool,
+) -> Result<Option<EndedRun>> {
+    let entry = json!({"run": fence.run, "attempt": attempt, "state": ended.state, "note": ended.note});
+    let query = sqlx::query_as!(
+        EndedRun,
+        r#"/* run.end */ with held as materialized (
+               select u.request, u.worker, u.target from run u join request r on r.id = u.request
+               where u.id = $1 and u.token = $2 and u.worker is not null
+                 and (not $11 or r.state = 'verifying' and r.cancel is null)
+               for no key update of r, u
+           ), ended as (
                update request set updated_at = $3, state = $4, note = $5, failure = $6, outcome = $7::text::json,
                    success_signature = coalesce($8, success_signature)
-               where id = $2
+               from held where id = held.request
+           ), released as (
+               update run set phase = 'done', worker = null, lease_until = null, progress = null, ended_at = $3
+               from held where id = $1
            ), recorded as (
-               insert into entry (at, kind, actor, request, body) values ($3, $9, $10, $2, $11::text::json)
+               insert into entry (at, kind, actor, request, body)
+               select $3, $9, 'runner:' || worker, request, $10::text::json from held
            ), redrawn as (
-               update card set version = version + 1 where request = $2
+               update card set version = version + 1 from held where card.request = held.request
+               returning exists (select from delivery d where d.card = card.id) as is_shown
            )
-           update run set phase = 'done', worker = null, lease_until = null, progress = null, ended_at = $3
-           where id = $1
-           returning exists (
-               select from run as queued
-               where queued.target = run.target
-                 and queued.started_at is null and queued.ended_at is null and queued.waits_for is null
-           ) as "is_target_awaited!""#,
-        run.0,
-        ended.id.0,
+           select exists (
+                   select from run queued
+                   where queued.target = held.target
+                     and queued.started_at is null and queued.ended_at is null and queued.waits_for is null
+                   offset 0
+               ) as "is_target_awaited!",
+               (exists (select from redrawn where is_shown)
+                   or exists (select from related_request x where x.request = held.request offset 0)) as "is_shown!"
+           from held"#,
+        fence.run.0,
+        fence.token,
         utc(ended.updated_at),
         ended.state.as_str(),
         ended.note,
@@ -473,8 +528,8 @@ async fn write_end(
         ended.outcome.as_ref().map(|outcome| json!(outcome).to_string()),
         ended.has_succeeded.then(|| Success { id: ended.id.0 }.sign(keys)),
         entry_kind::RUN_ENDED,
-        runner,
-        body_text(entry)
+        body_text(&entry),
+        only_if_undisturbed
     );
-    query.fetch_one(tx).await.map_err(sql("end a run"))
+    query.fetch_optional(database).await.map_err(sql("end a run"))
 }

@@ -7,12 +7,13 @@ use super::step_row::StepRow;
 use crate::audit::entry_body::body_text;
 use crate::database::connection::DbConnection;
 use crate::database::error::corrupt;
+use crate::database::time::utc;
 use crate::requests::change::record;
 use crate::runs::lock::lock_run;
 use crate::signed::{Document, Signed};
 use crate::{LedgerError, Result, Runs, Wake, sql};
 use jiff::Timestamp;
-use model::{Fence, Phase, RequestId, RunId, StepRecord, StepState, entry_kind};
+use model::{Claim, Fence, Phase, RequestId, RunId, StepRecord, StepState, entry_kind};
 use serde_json::{Value, json};
 use sqlx::PgExecutor;
 
@@ -62,6 +63,72 @@ impl Runs<'_> {
             None => Box::pin(self.finish_step(fence, begun.phase, begun.index, ending)).await?,
         }
         Ok(())
+    }
+
+    /// Does the work of [`Self::finish_begun_step`] and [`Self::begin_verify`] with one commit, for the
+    /// last step of a plan. Returns the deadline of the verification. Writes nothing and returns
+    /// `None` unless the worker holds the run, its request is running, and the stored step is `begun`.
+    pub async fn finish_last_step(
+        self,
+        claim: &Claim,
+        begun: &StepRecord,
+        ending: StepEnding<'_>,
+        verify_until: Timestamp,
+    ) -> Result<Option<Timestamp>> {
+        let (fence, until) = (&claim.fence, model::to_the_microsecond(verify_until));
+        let row = StepRow::intended(fence.run, begun.phase, begun.index, &begun.intent, begun.intended_at)
+            .ended(ending.state, ending.outcome, ending.at);
+        let (kind, body) = ending_entry(fence, &row, ending);
+        let kinds = [kind, entry_kind::RUN_VERIFYING.to_string()];
+        let bodies = [body_text(&body), body_text(&json!({"run": fence.run, "until": until}))];
+        let query = sqlx::query_scalar!(
+            r#"/* step.finish_last */ with held as materialized (
+                   select u.request, u.worker from run u join request r on r.id = u.request
+                   where u.id = $1 and u.token = $2 and u.worker is not null
+                     and u.phase = 'act' and u.verify_until is null and r.state = 'running'
+                   for no key update of r, u
+               ), ended as (
+                   update step set state = $7, outcome = $8::text::json, ended_at = $9, signature = $10 from held
+                   where run = $1 and phase = $3 and index = $4
+                     and state = 'intended' and intent::text = $5 and intended_at = $6
+                   returning held.*
+               ), begun as (
+                   update run set phase = 'verify', verify_until = $11, progress = null, undo_is_late = false
+                   from ended where id = $1
+               ), verifying as (
+                   update request set state = 'verifying', updated_at = $9 from ended where id = ended.request
+               ), recorded as (
+                   insert into entry (at, kind, actor, request, body)
+                   select $9, kind, 'runner:' || worker, request, body::json
+                   from ended, unnest($12::text[], $13::text[]) with ordinality as logged (kind, body, place)
+                   order by place
+               ), redrawn as (
+                   update card set version = version + 1 from ended where card.request = ended.request
+                   returning exists (select from delivery d where d.card = card.id) as is_shown
+               )
+               select exists (select from redrawn where is_shown) as "is_shown!" from ended"#,
+            row.run,
+            fence.token,
+            row.phase,
+            row.index,
+            row.intent.0,
+            row.intended_at.0,
+            row.state,
+            row.outcome.as_ref().map(|outcome| outcome.0.as_str()),
+            row.ended_at.map(|at| at.0),
+            row.sign(&self.keys),
+            utc(until),
+            &kinds[..],
+            &bodies[..]
+        );
+        let written = query.fetch_optional(&self.pool).await.map_err(sql("write a step's outcome"))?;
+        let Some(is_shown) = written else { return Ok(None) };
+        self.wake_with_card(Wake::Request(claim.request.id), is_shown);
+        // An incident may be waiting for this request.
+        if claim.request.ask.actor.is_alert() {
+            self.wake(Wake::Incident);
+        }
+        Ok(Some(until))
     }
 
     /// Stores the result of a step after the worker has read it back from the cluster.

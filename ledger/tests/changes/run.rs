@@ -564,6 +564,49 @@ async fn a_write_whose_answer_was_lost_may_be_repeated() {
     assert_eq!(entries, 3);
 }
 
+/// Claims a new request, and stores the intent of its only step.
+async fn with_begun_step(ledger: &Ledger, name: &str) -> (Claim, StepRecord) {
+    let request = submitted(ledger, name, allow()).await;
+    let claim = try_claim(ledger, "w", at(2)).await.unwrap();
+    ledger.runs().intend_step(&claim.fence, Phase::Act, 0, &json!({}), at(3)).await.unwrap();
+    (claim, view_of(ledger, request.id).await.steps.remove(0))
+}
+
+#[tokio::test]
+async fn the_combined_writes_of_a_run_happen_once_and_only_for_its_worker() {
+    let (ledger, _) = fresh("combined").await;
+    let (claim, begun) = with_begun_step(&ledger, "checkout").await;
+    let stale = Claim { fence: Fence { token: claim.fence.token - 1, ..claim.fence }, ..claim.clone() };
+    let runs = ledger.runs();
+    assert!(runs.end_claimed_run(&claim, &Outcome::SUCCEEDED, at(4)).await.is_err(), "not verified");
+    for (by, expected) in [(&stale, None), (&claim, Some(at(300))), (&claim, None)] {
+        let until = runs.finish_last_step(by, &begun, ending(StepState::Done, 4), at(300)).await;
+        assert_eq!(until.unwrap(), expected);
+    }
+    assert_eq!(runs.begin_verify(&claim.fence, at(400), at(5)).await.unwrap(), at(300));
+    assert_fenced(runs.end_claimed_run(&stale, &Outcome::SUCCEEDED, at(6)).await);
+    let ended = runs.end_claimed_run(&claim, &Outcome::SUCCEEDED, at(6)).await.unwrap();
+    assert_eq!(runs.end_claimed_run(&claim, &Outcome::SUCCEEDED, at(7)).await.unwrap(), ended);
+    let view = view_of(&ledger, ended.id).await;
+    assert!(view.request.has_succeeded && view.steps[0].state == StepState::Done, "{view:?}");
+    let filter = EntryFilter { request: Some(ended.id), limit: 9, ..EntryFilter::default() };
+    let mut entries = ledger.audit().entries(&filter).await.unwrap();
+    entries.sort_by_key(|entry| entry.id);
+    let kinds = Vec::from_iter(entries.iter().map(|entry| entry.kind.as_str()));
+    assert_eq!(kinds[2..], ["step.intended", "step.done", "run.verifying", "run.ended"]);
+}
+
+#[tokio::test]
+async fn the_end_of_a_run_names_a_cancellation_that_its_worker_has_not_seen() {
+    let (ledger, _) = fresh("unseen_cancellation").await;
+    let (claim, begun) = with_begun_step(&ledger, "checkout").await;
+    ledger.runs().finish_last_step(&claim, &begun, ending(StepState::Done, 4), at(300)).await.unwrap();
+    let by = &claim.request.ask.actor;
+    ledger.requests().cancel(claim.request.id, by, None, None, at(5)).await.unwrap();
+    let ended = ledger.runs().end_claimed_run(&claim, &Outcome::SUCCEEDED, at(6)).await.unwrap();
+    assert_eq!((ended.state, ended.cancel.as_ref()), (RequestState::Succeeded, Some(by)));
+}
+
 #[tokio::test]
 async fn a_run_succeeds_only_after_verification() {
     let (ledger, _) = fresh("verified").await;

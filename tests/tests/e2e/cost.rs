@@ -5,9 +5,9 @@ use standins::wait;
 use tests::environment::{Environment, POLICY};
 use tests::proxy::Transaction;
 
-/// What is left of 27 statements and 9 commits for work that all requests of a moment share:
-/// notifications, seals and the search for cards. How often that runs depends on the machine's speed.
-const SHARED: (usize, usize) = (7, 3);
+/// What is left of 22 statements and 7 commits for work that all requests of a moment share:
+/// notifications, seals and searches for work. How often that runs depends on the machine's speed.
+const SHARED: (usize, usize) = (7, 2);
 
 fn is_about_requests(transaction: &Transaction) -> bool {
     match transaction.label() {
@@ -17,7 +17,7 @@ fn is_about_requests(transaction: &Transaction) -> bool {
 }
 
 #[tokio::test]
-async fn an_allowed_pause_needs_at_most_27_statements_and_9_commits() {
+async fn an_allowed_pause_needs_at_most_22_statements_and_7_commits() {
     let mut env = Environment::new().await.expect("an environment");
     let policy = POLICY.replacen("[\"restart\"]", "[\"restart\", \"pause\"]", 1);
     std::fs::write(env.folder().join("policy.toml"), policy).expect("a policy");
@@ -49,7 +49,7 @@ async fn an_allowed_pause_needs_at_most_27_statements_and_9_commits() {
     let count = |round: &[Transaction]| round.iter().map(|one| one.statements.len()).sum::<usize>();
     let cheapest = rounds.iter().min_by_key(|round| count(round)).expect("a round");
     let commits: Vec<_> = cheapest.iter().filter(|one| one.may_write()).map(Transaction::label).collect();
-    assert!(count(cheapest) + SHARED.0 <= 27, "{} statements: {cheapest:#?}", count(cheapest));
-    assert!(commits.len() + SHARED.1 <= 9, "{commits:?}");
+    assert!(count(cheapest) + SHARED.0 <= 22, "{} statements: {cheapest:#?}", count(cheapest));
+    assert!(commits.len() + SHARED.1 <= 7, "{commits:?}");
     assert!(commits.contains(&Some("run.end".into())), "the proxy has missed statements: {commits:?}");
 }

@@ -33,7 +33,7 @@ pub(crate) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
     };
     if let Halt::Ended(outcome) = &halt {
         let request =
-            lease.write(|| runner.ledger.runs().end_run(lease.fence(), outcome, lease.now())).await?;
+            lease.write(|| runner.ledger.runs().end_claimed_run(claim, outcome, lease.now())).await?;
         trace::record_final_state(request.state);
     }
     Ok(halt)

@@ -23,12 +23,14 @@ pub(crate) struct Journal<'a> {
     pub retried_unknown: Option<u32>,
     /// True while the run has stored Kubernetes warnings, from this worker or an earlier one.
     pub has_warnings: AtomicBool,
+    /// The deadline of the verification, if this worker has begun that with the last step.
+    pub verify_until: Option<Timestamp>,
 }
 
 impl<'a> Journal<'a> {
     pub fn new(lease: &'a RunLease, claim: &'a Claim) -> Journal<'a> {
         let has_warnings = AtomicBool::new(claim.run.warnings.is_some());
-        Journal { lease, claim, records: claim.steps.clone(), retried_unknown: None, has_warnings }
+        Journal { lease, claim, records: claim.steps.clone(), retried_unknown: None, has_warnings, verify_until: None }
     }
 
     pub fn history(&self) -> History<'_> {
@@ -151,11 +153,33 @@ impl<'a> Journal<'a> {
             Some(begun) => self.lease.write(|| ledger.runs().finish_begun_step(fence, begun, ending)).await?,
             None => self.lease.write(|| ledger.runs().finish_step(fence, phase, index, ending)).await?,
         }
+        self.note_end(phase, index, ending);
+        Ok(())
+    }
+
+    /// Stores that the last step of the plan is done, and begins the verification in the same commit.
+    pub async fn finish_last(&mut self, index: u32, done: StepOutcome) -> Result<()> {
+        let (state, outcome) = self.ending(Phase::Act, index, StepState::Done, &done);
+        let (lease, claim) = (self.lease, self.claim);
+        let ending = StepEnding { state, outcome: &outcome, at: self.now() };
+        let until = ending.at + claim.plan.verification_timeout();
+        self.verify_until = match self.record(Phase::Act, index) {
+            Some(begun) => lease.write(|| lease.ledger.runs().finish_last_step(claim, begun, ending, until)).await?,
+            None => None,
+        };
+        if self.verify_until.is_none() {
+            return Box::pin(self.store_result(Phase::Act, index, &StepResult::Done, done)).await;
+        }
+        tracing::info!(step = index, result = ?StepResult::Done, "a step has ended");
+        self.note_end(Phase::Act, index, ending);
+        Ok(())
+    }
+
+    fn note_end(&mut self, phase: Phase, index: u32, StepEnding { state, outcome, at }: StepEnding<'_>) {
         let mut records = self.records.iter_mut();
         if let Some(record) = records.find(|record| (record.phase, record.index) == (phase, index)) {
-            (record.state, record.outcome, record.ended_at) = (state, Some(outcome), Some(now));
+            (record.state, record.outcome, record.ended_at) = (state, Some(outcome.clone()), Some(at));
         }
-        Ok(())
     }
 
     /// Records the end of a step whose change Petrel never sent, such as a skipped step.

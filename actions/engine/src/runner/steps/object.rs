@@ -146,7 +146,11 @@ pub(crate) async fn resume_step(
 async fn drive_step(attempt: &mut Attempt<'_>, mut context: StepContext<'_>) -> Result<StepResult> {
     let EndedStep { result, seen } = call_until_step_ends(attempt, &mut context).await?;
     let outcome = step_outcome(attempt.footprints(), attempt.lease.now(), &context, seen.as_ref());
-    attempt.journal.store_result(context.phase, context.index, &result, outcome).await?;
+    let is_last = context.phase == Phase::Act && context.index as usize + 1 == attempt.plan().steps.len();
+    match result {
+        StepResult::Done if is_last => attempt.journal.finish_last(context.index, outcome).await?,
+        _ => attempt.journal.store_result(context.phase, context.index, &result, outcome).await?,
+    }
     Ok(result)
 }
 

@@ -28,7 +28,10 @@ pub async fn verify(attempt: &Attempt<'_>) -> Result<WatchEnd> {
     let now = attempt.lease.now();
     let (ledger, fence) = (&attempt.runner.ledger, attempt.lease.fence());
     let until = now + attempt.plan().verification_timeout();
-    let until = attempt.lease.write(|| ledger.runs().begin_verify(fence, until, now)).await?;
+    let until = match attempt.journal.verify_until {
+        Some(stored) => stored,
+        None => attempt.lease.write(|| ledger.runs().begin_verify(fence, until, now)).await?,
+    };
     watch(attempt, &attempt.plan().verify.conditions, until, OnCancel::Stop).await
 }
 
