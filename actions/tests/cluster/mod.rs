@@ -170,6 +170,24 @@ async fn calls_to_a_dead_cluster_fail_at_once_until_a_probe_succeeds() {
 }
 
 #[tokio::test]
+async fn a_probe_that_hangs_does_not_hide_that_a_cluster_is_back() {
+    let environment = Environment::shop().await;
+    let (cluster, faults, object) = (&environment.cluster, environment.practice.faults(), checkout());
+    cluster.get(&object).await.unwrap();
+    faults.latency(Duration::from_hours(1));
+    let _ = tokio::join!(cluster.get(&object), cluster.get(&object), cluster.get(&object));
+    for _ in 0..2 {
+        let calls = faults.calls();
+        cluster.clock().advance(Duration::from_secs(1));
+        let error = cluster.get(&object).await.unwrap_err();
+        assert!(matches!(error, ClusterError::CircuitOpen { .. }), "{error}");
+        eventually("a probe", async || faults.calls() > calls).await;
+    }
+    faults.clear();
+    eventually("an answer", async || cluster.get(&object).await).await;
+}
+
+#[tokio::test]
 async fn writes_that_wait_for_a_webhook_do_not_block_other_calls() {
     let environment = Environment::shop().await;
     let mut webhook = broken_webhook("UPDATE", "deployments");

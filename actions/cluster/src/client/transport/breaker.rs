@@ -1,86 +1,64 @@
-//! The circuit breaker of a cluster.
-//! After several calls without a response, calls fail at once instead of waiting for a timeout.
-//! One probe at a time checks whether the cluster responds again.
-//! The functions are pure: time and randomness are parameters.
+//! The circuit breaker of a cluster. After several calls without a response, calls fail quickly
+//! instead of waiting for a timeout, until a probe gets a response. Pure: the time is a parameter.
 
-use std::time::{Duration, Instant};
-use text::backoff::Backoff;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// After this many calls in a row without a response, the breaker opens.
 const OPENS_AFTER: u32 = 3;
-/// Delay before the first probe. It doubles with each probe that keeps its caller waiting, up to
-/// [`LONGEST_WAIT`]. One that fails at once costs nothing, so the next follows as soon.
-const FIRST_WAIT: Duration = Duration::from_secs(1);
-/// Maximum delay between probes, before jitter.
-const LONGEST_WAIT: Duration = Duration::from_secs(30);
+/// Minimum time between two probes. A probe does not wait for the one before, which may hang.
+pub const PROBE_EVERY: Duration = Duration::from_secs(1);
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum BreakerState {
-    /// The breaker is closed, so calls are allowed.
-    Closed {
-        /// Number of calls in a row without a response.
-        silent: u32,
-    },
-    /// The breaker is open. No calls are allowed before `until`.
-    Open { until: Instant, wait: Duration },
-    /// A probe is running. After `until` it has timed out, and another probe may start.
-    Probing { since: Instant, until: Instant, wait: Duration },
+/// What happens to a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Passage {
+    Send,
+    /// The caller must start a probe. It may send its call if the probe gets a response.
+    ProbeFirst,
+    Refuse,
 }
 
-#[derive(Clone, Debug)]
-pub struct Breaker {
-    state: BreakerState,
+#[derive(Clone, Copy, Debug)]
+pub enum Breaker {
+    /// Calls are allowed. `silent` is the number of calls in a row without a response.
+    Closed { silent: u32 },
+    Open { next_probe: Instant },
 }
 
 impl Breaker {
     pub fn new() -> Breaker {
-        Breaker { state: BreakerState::Closed { silent: 0 } }
+        Breaker::Closed { silent: 0 }
     }
 
-    /// Allows a call, or returns how long to wait. `probe_lasts` is the maximum duration of a call.
-    pub fn admit(&mut self, now: Instant, probe_lasts: Duration) -> Result<(), Duration> {
-        match self.state {
-            BreakerState::Closed { .. } => Ok(()),
-            BreakerState::Open { until, .. } | BreakerState::Probing { until, .. } if now < until => {
-                Err(until - now)
-            }
-            BreakerState::Open { wait, .. } | BreakerState::Probing { wait, .. } => {
-                self.state = BreakerState::Probing { since: now, until: now + probe_lasts, wait };
-                Ok(())
+    pub fn is_closed(&self) -> bool {
+        matches!(self, Breaker::Closed { .. })
+    }
+
+    pub fn admit(&mut self, now: Instant) -> Passage {
+        match self {
+            Breaker::Closed { .. } => Passage::Send,
+            Breaker::Open { next_probe } if now < *next_probe => Passage::Refuse,
+            Breaker::Open { next_probe } => {
+                *next_probe = now + PROBE_EVERY;
+                Passage::ProbeFirst
             }
         }
     }
 
     /// Closes the breaker. Call this after every response, including errors.
     pub fn record_response(&mut self) {
-        self.state = BreakerState::Closed { silent: 0 };
-    }
-
-    /// Allows the next probe at once. For timeouts that say nothing about the cluster.
-    pub fn cancel_probe(&mut self, now: Instant) {
-        if let BreakerState::Probing { wait, .. } = self.state {
-            self.state = BreakerState::Open { until: now, wait };
-        }
+        *self = Breaker::new();
     }
 
     /// Counts a call without a response. Returns true if this has opened the breaker.
-    /// `chance` (0 to 1) varies the delay by 20 %, to spread the probes of several replicas.
-    pub fn record_no_response(&mut self, now: Instant, chance: f64) -> bool {
-        let was_closed = matches!(self.state, BreakerState::Closed { .. });
-        let wait = match self.state {
-            BreakerState::Closed { silent } if silent + 1 < OPENS_AFTER => {
-                self.state = BreakerState::Closed { silent: silent + 1 };
-                return false;
-            }
-            BreakerState::Closed { .. } => FIRST_WAIT,
-            // This call started before the breaker opened.
-            BreakerState::Open { .. } => return false,
-            BreakerState::Probing { since, .. } if now.duration_since(since) < FIRST_WAIT => FIRST_WAIT,
-            BreakerState::Probing { wait, .. } => Backoff::new(FIRST_WAIT, LONGEST_WAIT).after(Some(wait)),
-        };
-        let until = now + wait.mul_f64(0.8 + 0.4 * chance.clamp(0.0, 1.0));
-        self.state = BreakerState::Open { until, wait };
-        was_closed
+    pub fn record_no_response(&mut self, now: Instant) -> bool {
+        let Breaker::Closed { silent } = self else { return false };
+        *silent += 1;
+        let opens = *silent >= OPENS_AFTER;
+        if opens {
+            *self = Breaker::Open { next_probe: now + PROBE_EVERY };
+        }
+        opens
     }
 }
 
@@ -88,97 +66,29 @@ impl Breaker {
 mod tests {
     use super::*;
 
-    const CALL: Duration = Duration::from_secs(10);
-
-    fn opened(now: Instant) -> Breaker {
-        let mut breaker = Breaker::new();
-        for _ in 0..OPENS_AFTER {
-            breaker.admit(now, CALL).unwrap();
-            breaker.record_no_response(now, 0.5);
-        }
-        breaker
-    }
-
-    #[test]
-    fn a_cancelled_probe_does_not_delay_the_next_one() {
-        let now = Instant::now();
-        let (mut breaker, later) = (opened(now), now + FIRST_WAIT);
-        breaker.admit(later, CALL).unwrap();
-        breaker.cancel_probe(later);
-        assert_eq!(breaker.admit(later, CALL), Ok(()));
-        assert_eq!(breaker.admit(later, CALL), Err(CALL));
-    }
-
     #[test]
     fn the_breaker_opens_after_three_unanswered_calls_in_a_row() {
-        let now = Instant::now();
-        let mut breaker = Breaker::new();
-        breaker.record_no_response(now, 0.5);
-        breaker.record_no_response(now, 0.5);
+        let (now, mut breaker) = (Instant::now(), Breaker::new());
+        breaker.record_no_response(now);
+        breaker.record_no_response(now);
         breaker.record_response();
-        breaker.record_no_response(now, 0.5);
-        breaker.record_no_response(now, 0.5);
-        assert_eq!(breaker.admit(now, CALL), Ok(()));
-        assert!(breaker.record_no_response(now, 0.5));
-        assert_eq!(breaker.admit(now, CALL), Err(FIRST_WAIT));
+        breaker.record_no_response(now);
+        breaker.record_no_response(now);
+        assert_eq!(breaker.admit(now), Passage::Send);
+        assert!(breaker.record_no_response(now));
+        assert_eq!(breaker.admit(now), Passage::Refuse);
     }
 
     #[test]
-    fn only_one_probe_runs_at_a_time_and_its_success_closes_the_breaker() {
-        let now = Instant::now();
-        let mut breaker = opened(now);
-        let later = now + FIRST_WAIT;
-        assert_eq!(breaker.admit(later, CALL), Ok(()));
-        assert_eq!(breaker.admit(later, CALL), Err(CALL));
+    fn one_probe_starts_each_second_however_long_the_outage_lasts() {
+        let mut now = Instant::now();
+        let mut breaker = Breaker::Open { next_probe: now };
+        for _ in 0..600 {
+            assert_eq!([breaker.admit(now), breaker.admit(now)], [Passage::ProbeFirst, Passage::Refuse]);
+            now += PROBE_EVERY;
+            assert!(!breaker.record_no_response(now), "the timeout of an older call changes nothing");
+        }
         breaker.record_response();
-        assert_eq!(breaker.admit(later, CALL), Ok(()));
-        assert_eq!(breaker.admit(later, CALL), Ok(()));
-    }
-
-    #[test]
-    fn the_delay_doubles_up_to_a_limit_only_while_probes_time_out() {
-        for (probe_takes, expected) in [(CALL, [1, 2, 4, 8, 16, 30, 30]), (Duration::from_millis(50), [1; 7])]
-        {
-            let mut now = Instant::now();
-            let mut breaker = opened(now);
-            let mut waits = Vec::new();
-            for _ in 0..7 {
-                let wait = breaker.admit(now, CALL).unwrap_err();
-                waits.push(wait.as_secs());
-                now += wait;
-                breaker.admit(now, CALL).unwrap();
-                now += probe_takes;
-                breaker.record_no_response(now, 0.5);
-            }
-            assert_eq!(waits, expected);
-        }
-    }
-
-    #[test]
-    fn a_lost_probe_does_not_keep_the_breaker_open() {
-        let now = Instant::now();
-        let mut breaker = opened(now);
-        breaker.admit(now + FIRST_WAIT, CALL).unwrap();
-        assert_eq!(breaker.admit(now + FIRST_WAIT + CALL, CALL), Ok(()));
-    }
-
-    #[test]
-    fn late_timeouts_of_old_calls_do_not_extend_the_delay() {
-        let now = Instant::now();
-        let mut breaker = opened(now);
-        breaker.record_no_response(now + Duration::from_millis(900), 1.0);
-        assert_eq!(breaker.admit(now + FIRST_WAIT, CALL), Ok(()));
-    }
-
-    #[test]
-    fn randomness_changes_the_delay_by_up_to_twenty_percent() {
-        let now = Instant::now();
-        for (chance, millis) in [(0.0, 800), (1.0, 1200)] {
-            let mut breaker = Breaker::new();
-            for _ in 0..OPENS_AFTER {
-                breaker.record_no_response(now, chance);
-            }
-            assert_eq!(breaker.admit(now, CALL).unwrap_err().as_millis(), millis);
-        }
+        assert_eq!(breaker.admit(now), Passage::Send);
     }
 }

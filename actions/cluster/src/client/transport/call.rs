@@ -1,5 +1,6 @@
 //! Sends a single call to an API server, with circuit breaker, concurrency limit and timeout.
 
+use super::breaker::{Breaker, PROBE_EVERY, Passage};
 use super::json_filter::{JsonFilter, memory_of};
 use super::{answer, gateway, warning};
 use crate::client::error::{ClusterError, Missing, Result};
@@ -19,6 +20,9 @@ use tracing::Instrument;
 
 /// The usual media type of responses.
 pub(in crate::client) const JSON: &str = "application/json, */*";
+
+/// A cheap call that needs the API server's storage, because `/version` answers even if etcd hangs.
+const PROBE: &str = "/api/v1/nodes?fieldSelector=metadata.name%3Dpetrel-probe&limit=1";
 
 /// Maximum memory for one parsed object, in bytes. A plan holds several copies of it.
 const MAX_OBJECT_MEMORY: usize = 40 << 20;
@@ -88,7 +92,6 @@ impl Cluster {
     /// Returns the error for a timeout of a call that a pod's node must answer. The circuit breaker
     /// ignores it, because a node that is down must not block all calls to its cluster.
     pub(in crate::client) fn silent_node(&self, pod: &str, timeout: Duration) -> ClusterError {
-        self.breaker(|breaker| breaker.cancel_probe(Instant::now()));
         self.unreachable(format!("no answer from {pod} within {} s; its node may be down", timeout.as_secs()))
     }
 
@@ -226,15 +229,15 @@ impl Cluster {
         turn.ok().and_then(Result::ok).ok_or_else(|| self.general_error(why))
     }
 
-    /// Waits for a free slot and for a client. Sends nothing.
+    /// Waits for the circuit breaker, a free slot and a client.
     pub(in crate::client) async fn ready(
         &self,
         timeout: Duration,
     ) -> Result<(tokio::sync::SemaphorePermit<'_>, kube::Client)> {
-        self.breaker(|breaker| breaker.admit(Instant::now(), timeout * 2)).map_err(|_| {
+        if !self.may_call().await {
             let why = self.0.last_failure.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            ClusterError::CircuitOpen { cluster: self.name().to_string(), why }
-        })?;
+            return Err(ClusterError::CircuitOpen { cluster: self.name().to_string(), why });
+        }
         // A failure to get a free slot or a client does not mean that the cluster is down.
         let prepared = tokio::time::timeout(timeout, async {
             let turn = self.0.turns.acquire().await.map_err(|error| error.to_string())?;
@@ -254,6 +257,40 @@ impl Cluster {
                 self.record_no_response(&why);
                 Err(self.general_error(why))
             }
+        }
+    }
+
+    /// Asks the circuit breaker. Waits only briefly for a probe, whose late response still counts.
+    async fn may_call(&self) -> bool {
+        match self.breaker(|breaker| breaker.admit(self.clock().instant())) {
+            Passage::Send => true,
+            Passage::Refuse => false,
+            Passage::ProbeFirst => {
+                let probe = tokio::spawn(self.clone().send_probe());
+                let _ = tokio::time::timeout(PROBE_EVERY, probe).await;
+                self.breaker(|breaker| breaker.is_closed())
+            }
+        }
+    }
+
+    /// Closes the circuit breaker if the API server gives any response.
+    async fn send_probe(self) {
+        let request = http::Request::get(PROBE).header(http::header::USER_AGENT, super::connect::USER_AGENT);
+        let request = request.body(Body::empty()).expect("a constant request is valid");
+        // Without a client, the next call reports why.
+        let probe = async {
+            match self.client().await {
+                Ok(client) => client.send(request).await.map(drop),
+                Err(_) => Ok(()),
+            }
+        };
+        let answer = tokio::time::timeout(self.timeout(), probe).await;
+        match answer {
+            Ok(Ok(())) => self.record_response(),
+            // Another probe has got a response since.
+            _ if self.breaker(|breaker| breaker.is_closed()) => {}
+            Ok(Err(error)) => _ = self.record_call_error(&error),
+            Err(_) => self.record_no_response(&format!("no answer within {} s", self.timeout().as_secs())),
         }
     }
 
@@ -314,14 +351,13 @@ impl Cluster {
 
     fn record_no_response(&self, why: &str) {
         *self.0.last_failure.lock().unwrap_or_else(PoisonError::into_inner) = why.to_string();
-        let chance = f64::from(uuid::Uuid::new_v4().as_bytes()[0]) / 255.0;
-        if self.breaker(|breaker| breaker.record_no_response(Instant::now(), chance)) {
+        if self.breaker(|breaker| breaker.record_no_response(self.clock().instant())) {
             let cluster = self.name();
             tracing::warn!(cluster, "the cluster does not answer; calls fail at once until a probe succeeds");
         }
     }
 
-    fn breaker<T>(&self, act: impl FnOnce(&mut super::breaker::Breaker) -> T) -> T {
+    fn breaker<T>(&self, act: impl FnOnce(&mut Breaker) -> T) -> T {
         // The breaker is plain data, so a panic in another thread cannot leave it inconsistent.
         act(&mut self.0.breaker.lock().unwrap_or_else(PoisonError::into_inner))
     }
