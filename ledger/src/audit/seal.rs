@@ -10,7 +10,7 @@ use futures::FutureExt;
 use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 /// Maximum number of entries in a seal. The database function `seal_entries` has the same limit.
@@ -27,9 +27,13 @@ impl Audit<'_> {
         let mut stop = pin!(stop);
         let mut ticker =
             Ticker::new(GATHER, &CancellationToken::new()).only_when_due(&self, Queue::UnsealedEntries);
-        let mut is_failing = false;
+        let (mut is_failing, mut began) = (false, Instant::now());
         loop {
             let new_entries = async {
+                // Entries that were written during the last seal have waited since it began.
+                if self.pool.used.notified().now_or_never().is_some() {
+                    return sleep_until(began + GATHER).await;
+                }
                 tokio::select! {
                     _ = ticker.next() => {}
                     () = self.pool.used.notified() => sleep(GATHER).await,
@@ -42,6 +46,7 @@ impl Audit<'_> {
             }
             // This seal covers all writes so far.
             self.pool.used.notified().now_or_never();
+            began = Instant::now();
             let sealed = seal_on(&self.background).await;
             match (&sealed, std::mem::replace(&mut is_failing, sealed.is_err())) {
                 (Err(error), false) => tracing::warn!(%error, "cannot seal the audit log; trying again"),

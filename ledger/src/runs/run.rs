@@ -350,8 +350,10 @@ impl Runs<'_> {
         let stands_alone = !plan.has_layers() && plan.flow.standing.is_empty() && ask.undoes().is_none();
         if stands_alone && outcome.state().is_carried_out() {
             let expected = Request { state: RequestState::Verifying, cancel: None, ..claim.request.clone() };
-            let request = expected.end(outcome.clone(), now).map_err(|refusal| corrupt("end a run", refusal))?;
-            let ended = write_end(&self.pool, &self.keys, &claim.fence, claim.run.attempt, &request, true).await?;
+            let request =
+                expected.end(outcome.clone(), now).map_err(|refusal| corrupt("end a run", refusal))?;
+            let ended =
+                write_end(&self.pool, &self.keys, &claim.fence, claim.run.attempt, &request, true).await?;
             if let Some(ended) = ended {
                 self.wake_after_end(&request, ended);
                 return Ok(request);

@@ -200,7 +200,12 @@ impl Runs<'_> {
 
     /// Writes a step's intent, and the log entry with the body `entry` if there is one. Returns the
     /// request, and whether a room must show the change.
-    async fn write_intent(self, fence: &Fence, row: &StepRow, entry: Option<&Value>) -> Result<(RequestId, bool)> {
+    async fn write_intent(
+        self,
+        fence: &Fence,
+        row: &StepRow,
+        entry: Option<&Value>,
+    ) -> Result<(RequestId, bool)> {
         let query = sqlx::query!(
             r#"/* step.intend */ with held as materialized (
                  select request, worker from run where id = $1 and token = $2 and worker is not null

@@ -21,8 +21,12 @@ pub enum Passage {
 #[derive(Clone, Copy, Debug)]
 pub enum Breaker {
     /// Calls are allowed. `silent` is the number of calls in a row without a response.
-    Closed { silent: u32 },
-    Open { next_probe: Instant },
+    Closed {
+        silent: u32,
+    },
+    Open {
+        next_probe: Instant,
+    },
 }
 
 impl Breaker {

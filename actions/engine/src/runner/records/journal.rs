@@ -30,7 +30,14 @@ pub(crate) struct Journal<'a> {
 impl<'a> Journal<'a> {
     pub fn new(lease: &'a RunLease, claim: &'a Claim) -> Journal<'a> {
         let has_warnings = AtomicBool::new(claim.run.warnings.is_some());
-        Journal { lease, claim, records: claim.steps.clone(), retried_unknown: None, has_warnings, verify_until: None }
+        Journal {
+            lease,
+            claim,
+            records: claim.steps.clone(),
+            retried_unknown: None,
+            has_warnings,
+            verify_until: None,
+        }
     }
 
     pub fn history(&self) -> History<'_> {
@@ -164,7 +171,9 @@ impl<'a> Journal<'a> {
         let ending = StepEnding { state, outcome: &outcome, at: self.now() };
         let until = ending.at + claim.plan.verification_timeout();
         self.verify_until = match self.record(Phase::Act, index) {
-            Some(begun) => lease.write(|| lease.ledger.runs().finish_last_step(claim, begun, ending, until)).await?,
+            Some(begun) => {
+                lease.write(|| lease.ledger.runs().finish_last_step(claim, begun, ending, until)).await?
+            }
             None => None,
         };
         if self.verify_until.is_none() {
