@@ -272,6 +272,14 @@ fn counting_a_known_value_does_not_mask_each_line() {
 }
 
 #[test]
+fn a_log_that_learns_no_patterns_reports_only_the_findings_of_rules() {
+    let mut log = Reading::new(&[rule("failed", "failed")]);
+    log.log.learns_patterns = false;
+    assert_eq!(log.read("level=error msg=\"payment 17 failed\"\n", at(0)).len(), 1);
+    assert!(log.new.is_empty() && !log.log.has_new_patterns());
+}
+
+#[test]
 fn a_new_error_is_reported_once_and_a_new_warning_only_if_it_repeats() {
     let mut log = Reading::new(&[]);
     let mut new = |text: &str, second| {

@@ -8,7 +8,6 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use jiff::Timestamp;
 use patrol::engine::{AfterInput, CompiledRules, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk};
-use patrol::report::Finding;
 use patrol::rule::{LogRule, LogSource};
 use std::{collections::BTreeMap, fs::File, io::Read, path::PathBuf, process::ExitCode, sync::Arc};
 use text::mask::redact;
@@ -41,6 +40,7 @@ impl Test {
         let mut engine = Engine::new(rules.clone(), redact);
         let mut log =
             Log::new(self.file.to_string_lossy(), LogSource::new(), Default::default(), Timestamp::MIN);
+        log.learns_patterns = false;
         let mut findings: BTreeMap<String, u64> = BTreeMap::new();
         let (mut rest, mut chunk, mut offset, mut found) =
             (Vec::new(), vec![0; 4 * MAX_RECORD_BYTES], 0, Vec::new());
@@ -61,8 +61,7 @@ impl Test {
             let done = engine.read(&mut log, input, &mut found);
             rest.drain(..done);
             offset += done as u64;
-            let is_of_rule = |finding: &Finding| !finding.is_about_new_message() && finding.ended.is_none();
-            for finding in found.drain(..).filter(is_of_rule) {
+            for finding in found.drain(..).filter(|finding| finding.ended.is_none()) {
                 let line = finding.lines.last().map_or(finding.summary.as_str(), String::as_str);
                 let line: String = line.lines().next().unwrap_or_default().escape_debug().collect();
                 progress.suspend(|| print(&format!("{:.0}  {}: {line}\n", finding.started, finding.rule)))?;

@@ -36,6 +36,8 @@ pub struct Log {
     pub since: Timestamp,
     /// When [`super::Engine::read`] was last called for this log.
     pub last_read: Timestamp,
+    /// If false, only rules cause findings, and the log has no message patterns.
+    pub learns_patterns: bool,
     pub(super) encoding: LogEncoding,
     rules: Arc<CompiledRules>,
     /// The rules whose filter selects this log.
@@ -128,6 +130,7 @@ impl Log {
             memory,
             since,
             last_read: Timestamp::MIN,
+            learns_patterns: true,
             encoding: LogEncoding::default(),
             rules: Arc::default(),
             selected_rules: Set::default(),
@@ -164,7 +167,9 @@ impl Log {
         context: &mut RecordContext<'_>,
     ) {
         let text = record.format.text(record.text);
-        self.learn_pattern(record, &text, context);
+        if self.learns_patterns {
+            self.learn_pattern(record, &text, context);
+        }
         if self.selected_rules.is_empty() {
             return;
         }
