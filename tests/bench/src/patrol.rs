@@ -1,28 +1,33 @@
 //! Measures the memory and the delay of log patrol, and the time of an inspection: `./dev bench
-//! patrol`, which also measures the engine.
+//! patrol`, which also measures the engine. With the argument `test`, measures only `patrol test`.
 
 #[path = "../../../heal/patrol/benches/workload.rs"]
 mod workload;
 
 use super::fleet;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use standins::wait;
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::process::Command;
 use std::time::{Duration, Instant};
 use tests::environment::Environment;
 use tests::figure::{self, Machine, latencies, row};
 use tests::hook;
-use tests::process::Process;
+use tests::process::{Process, program};
 use workload::{RULES, free_text, message, pattern, word};
 
 /// Number of incidents whose delay is measured.
 const INCIDENTS: usize = 20;
 const OBJECTS: usize = 10_000;
 
-pub async fn measure() -> Result<()> {
+pub async fn measure(only: Option<&String>) -> Result<()> {
     figure::head();
+    file_test()?;
+    if only.is_some_and(|only| only == "test") {
+        return Ok(());
+    }
     let machine = Machine::begin();
     for (rules, target) in [(RULES, "<= 20 MB"), (RULES / 10, "<= 12 MB")] {
         memory(rules, target).await?;
@@ -31,6 +36,37 @@ pub async fn measure() -> Result<()> {
     delay().await?;
     inspection().await?;
     machine.end().row();
+    Ok(())
+}
+
+/// Compares `petrel patrol test` on JSON lines with six random words, and with a constant message of
+/// the same length.
+fn file_test() -> Result<()> {
+    const LINES: usize = 1_000_000;
+    const RUNS: usize = 3;
+    let folder = tempfile::tempdir()?;
+    let (rules, log) = (folder.path().join("test.heal"), folder.path().join("app.log"));
+    fs::write(&rules, "log \"needle\" { match \"needle in a haystack\" }")?;
+    let seconds = |seed: fn(usize) -> usize| -> Result<f64> {
+        let six_words = |line| Vec::from_iter(free_text(seed(line)).split(' ').take(6)).join(" ");
+        let messages = (0..LINES).map(six_words).chain(["needle in a haystack".into()]);
+        let line = |text| format!(r#"{{"time":"2026-01-31T12:00:00Z","level":"info","msg":"{text}"}}"#) + "\n";
+        fs::write(&log, messages.map(line).collect::<String>())?;
+        let mut fastest = f64::INFINITY;
+        for _ in 0..RUNS {
+            let began = Instant::now();
+            let done = Command::new(program("petrel")).args(["patrol", "test"]).args([&rules, &log]).output()?;
+            ensure!(done.status.success(), "no finding: {}", String::from_utf8_lossy(&done.stderr));
+            fastest = fastest.min(began.elapsed().as_secs_f64());
+        }
+        Ok(fastest)
+    };
+    let (constant, random) = (seconds(|_| 1)?, seconds(|line| line)?);
+    for (what, seconds) in [("a constant message", constant), ("six random words", random)] {
+        let rate = LINES as f64 / seconds;
+        row(&format!("patrol test, JSON with {what}: lines per second"), format!("{rate:.0}"), "");
+    }
+    row("  time with random words, relative to the constant message", format!("{:.2}", random / constant), "<= 1.5");
     Ok(())
 }
 
