@@ -32,9 +32,19 @@ impl Prometheus {
     /// second, which continues the same series.
     pub async fn scraping(past: &str, target: Option<&str>) -> Result<Prometheus> {
         let folder = tempfile::tempdir()?;
+        let file = folder.path().join("past");
+        std::fs::write(&file, format!("{past}# EOF\n"))?;
+        Prometheus::backfilled(&file, target, folder).await
+    }
+
+    /// Starts Prometheus with the metrics in a file of OpenMetrics text, which ends with `# EOF`.
+    pub async fn with_file(past: &Path) -> Result<Prometheus> {
+        Prometheus::backfilled(past, None, tempfile::tempdir()?).await
+    }
+
+    async fn backfilled(past: &Path, target: Option<&str>, folder: TempDir) -> Result<Prometheus> {
         let at = |name: &str| folder.path().join(name);
-        std::fs::write(at("past"), format!("{past}# EOF\n"))?;
-        backfill(&at("past"), &at("tsdb"))?;
+        backfill(past, &at("tsdb"))?;
         let scraped = target.map(|target| {
             // Remove the labels that scraping adds.
             // Otherwise the scraped series would differ from the series in `past`.

@@ -39,13 +39,13 @@ async fn main() -> Result<()> {
         "fleet" => fleet::measure(more.first()).await,
         "heal" => heal::measure(more.first()).await,
         "ledger" => ledger::measure().await,
-        "patrol" => patrol::measure().await,
+        "patrol" => patrol::measure(more.first()).await,
         "runbook" => runbook::measure().await,
         "sandbox" => sandbox::measure().await,
         "search" => search::measure(more.first()).await,
         "spine" => spine::measure(more.first()).await,
         "storm" => storm::measure(more).await,
-        "wide" => wide::measure(more.first()).await,
+        "wide" => wide::measure(more).await,
         _ => bail!("there is no benchmark {name}"),
     }
 }

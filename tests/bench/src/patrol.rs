@@ -50,12 +50,14 @@ fn file_test() -> Result<()> {
     let seconds = |seed: fn(usize) -> usize| -> Result<f64> {
         let six_words = |line| Vec::from_iter(free_text(seed(line)).split(' ').take(6)).join(" ");
         let messages = (0..LINES).map(six_words).chain(["needle in a haystack".into()]);
-        let line = |text| format!(r#"{{"time":"2026-01-31T12:00:00Z","level":"info","msg":"{text}"}}"#) + "\n";
+        let line =
+            |text| format!(r#"{{"time":"2026-01-31T12:00:00Z","level":"info","msg":"{text}"}}"#) + "\n";
         fs::write(&log, messages.map(line).collect::<String>())?;
         let mut fastest = f64::INFINITY;
         for _ in 0..RUNS {
             let began = Instant::now();
-            let done = Command::new(program("petrel")).args(["patrol", "test"]).args([&rules, &log]).output()?;
+            let done =
+                Command::new(program("petrel")).args(["patrol", "test"]).args([&rules, &log]).output()?;
             ensure!(done.status.success(), "no finding: {}", String::from_utf8_lossy(&done.stderr));
             fastest = fastest.min(began.elapsed().as_secs_f64());
         }
@@ -66,7 +68,11 @@ fn file_test() -> Result<()> {
         let rate = LINES as f64 / seconds;
         row(&format!("patrol test, JSON with {what}: lines per second"), format!("{rate:.0}"), "");
     }
-    row("  time with random words, relative to the constant message", format!("{:.2}", random / constant), "<= 1.5");
+    row(
+        "  time with random words, relative to the constant message",
+        format!("{:.2}", random / constant),
+        "<= 1.5",
+    );
     Ok(())
 }
 

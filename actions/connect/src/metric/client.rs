@@ -180,7 +180,12 @@ impl Prometheus {
         sent.map_err(|error| self.unreachable(error.source().and_then(Error::source).unwrap_or(&error)))
     }
 
-    async fn body(&self, mut response: reqwest::Response, query: &str, received: &AtomicUsize) -> Result<Vec<u8>> {
+    async fn body(
+        &self,
+        mut response: reqwest::Response,
+        query: &str,
+        received: &AtomicUsize,
+    ) -> Result<Vec<u8>> {
         let mut body = Vec::new();
         while let Some(piece) =
             response.chunk().await.map_err(|error| self.unreachable(&error.without_url()))?

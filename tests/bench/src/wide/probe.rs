@@ -1,28 +1,19 @@
 //! Finds the commands, pages and API calls of an installation, and times them.
 
-use super::installation::{CLUSTER, Installation};
-use anyhow::{Context, Result, ensure};
+use super::cluster::CLUSTER;
+use super::examples;
+use super::installation::Installation;
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use standins::http;
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tests::api::Api;
 use tests::console::Console;
 use tests::environment::token;
-use tests::figure::cpu_time;
-use tests::process::program;
 
-/// The id in the examples of commands.
-const EXAMPLE_ID: &str = "1f3c9a2b";
-/// Names and numbers in the examples, and those that the installation has instead.
-const RENAMED: [(&str, &str); 6] = [
-    ("node/worker-1", "node/node-1"),
-    ("-c staging", "-c prod-eu"),
-    (" app=registry", " checkout=registry"),
-    ("--container app", "--container checkout"),
-    ("--to 41", "--to 1"),
-    ("checkout 12 14", "checkout"),
-];
+/// A probe is not repeated after this time.
+const ENOUGH: Duration = Duration::from_secs(2);
 /// Forms lead to these pages, and no links.
 const TYPED: [&str; 3] = ["/search?q=checkout", "/search?q=zebra", "/complete?text=scale+deploy/a&room=ops"];
 /// The place of the name in `/clusters/CLUSTER/NAMESPACE/KIND/NAME`.
@@ -41,6 +32,8 @@ pub enum Probe {
 #[derive(Clone, Copy)]
 pub struct Cost {
     pub ms: f64,
+    /// The time of the run before the measured ones, which fills caches.
+    pub first_ms: f64,
     /// The CPU time of Petrel alone, without Postgres and the cluster.
     pub cpu_ms: f64,
     pub cluster_calls: u64,
@@ -63,20 +56,38 @@ impl Prober<'_> {
     /// because some of them change incidents.
     pub async fn probes(&self) -> Result<Vec<(String, Probe)>> {
         let pages = self.pages().await.into_iter();
-        Ok(pages.chain(self.api_calls().await?).chain(self.commands()?).collect())
+        let commands = examples::lines(self.installation)?.into_iter();
+        let commands = commands.map(|(name, line)| (name, Probe::Command(line)));
+        Ok(pages.chain(self.api_calls().await?).chain(commands).collect())
     }
 
-    /// Runs a probe once to fill caches, and then `times` times. Returns the fastest run first.
+    /// The first `capacity` starts replays in the background, and each one waits ten seconds for them.
+    /// Returns how many seconds they take.
+    pub async fn await_replays(&self) -> Result<f64> {
+        let (began, probe) = (Instant::now(), Probe::Command(format!("capacity -c {CLUSTER}")));
+        while began.elapsed() < Duration::from_secs(120) {
+            let asked = Instant::now();
+            self.run(&probe).await?;
+            if asked.elapsed() < Duration::from_secs(10) {
+                return Ok(began.elapsed().as_secs_f64());
+            }
+        }
+        bail!("the replays take more than two minutes")
+    }
+
+    /// Runs a probe once to fill caches, and then up to `times` times. Returns the fastest run first.
     pub async fn costs(&self, probe: &Probe, times: usize) -> Result<Vec<Cost>> {
+        let first = Instant::now();
         self.run(probe).await?;
+        let (first_ms, repeated) = (first.elapsed().as_secs_f64() * 1000.0, Instant::now());
         let mut costs = Vec::new();
-        for _ in 0..times {
+        while costs.is_empty() || (costs.len() < times && repeated.elapsed() < ENOUGH) {
             let calls = || self.installation.practice.faults().calls();
             let (cpu_before, calls_before, began) = (self.cpu_ms()?, calls(), Instant::now());
             self.run(probe).await?;
             let ms = began.elapsed().as_secs_f64() * 1000.0;
             let cpu_ms = (self.cpu_ms()? - cpu_before).max(0.0);
-            costs.push(Cost { ms, cpu_ms, cluster_calls: calls() - calls_before });
+            costs.push(Cost { ms, first_ms, cpu_ms, cluster_calls: calls() - calls_before });
         }
         costs.sort_by(|a, b| a.ms.total_cmp(&b.ms));
         Ok(costs)
@@ -98,34 +109,7 @@ impl Prober<'_> {
     }
 
     fn cpu_ms(&self) -> Result<f64> {
-        let pid = self.installation.env.replicas[0].process.pid().context("Petrel has ended")?;
-        Ok(cpu_time(pid)?.as_secs_f64() * 1000.0)
-    }
-
-    /// Returns the example of each command in the reference. Changes become dry runs.
-    fn commands(&self) -> Result<Vec<(String, Probe)>> {
-        let reference = std::process::Command::new(program("petrel")).args(["docs", "commands"]).output()?;
-        let reference = String::from_utf8(reference.stdout)?;
-        let mut commands = Vec::new();
-        for group in reference.split("\n## ") {
-            let (id, option) = match group.lines().next().unwrap_or_default() {
-                "Decide" => continue,
-                "Change" | "Runbooks" => (&self.installation.request, " --dry-run"),
-                "Heal" => (&self.installation.incident, ""),
-                _ => (&self.installation.request, ""),
-            };
-            for example in group.split("\nExample:\n").skip(1).filter_map(|text| text.lines().next()) {
-                let line = format!("{}{option}", example.trim());
-                // This would wake all incidents, and so slow down the commands after it.
-                if line.starts_with("maintenance ") {
-                    continue;
-                }
-                let line = RENAMED.iter().fold(line, |line, (theirs, ours)| line.replace(theirs, ours));
-                commands.push((line.clone(), Probe::Command(line.replace(EXAMPLE_ID, id))));
-            }
-        }
-        ensure!(!commands.is_empty(), "`petrel docs commands` has no examples");
-        Ok(commands)
+        Ok(self.installation.cpu_time()?.as_secs_f64() * 1000.0)
     }
 
     async fn api_calls(&self) -> Result<Vec<(String, Probe)>> {
