@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
-use text::yaml::{YamlNode, format_scalar_like};
+use text::yaml::{YamlNode, format_scalar_like, is_aliased};
 
 /// The lists of named items in a pod or an autoscaler. Petrel adds no such list to a manifest, because a request may
 /// not contain all fields of its items.
@@ -280,7 +280,15 @@ fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<Manif
             Value::Null => String::new(),
             new => new.to_string(),
         };
-        changed[file] |= text[range.clone()] != new;
+        if text[range.clone()] == new {
+            continue;
+        }
+        if is_aliased(text, &range) {
+            return Err(GitError::Refused(format!(
+                "{path} has this value under a YAML anchor, so its aliases would change too; change it by hand"
+            )));
+        }
+        changed[file] = true;
         text.replace_range(range, &new);
     }
     let changed: Vec<ManifestFile> =

@@ -56,6 +56,25 @@ fn a_variable_is_not_replaced_by_the_value_of_one_cluster() {
 }
 
 #[test]
+fn a_value_that_an_alias_repeats_is_not_changed() {
+    let head = "kind: Deployment\nmetadata: {name: checkout}\n";
+    for (rest, is_shared) in [
+        ("spec:\n  replicas: &count 3\n  minReadySeconds: *count\n", true),
+        ("spec: &spec\n  replicas: 3\nother:\n  <<: *spec\n", true),
+        ("spec: &spec\n  paused: false\nother: *spec\n", true),
+        ("spec:\n  replicas: &unused 3\n", false),
+        ("spec:\n  selector: &labels\n    app: a\n  replicas: 3\n  template: *labels\n", false),
+        ("spec:\n  selector: &labels\n    app: a\n  template: *labels\n", false),
+    ] {
+        let manifest = format!("{head}{rest}");
+        match edited(&[("a.yaml", &manifest)], &[replicas(6)], &[]) {
+            Ok(after) => assert!(!is_shared && after.contains(" 6\n"), "{after}"),
+            Err(error) => assert!(is_shared && error.contains("YAML anchor"), "{rest}: {error}"),
+        }
+    }
+}
+
+#[test]
 fn only_the_values_of_a_manifest_change() {
     let after = edited(&[("a/shop.yaml", MANIFEST)], &[replicas(6), image("example/app:1.43")], &[]);
     let expected = MANIFEST.replace("replicas: 3 ", "replicas: 6 ").replace("1.42", "1.43");

@@ -123,6 +123,32 @@ fn next(events: YamlEvents<'_, '_>, depth: usize) -> Result<Option<(YamlNode, Ma
     Ok(None)
 }
 
+/// Whether these bytes of a file belong to a value that an alias repeats, so that an edit there
+/// changes other fields too. An empty range stands for an insertion.
+pub fn is_aliased(text: &str, bytes: &Range<usize>) -> bool {
+    // The anchors of the open lists and maps, and the bytes from the first to the last scalar of each anchor.
+    let (mut open, mut anchored) = (Vec::new(), HashMap::<usize, Range<usize>>::new());
+    for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
+        match &event {
+            Event::SequenceStart { .. } | Event::MappingStart { .. } => open.push(event.anchor_id()),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => open.truncate(open.len().saturating_sub(1)),
+            Event::Scalar { .. } => {
+                let Some(at) = span.byte_range().filter(|at| !at.is_empty()) else { continue };
+                for anchor in open.iter().copied().chain([event.anchor_id()]).flatten() {
+                    anchored.entry(anchor).or_insert_with(|| at.clone()).end = at.end;
+                }
+            }
+            _ => {
+                let repeated = event.alias_id().and_then(|anchor| anchored.get(&anchor));
+                if repeated.is_some_and(|value| bytes.start < value.end && value.start <= bytes.end) {
+                    return true;
+                }
+            }
+        }
+    }
+    false
+}
+
 /// Returns the size of a YAML text for [`crate::compute::run_cpu_bound`]. A text that may have
 /// aliases counts as large, because each alias can add thousands of values.
 pub fn expanded_size(text: &str) -> usize {
