@@ -394,7 +394,7 @@ impl Cluster {
         let (what, timeout) = (format!("Pod {namespace}/{pod}"), self.timeout().max(LOGS_TAKE));
         let call = ApiCall { timeout, returns_object: false, asks_node: true, ..self.reading(path, &what) };
         let text = self.call(call).await?;
-        Ok(String::from_utf8_lossy(&text).into_owned())
+        log_from(&text)
     }
 
     /// Returns the version of the API server, for example `v1.36.1`.
@@ -479,6 +479,16 @@ impl Cluster {
     }
 }
 
+/// If the node has removed a container, the kubelet sends its error as the log, with the status 200.
+fn log_from(answer: &[u8]) -> Result<String> {
+    let text = String::from_utf8_lossy(answer);
+    if text.starts_with("unable to retrieve container logs for ") && text.lines().count() == 1 {
+        let message = "the node has already removed this run of the container, and its log".into();
+        return Err(ClusterError::Invalid { message });
+    }
+    Ok(text.into_owned())
+}
+
 fn write_query(mode: WriteMode<'_>) -> String {
     let mut pairs = vec![("fieldManager", FIELD_MANAGER.to_string()), ("fieldValidation", "Strict".into())];
     if matches!(mode, WriteMode::DryRun) {
@@ -491,5 +501,18 @@ pub(in crate::client) fn what(object: &ObjectRef) -> String {
     match &object.namespace {
         Some(namespace) => format!("{} {namespace}/{}", object.kind, object.name),
         None => format!("{} {}", object.kind, object.name),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_of_a_kubelet_is_no_log() {
+        let error = "unable to retrieve container logs for containerd://1f3c";
+        assert!(matches!(log_from(error.as_bytes()), Err(ClusterError::Invalid { .. })));
+        let log = format!("{error}\ntrying again\n");
+        assert_eq!(log_from(log.as_bytes()).unwrap(), log);
     }
 }
