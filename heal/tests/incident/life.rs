@@ -83,6 +83,23 @@ fn an_alert_changes_only_its_own_open_incident() {
 }
 
 #[test]
+fn a_symptom_is_healed_if_it_ends_after_the_verified_fix_of_its_cause_began() {
+    let (cause, alert) = open(&firing("A", "checkout", 0), 10);
+    let cause = cause.record_proposal("r", request_id(7), at(11)).unwrap();
+    let cause = over(cause.record_run_start(request_id(7), at(50)).unwrap(), &alert, 60);
+    for (result, ended, expected) in [
+        (HealingResult::Effective, 70, End::Healed { request: request_id(7) }),
+        (HealingResult::Effective, 40, End::Itself),
+        (HealingResult::Ineffective, 70, End::Itself),
+    ] {
+        let cause = cause.clone().record_result(request_id(7), result, at(90)).unwrap();
+        let (symptom, alert) = open(&firing("A", "cart", 0), 10);
+        assert_eq!(symptom.end_as_symptom_of(&cause), None);
+        assert_eq!(over(symptom, &alert, ended).end_as_symptom_of(&cause), Some(expected));
+    }
+}
+
+#[test]
 fn an_incident_is_healed_if_a_healing_was_verified() {
     let (incident, alert) = open(&firing("A", "checkout", 0), 10);
     let incident = incident.record_proposal("r", request_id(7), at(11)).unwrap();

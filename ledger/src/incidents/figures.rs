@@ -156,8 +156,7 @@ impl Incidents<'_> {
         );
         let mut rows = query.fetch(&self.pool);
         let mut ends: BTreeMap<&str, i64> = BTreeMap::new();
-        while let Some(row) = rows.try_next().await.map_err(sql("read statistics about incidents"))? {
-            let Some((incident, _)) = IncidentRow::open(row, &self) else { continue };
+        let mut count = |incident: Incident| {
             let end = match incident.end {
                 None => "open",
                 Some(End::Healed { request }) if failed.contains(&request.0) => "returned",
@@ -168,6 +167,19 @@ impl Incidents<'_> {
                 Some(End::Expired) => "expired",
             };
             *ends.entry(end).or_default() += 1;
+        };
+        let mut symptoms = Vec::new();
+        while let Some(row) = rows.try_next().await.map_err(sql("read statistics about incidents"))? {
+            match IncidentRow::open(row, &self) {
+                Some((incident, handling)) if handling.parent().is_some() => symptoms.push((incident, handling)),
+                Some((incident, _)) => count(incident),
+                None => {}
+            }
+        }
+        drop(rows);
+        self.credit_fixes_of_causes(&mut symptoms).await?;
+        for (symptom, _) in symptoms {
+            count(symptom);
         }
         let mut ends: Vec<(String, i64)> = ends.into_iter().map(|(end, count)| (end.into(), count)).collect();
         ends.sort_by_key(|(_, count)| Reverse(*count));

@@ -95,6 +95,24 @@ impl Incidents<'_> {
         Ok(self.signed_incidents(rows))
     }
 
+    /// Gives symptoms the end that people see: healed, if the fix of their cause has ended them.
+    pub async fn credit_fixes_of_causes(self, all: &mut [(Incident, Handling)]) -> Result<()> {
+        let cause_of = |incident: &Incident, handling: &Handling| {
+            handling.parent().filter(|_| incident.end == Some(model::incident::End::Itself))
+        };
+        let ids = Vec::from_iter(all.iter().filter_map(|(incident, handling)| cause_of(incident, handling)));
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let causes = self.incidents_with(&ids).await?;
+        for (incident, handling) in all {
+            if let Some((cause, _)) = causes.iter().find(|(cause, _)| handling.parent() == Some(cause.id)) {
+                incident.end = incident.end_as_symptom_of(cause);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns a page of incidents that opened since a time, oldest first. `after` is the last
     /// incident of the previous page.
     pub async fn incidents_since(

@@ -56,6 +56,7 @@ impl App {
         let mut rows = self.ledger.incidents().incidents_with(&ids).await?;
         // The ranking is not signed, so check the permissions again.
         rows.retain(|(incident, _)| may_read(&incident.group));
+        self.ledger.incidents().credit_fixes_of_causes(&mut rows).await?;
         Ok(IncidentList { rows, more: rest.len() - ids.len(), may_have_more })
     }
 }

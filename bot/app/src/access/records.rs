@@ -72,7 +72,8 @@ impl App {
         id: IncidentId,
         now: Timestamp,
     ) -> Result<Option<(Incident, Handling)>, LedgerError> {
-        let found = self.ledger.incidents().incident(id).await?;
+        let mut found = self.ledger.incidents().incident(id).await?;
+        self.ledger.incidents().credit_fixes_of_causes(found.as_mut_slice()).await?;
         Ok(found.filter(|(incident, _)| self.may_query(who, &guard::incident(&incident.group), now).is_ok()))
     }
 
@@ -89,6 +90,7 @@ impl App {
         let mut incidents = self.ledger.incidents().find_incidents(&search).await?;
         incidents.retain(|(incident, _)| self.may_query(who, &guard::incident(&incident.group), now).is_ok());
         incidents.truncate(limit as usize);
+        self.ledger.incidents().credit_fixes_of_causes(&mut incidents).await?;
         Ok(incidents)
     }
 

@@ -25,7 +25,9 @@ pub async fn incident(
     details: bool,
     now: Timestamp,
 ) -> Result<Option<Card>, LedgerError> {
-    let Some((incident, handling)) = app.ledger.incidents().incident(id).await? else { return Ok(None) };
+    let mut found = app.ledger.incidents().incident(id).await?;
+    app.ledger.incidents().credit_fixes_of_causes(found.as_mut_slice()).await?;
+    let Some((incident, handling)) = found else { return Ok(None) };
     let alerts = app.ledger.incidents().alerts(id).await?;
     let by_hand = resolved_by_hand(app, &incident).await?;
     let request = match by_hand.or(handling.request) {

@@ -26,7 +26,8 @@ pub(super) async fn read_symptoms(
     since: Timestamp,
 ) -> Result<Vec<TimelineLine>, LedgerError> {
     let filter = IncidentFilter { since: Some(since), ..subject.incident_filter(MAX_ROWS_PER_SOURCE) };
-    let incidents = ledger.incidents().find_incidents(&filter).await?;
+    let mut incidents = ledger.incidents().find_incidents(&filter).await?;
+    ledger.incidents().credit_fixes_of_causes(&mut incidents).await?;
     let mut found: Vec<TimelineLine> =
         incidents.iter().flat_map(|(incident, _)| incident_lines(incident)).collect();
     // Skip the events of nodes, which `read_changes` returns.

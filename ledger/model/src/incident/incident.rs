@@ -294,6 +294,16 @@ impl Incident {
         self.times.recovered.filter(|_| self.end.is_some())
     }
 
+    /// Returns how a symptom of `cause` has ended for its readers. Its alerts usually resolve before the
+    /// fix of the cause is verified, and an ended incident never changes, so this is not stored.
+    pub fn end_as_symptom_of(&self, cause: &Incident) -> Option<End> {
+        let follows_fix = cause.times.acted.zip(self.recovered_at()).is_some_and(|(fix, end)| fix <= end);
+        match (&self.end, &cause.end) {
+            (Some(End::Itself), Some(End::Healed { .. })) if follows_fix => cause.end.clone(),
+            _ => self.end.clone(),
+        }
+    }
+
     /// Returns when the problem was seen to end.
     pub fn recovered_at(&self) -> Option<Timestamp> {
         self.harm_ended.or(self.times.recovered).filter(|_| self.end != Some(End::Expired))
