@@ -3,6 +3,7 @@
 
 mod claims;
 mod compare;
+mod leftovers;
 mod plan;
 mod predict;
 mod render;

@@ -2,6 +2,7 @@
 //! The plan contains everything that a chart creates, so people approve exactly these objects.
 
 use super::compare::{Comparison, Transition, compare};
+use super::leftovers::leftovers;
 use super::predict::{ApplyMethod, HelmOperation};
 use super::render::{busy_error, render};
 use crate::catalogue::definition::RELEASE;
@@ -15,7 +16,7 @@ use model::{Correction, Flow, Phase, Request, RequestId, StepState, UndoWhen};
 use std::collections::BTreeSet;
 use text::mask::Secrets;
 
-/// [`recent_values`] reads at most this many revisions. Helm keeps as many by default.
+/// A plan reads at most this many revisions. Helm keeps as many by default.
 const MAX_RECENT_REVISIONS: usize = 10;
 /// [`recent_values`] reads no further revision once it has this many bytes of JSON, or of memory.
 const MAX_RECENT_VALUES: usize = 4 << 20;
@@ -80,10 +81,11 @@ pub async fn plan(context: PlanContext<'_>, operation: HelmOperation) -> Result<
         apply_method: change.apply_method,
     };
     let mut comparison = compare(&context, &release, transition).await?;
-    // Helm deletes only the objects of the one revision that it replaces. For a rollback, that is
-    // the newest one, so a single failure leaves nothing behind.
-    if history.len() > 1 && count_failed(&history) > usize::from(operation == HelmOperation::Rollback) {
-        comparison.blast.notes.push(Note::LeftBehind);
+    let failed = count_failed(&history);
+    if failed > 0 {
+        let recent = &history[..history.len().min(failed + 1).min(MAX_RECENT_REVISIONS)];
+        let note = Box::pin(leftovers(&context, recent, &comparison.objects)).await;
+        comparison.blast.notes.extend(note);
     }
     let mut plan = assemble_plan(&context, &release, &history, change, comparison);
     if let Some((request, before)) = corrected {

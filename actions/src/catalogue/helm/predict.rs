@@ -258,7 +258,7 @@ fn other_owner<'a>(live: &'a Value, release: &'a model::Target) -> Option<(&'a s
 }
 
 /// Returns true if an object has the label and the annotations of a release.
-fn belongs_to(live: &Value, release: &model::Target) -> bool {
+pub fn belongs_to(live: &Value, release: &model::Target) -> bool {
     objects::label(live, MANAGED_BY_LABEL) == Some(MANAGED_BY_HELM)
         && annotation(live, RELEASE_NAME_ANNOTATION) == Some(release.name.as_str())
         && annotation(live, RELEASE_NAMESPACE_ANNOTATION) == release.namespace.as_deref()

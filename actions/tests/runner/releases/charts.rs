@@ -84,14 +84,17 @@ async fn a_plan_hides_the_password_of_a_failed_revision_and_warns_about_its_obje
     env.ends(request(install(env, "ann", &chart, "password: first-one").await).id, RequestState::Succeeded)
         .await;
     let values = format!("password: {SECRET}");
-    env.ends(request(upgrade(env, &chart, &values).await).id, RequestState::Succeeded).await;
+    let larger = helm.upload("1.1.0", &format!("{COPIES}---{LEVEL}")).await;
+    env.ends(request(upgrade(env, &larger, &values).await).id, RequestState::Succeeded).await;
     runner.stop().await;
     helm.mark(1, "deployed");
     helm.mark(2, "failed");
     let plan = request(upgrade(env, &chart, "password: third-one").await).plan.clone();
     let (diff, notes) = (&plan.diff, plan.blast.note_lines().join("; "));
     assert!(diff.contains("-  login: app (hidden") && !diff.contains(SECRET), "{diff}");
-    assert!(notes.contains("Helm may leave objects"), "{notes}");
+    assert!(notes.contains("Helm will not delete ConfigMap level;"), "{notes}");
+    let plan = request(upgrade(env, &larger, "password: third-one").await).plan.clone();
+    assert!(!plan.blast.note_lines().concat().contains("will not delete"), "{:?}", plan.blast);
 }
 
 #[tokio::test]

@@ -370,11 +370,8 @@ pub enum Note {
     UndoKeeps { kind: String, name: String },
     #[error("Flux will revert this; change HelmRelease {owner} instead")]
     FluxRelease { owner: String },
-    #[error(
-        "the last revision is not deployed, so Helm may leave objects of recent revisions behind; look \
-         for them afterwards"
-    )]
-    LeftBehind,
+    #[error("because of a failed revision, Helm will not delete {objects}; do that afterwards")]
+    LeftBehind { objects: String },
     #[error(
         "an interrupted attempt may have installed the CustomResourceDefinitions of the chart, and they \
          remain even if this plan does not run"
