@@ -2,12 +2,13 @@
 //! Reading and incidents change no cluster, so plans, freezes and caps do not apply.
 
 use super::compiled::Policy;
+use super::condition::holds;
 use super::evaluate::Evaluation;
-use super::rule::{PolicyRule, QUERY, Then};
+use super::rule::{BREAK_GLASS, PolicyRule, QUERY, Then};
 use super::types::{Access, IncidentAction, Principal, Scope};
 use super::vocabulary::Variables;
 use jiff::Timestamp;
-use model::Refusal;
+use model::{Actor, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A rule's refusal of a query or an incident action.
@@ -69,6 +70,31 @@ impl Policy {
             matches.unwrap_or(!refuses(rule))
         });
         first.is_some_and(refuses)
+    }
+
+    /// Returns false if the rules refuse a person the action `access.query`, whatever its details are.
+    /// The cluster is unknown if its name is empty and it has no `labels`.
+    pub fn might_allow(
+        &self,
+        who: &Principal,
+        identity: &Actor,
+        access: &Access,
+        labels: Option<&BTreeMap<String, String>>,
+        now: Timestamp,
+    ) -> bool {
+        let (action, cluster, scope) = (access.query.as_str(), access.cluster.as_str(), Some(&access.scope));
+        let variables = Variables { who, action, cluster, labels, scope, change: None, now, zone: self.zone };
+        let context = variables.bind_for_form(identity, &self.env);
+        let passes = |key: &str| {
+            self.rules.iter().filter(|rule| rule.actions.contains(key)).find_map(|rule| {
+                let permits = !matches!(rule.then, Then::Refuse { .. });
+                holds(rule.when.as_ref(), &context).unwrap_or(permits).then_some(permits)
+            })
+        };
+        match IncidentAction::ALL.contains(&action) {
+            true => passes(action).unwrap_or(true),
+            false => [action, BREAK_GLASS].into_iter().any(|key| passes(key) == Some(true)),
+        }
     }
 
     /// Checks whether a person may act on an incident. The person must also be allowed to read the

@@ -134,13 +134,29 @@ fn plain_command(command: &str) -> Option<String> {
 }
 
 impl<'v> Variables<'v> {
+    fn actor(&self, identity: Option<&'v Actor>) -> Boxed<'v> {
+        let groups = self.who.groups.iter().map(|group| text(group)).collect::<Vec<_>>();
+        let mut actor = vec![("person", text(&self.who.person.0)), ("groups", list(groups))];
+        if let Some(identity) = identity {
+            actor.extend([("id", text(identity.as_str())), ("kind", text(identity.kind()))]);
+        }
+        record(actor)
+    }
+
+    /// Like [`Variables::bind`], for a form that `identity` has not filled in yet. The form can plan
+    /// a start, so the time is unknown.
+    pub fn bind_for_form(&self, identity: &'v Actor, env: &Arc<Env>) -> Context<'v, 'v> {
+        let mut context = self.bind(env);
+        context.add_variable_as_val("actor", self.actor(Some(identity)));
+        context.add_variable_as_val("healing_rule", text(""));
+        context.add_variable_as_val("time", record([]));
+        context
+    }
+
     /// Creates the CEL context in which conditions are evaluated.
     pub fn bind(&self, env: &Arc<Env>) -> Context<'v, 'v> {
         let mut context = Context::with_env(Arc::clone(env));
-        let groups = self.who.groups.iter().map(|group| text(group)).collect::<Vec<_>>();
-        let mut actor = vec![("person", text(&self.who.person.0)), ("groups", list(groups))];
         if let Some(change) = &self.change {
-            actor.extend([("id", text(change.actor.as_str())), ("kind", text(change.actor.kind()))]);
             if let Some(parameters) = change.parameters(self.action) {
                 context.add_variable_as_val("params", parameters);
             }
@@ -178,7 +194,7 @@ impl<'v> Variables<'v> {
             let target = name("cluster").into_iter().chain(namespace);
             context.add_variable_as_val("target", record(target));
         }
-        context.add_variable_as_val("actor", record(actor));
+        context.add_variable_as_val("actor", self.actor(self.change.as_ref().map(|change| change.actor)));
         if !self.action.is_empty() {
             context.add_variable_as_val("action", text(self.action));
         }

@@ -11,7 +11,7 @@ use futures::TryStreamExt;
 use jiff::Timestamp;
 use model::IncidentId;
 use model::event::{Event, Fingerprint};
-use model::incident::{Alert, Group, Handling, Incident, Silence};
+use model::incident::{Alert, End, Group, Handling, Incident, Silence};
 use sqlx::{AssertSqlSafe, Postgres, QueryBuilder};
 use uuid::Uuid;
 
@@ -98,7 +98,7 @@ impl Incidents<'_> {
     /// Gives symptoms the end that people see: healed, if the fix of their cause has ended them.
     pub async fn credit_fixes_of_causes(self, all: &mut [(Incident, Handling)]) -> Result<()> {
         let cause_of = |incident: &Incident, handling: &Handling| {
-            handling.parent().filter(|_| incident.end == Some(model::incident::End::Itself))
+            handling.parent().filter(|_| incident.end == Some(End::Itself))
         };
         let ids = Vec::from_iter(all.iter().filter_map(|(incident, handling)| cause_of(incident, handling)));
         if ids.is_empty() {

@@ -1,5 +1,6 @@
 //! The page `/help` lists all commands.
 
+use super::rooms::offers;
 use crate::console::auth::viewer::Viewer;
 use crate::console::draw::layout::{CurrentPage, page};
 use app::App;
@@ -23,7 +24,7 @@ pub(crate) async fn page_of(State(app): State<App>, viewer: Viewer) -> Html {
                         h2 { (group[0].group) }
                         @for command in group {
                             article id=(command.name) {
-                                @if grammar::fields(&app.grammar, &command.name).is_some() {
+                                @if grammar::fields(&app.grammar, &command.name).is_some() && offers(&app, &viewer, &command.name, None, None) {
                                     a.button href={ "/commands/" (command.name) } aria-label={ "Form for " (command.name) } { "Form" }
                                 }
                                 details {

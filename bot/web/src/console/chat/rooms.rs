@@ -3,6 +3,7 @@
 
 use crate::console::auth::viewer::Viewer;
 use crate::console::problem::ErrorPage;
+use actions::policy::{Access, IncidentAction, Scope};
 use app::cards::{ButtonAction, Card, request};
 use app::settings::Room;
 use app::{App, access};
@@ -14,9 +15,23 @@ pub fn rooms<'a>(app: &'a App, viewer: &'a Viewer) -> impl Iterator<Item = &'a R
     app.config.console_rooms().filter(|room| room.has(&viewer.groups))
 }
 
-/// Whether the viewer can use the form of an action.
-pub fn offers(app: &App, viewer: &Viewer, action: &str) -> bool {
-    app.policy.current().enables_action(action) && rooms(app, viewer).any(|room| room.allows_command(action))
+/// [`offers`] for one viewer.
+pub type Offers<'a> = &'a dyn Fn(&str, Option<&str>, Option<&str>) -> bool;
+
+/// Whether the viewer may be able to use the form of a command. `None` stands for any cluster or
+/// namespace.
+pub fn offers(app: &App, viewer: &Viewer, command: &str, cluster: Option<&str>, namespace: Option<&str>) -> bool {
+    let action = match command {
+        "maintenance" | "inspect-accept" => Some(IncidentAction::Silence.as_str()),
+        _ => app.catalogue.action(command).map(|_| command),
+    };
+    let passes = |action: &str| {
+        let labels = cluster.map(|name| app.labels(name));
+        let (cluster, scope) = (cluster.unwrap_or_default().into(), Scope::of(namespace));
+        let access = Access { query: action.into(), cluster, scope };
+        app.policy.current().might_allow(&viewer.who(), &viewer.actor, &access, labels.as_ref(), app.now())
+    };
+    rooms(app, viewer).any(|room| room.allows_command(command)) && action.is_none_or(passes)
 }
 
 pub fn room_id(app: &App, viewer: &Viewer, room: &str) -> Result<RoomId, ErrorPage> {

@@ -1,5 +1,6 @@
 //! Draws the findings of inspections in a cluster, as a page or as a file.
 
+use crate::console::chat::rooms::Offers;
 use super::{parts::time, prose::prose};
 use actions::inspection::{UNAPPROVED, check};
 use app::address;
@@ -16,8 +17,8 @@ const MAX_OBJECTS_PER_PROBLEM: usize = 100;
 pub struct FindingsReport<'a> {
     pub cluster: &'a str,
     pub results: &'a [CheckResult],
-    /// Whether to draw a page with links. A file has no links, but lists all objects.
-    pub has_links: bool,
+    /// `None` for a file, which has no links, but lists all objects.
+    pub offers: Option<Offers<'a>>,
 }
 
 /// Draws the findings as a standalone HTML file.
@@ -47,7 +48,7 @@ impl FindingsReport<'_> {
             h1 { "Findings in " (self.cluster) }
             @if self.results.is_empty() { p.empty { "No inspection has run yet." } }
             @else { p { (summary(self.results)) } }
-            @if self.has_links { div.buttons {
+            @if self.offers.is_some() { div.buttons {
                 a.button.primary href={ "/commands/inspect?cluster=" (self.cluster) } { "Inspect now" }
                 a.button href="?as=html" { "Save as HTML" }
                 a.button href="?as=json" { "Save as JSON" }
@@ -57,7 +58,7 @@ impl FindingsReport<'_> {
                 h2 { "Accepted" }
                 ul.list { @for (group, one) in &accepted { li {
                     span { (visible::line(&group.advice.title)) ": " (visible::line(&one.place())) }
-                    @if self.has_links {
+                    @if self.is_offered("inspect-accept", one) {
                         a.button href={ "/commands/inspect-accept?end=on&id=" (one.short()) }
                             aria-label={ "Take back the acceptance of " (visible::line(&one.name)) } { "Take back" }
                     }
@@ -91,7 +92,7 @@ impl FindingsReport<'_> {
             3 => "waiting",
             _ => "neutral",
         };
-        let shown = if self.has_links { MAX_OBJECTS_PER_PROBLEM } else { usize::MAX };
+        let shown = if self.offers.is_some() { MAX_OBJECTS_PER_PROBLEM } else { usize::MAX };
         html! {
             section aria-label=(visible::line(&advice.title)) {
                 h2 { (visible::line(&advice.title)) " " span class={ "pill tone-" (tone) } { "severity " (advice.severity) } }
@@ -104,7 +105,7 @@ impl FindingsReport<'_> {
 
     fn object(&self, group: &Findings, one: &StoredFinding, is_new: bool) -> Html {
         let namespace = one.namespace.as_deref();
-        let page = address::object(self.cluster, namespace, &one.kind, &one.name).filter(|_| self.has_links);
+        let page = address::object(self.cluster, namespace, &one.kind, &one.name).filter(|_| self.offers.is_some());
         html! {
             li {
                 span {
@@ -115,9 +116,11 @@ impl FindingsReport<'_> {
                     " " span.small { (one.kind) @if let Some(namespace) = namespace { " in " (namespace) } }
                     @if is_new { " " span.pill.tone-working { "New" } }
                 }
-                @if self.has_links { div.buttons {
+                @if self.offers.is_some() { div.buttons {
                     @if let Some(fix) = self.fix(group, one) { a.button href=(fix.0) { (fix.1) } }
-                    a.button href=(self.accept(group, one)) aria-label={ "Accept " (visible::line(&one.name)) } { "Accept" }
+                    @if let Some(form) = self.accept(group, one) {
+                        a.button href=(form) aria-label={ "Accept " (visible::line(&one.name)) } { "Accept" }
+                    }
                 } }
                 p.small { (visible::line(&one.detail)) " · since " (time(one.since)) " · " code.id data-copy { (one.short()) } }
             }
@@ -125,11 +128,16 @@ impl FindingsReport<'_> {
     }
 
     /// Returns the URL of the form that accepts a finding or an unapproved change.
-    fn accept(&self, group: &Findings, one: &StoredFinding) -> String {
-        match group.advice.name == UNAPPROVED {
-            true => self.form("drift-accept", one),
-            false => format!("/commands/inspect-accept?id={}", one.short()),
-        }
+    fn accept(&self, group: &Findings, one: &StoredFinding) -> Option<String> {
+        let (command, form) = match group.advice.name == UNAPPROVED {
+            true => ("drift-accept", self.form("drift-accept", one)),
+            false => ("inspect-accept", format!("/commands/inspect-accept?id={}", one.short())),
+        };
+        self.is_offered(command, one).then_some(form)
+    }
+
+    fn is_offered(&self, command: &str, one: &StoredFinding) -> bool {
+        self.offers.is_some_and(|offers| offers(command, Some(self.cluster), one.namespace.as_deref()))
     }
 
     /// Returns the URL of the filled form for a command about the object.
@@ -145,7 +153,7 @@ impl FindingsReport<'_> {
             action.definition().targets.kinds.contains(&one.kind.as_str())
         };
         // Check the object's kind only for actions. The query `logs` also accepts pods.
-        if !capacity::BUILT_IN.action(command).is_none_or(fits) {
+        if !capacity::BUILT_IN.action(command).is_none_or(fits) || !self.is_offered(command, one) {
             return None;
         }
         Some((self.form(command, one), label(command)))

@@ -4,13 +4,14 @@ use super::home::{Capacity, capacity};
 use super::layout::{CurrentPage, page};
 use super::parts::tone;
 use crate::console::auth::viewer::Viewer;
+use crate::console::chat::rooms::Offers;
 use app::address;
 use app::cards::visible;
 use app::fleet::{Fleet, FleetPool, FleetRow, Order, Totals};
 use app::settings::Prices;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use maud::{DOCTYPE, Html, html};
-use model::Target;
+use model::{Target, action_name};
 
 /// The page sums up the workloads after these in one row.
 const MAX_ROWS: usize = 200;
@@ -25,12 +26,13 @@ pub struct CapacityPage<'a> {
     pub namespace: Option<&'a str>,
     pub full: &'a Capacity,
     pub prices: &'a Prices,
+    pub offers: Offers<'a>,
 }
 
 impl CapacityPage<'_> {
     pub fn draw(&self, viewer: &Viewer) -> Html {
         let rows = &self.fleet.rows;
-        let table = FleetTable { rows, prices: self.prices, is_page: true };
+        let table = FleetTable { rows, prices: self.prices, offers: Some(self.offers) };
         let main = html! {
             h1 { "Capacity" }
             (self.filter())
@@ -39,7 +41,7 @@ impl CapacityPage<'_> {
                 (table.totals())
                 form.fleet method="get" action="/capacity/resize" {
                     (table.table())
-                    @if rows.iter().any(FleetRow::can_resize) {
+                    @if rows.iter().take(MAX_ROWS).any(|row| table.can_resize(row)) {
                         div.buttons {
                             button.button.primary { "Resize selected…" }
                             span.small { "One request for each cluster. If Git manages them, its card offers one pull request." }
@@ -48,7 +50,11 @@ impl CapacityPage<'_> {
                 }
             }
             @for pool in &self.fleet.pools {
-                p { (visible::line(&pool.in_words(self.prices))) " " a.button href=(pool_form(pool)) { "Propose a plan" } }
+                @let is_offered = (self.offers)("spare-nodes", Some(&pool.cluster), None);
+                p {
+                    (visible::line(&pool.in_words(self.prices)))
+                    @if is_offered { " " a.button href=(pool_form(pool)) { "Propose a plan" } }
+                }
             }
             div.fleet-full { (capacity(self.full)) }
         };
@@ -82,11 +88,19 @@ impl CapacityPage<'_> {
 struct FleetTable<'a> {
     rows: &'a [FleetRow],
     prices: &'a Prices,
-    /// False in a file, which has all rows and no links.
-    is_page: bool,
+    /// `None` in a file, which has all rows and no links.
+    offers: Option<Offers<'a>>,
 }
 
 impl FleetTable<'_> {
+    fn is_offered(&self, command: &str, target: &Target) -> bool {
+        self.offers.is_some_and(|offers| offers(command, Some(&target.cluster), target.namespace.as_deref()))
+    }
+
+    fn can_resize(&self, row: &FleetRow) -> bool {
+        row.can_resize() && self.is_offered(action_name::RESIZE, &row.target)
+    }
+
     fn totals(&self) -> Html {
         let totals = Totals::of(self.rows);
         html! {
@@ -101,7 +115,7 @@ impl FleetTable<'_> {
 
     fn table(&self) -> Html {
         let (shown, rest) =
-            self.rows.split_at(self.rows.len().min(if self.is_page { MAX_ROWS } else { usize::MAX }));
+            self.rows.split_at(self.rows.len().min(if self.offers.is_some() { MAX_ROWS } else { usize::MAX }));
         html! {
             div.scroll tabindex="0" role="group" aria-label="Workloads" {
                 table.rows {
@@ -133,11 +147,11 @@ impl FleetTable<'_> {
         html! {
             tr {
                 td.pick {
-                    @if self.is_page && row.can_resize() {
+                    @if self.can_resize(row) {
                         input type="checkbox" name="pick" value=(target.key()) aria-label={ "Select " (visible::line(&target.name)) ", " (visible::line(&place)) };
                     }
                     div {
-                        a href=[address::target(target).filter(|_| self.is_page)] { (visible::line(&target.name)) }
+                        a href=[address::target(target).filter(|_| self.offers.is_some())] { (visible::line(&target.name)) }
                         p.small { (visible::line(&place)) }
                     }
                 }
@@ -150,7 +164,7 @@ impl FleetTable<'_> {
                     @if row.extra().is_positive() { p.small { "Costs " (row.extra().words(self.prices)) " more." } }
                     @if let Some(plan) = row.plan_in_words(self.prices) {
                         p { (plan) }
-                        @if self.is_page { p { a.button href=(plan_form(target)) { "Propose a plan" } } }
+                        @if self.is_offered(action_name::HPA, target) { p { a.button href=(plan_form(target)) { "Propose a plan" } } }
                     }
                 }
             }
@@ -182,7 +196,7 @@ pub fn file(
     prices: &Prices,
     charts: &[FleetChart],
 ) -> Html {
-    let table = FleetTable { rows, prices, is_page: false };
+    let table = FleetTable { rows, prices, offers: None };
     html! {
         (DOCTYPE)
         html lang="en" {

@@ -12,6 +12,7 @@ use cluster::Cluster;
 use helm::Revision;
 use maud::{Html, html};
 use model::KnownObject;
+use model::action_name::{HELM_ROLLBACK, HELM_UNINSTALL, HELM_UPGRADE};
 use std::collections::BTreeMap;
 
 /// A release in one cluster.
@@ -21,12 +22,8 @@ pub struct ReleaseInCluster<'a> {
     pub workloads: Vec<&'a KnownObject>,
 }
 
-/// The commands that the reader can use.
-pub struct Forms {
-    pub upgrade: bool,
-    pub rollback: bool,
-    pub uninstall: bool,
-}
+/// Whether the viewer gets the form of a command in a cluster.
+type Forms<'a> = &'a dyn Fn(&str, &str) -> bool;
 
 /// Draws the list. Each release is one entry with all its clusters.
 pub fn list(
@@ -85,9 +82,10 @@ fn status(revision: &Revision) -> Html {
 }
 
 /// Draws a release with all its clusters, in the order of an upgrade.
-pub fn one(viewer: &Viewer, namespace: &str, name: &str, all: &Releases, forms: &Forms) -> Html {
+pub fn one(viewer: &Viewer, namespace: &str, name: &str, all: &Releases, forms: Forms<'_>) -> Html {
+    let can_upgrade_all = all.found.iter().all(|one| forms(HELM_UPGRADE, one.cluster.name()));
     let everywhere = match all.found.as_slice() {
-        [first, rest @ ..] if forms.upgrade && !rest.is_empty() => Some(upgrade(first, rest)),
+        [first, rest @ ..] if can_upgrade_all && !rest.is_empty() => Some(upgrade(first, rest)),
         _ => None,
     };
     let label = match all.troubles.is_empty() {
@@ -113,7 +111,7 @@ pub fn one(viewer: &Viewer, namespace: &str, name: &str, all: &Releases, forms: 
     )
 }
 
-fn on_cluster(found: &InstalledRelease, forms: &Forms) -> Html {
+fn on_cluster(found: &InstalledRelease, forms: Forms<'_>) -> Html {
     let (newest, cluster) = (&found.history[0], found.cluster.name());
     let form =
         |command: &str| address::command(command, cluster, Some(&newest.namespace), &newest.release, &[]);
@@ -122,9 +120,9 @@ fn on_cluster(found: &InstalledRelease, forms: &Forms) -> Html {
         section aria-label=(cluster) {
             h2 { (cluster_badge(cluster, found.cluster.is_production())) " " (status(newest)) }
             div.buttons role="group" aria-label={ "actions for " (cluster) } {
-                @if forms.upgrade { a.button href=(upgrade(found, &[])) { "Upgrade" } }
-                @if forms.rollback && found.history.len() > 1 { a.button href=(form("helm-rollback")) { "Roll back" } }
-                @if forms.uninstall { a.button.danger href=(form("helm-uninstall")) { "Uninstall" } }
+                @if forms(HELM_UPGRADE, cluster) { a.button href=(upgrade(found, &[])) { "Upgrade" } }
+                @if forms(HELM_ROLLBACK, cluster) && found.history.len() > 1 { a.button href=(form("helm-rollback")) { "Roll back" } }
+                @if forms(HELM_UNINSTALL, cluster) { a.button.danger href=(form("helm-uninstall")) { "Uninstall" } }
             }
             dl.facts {
                 div { dt { "Chart" } dd { (visible::line(&content.chart_with_version)) ", revision " (newest.number) } }

@@ -2,6 +2,7 @@
 //! selection to one request.
 
 use crate::console::auth::viewer::Viewer;
+use crate::console::chat::rooms::offers;
 use crate::console::draw::fleet::{CapacityPage, one_for_each_cluster};
 use crate::console::draw::home::Capacity;
 use crate::console::pages::home::runs_out;
@@ -54,8 +55,9 @@ pub(crate) async fn list(
         .retain(|one| one.what.namespace.as_deref().zip(namespace).is_none_or(|(own, wanted)| own == wanted));
     full.shortages.sort_by(|a, b| a.what.days.total_cmp(&b.what.days));
     let prices = &app.config.prices;
+    let offered = |command: &str, cluster: Option<&str>, namespace: Option<&str>| offers(&app, &viewer, command, cluster, namespace);
     let page =
-        CapacityPage { fleet: &fleet, order, clusters: &clusters, cluster, namespace, full: &full, prices };
+        CapacityPage { fleet: &fleet, order, clusters: &clusters, cluster, namespace, full: &full, prices, offers: &offered };
     Ok(page.draw(&viewer))
 }
 

@@ -6,7 +6,7 @@ use super::clusters;
 use super::links::links;
 use super::query::ask;
 use crate::console::auth::viewer::Viewer;
-use crate::console::chat::rooms::rooms;
+use crate::console::chat::rooms::offers;
 use crate::console::draw;
 use crate::console::draw::layout::{CurrentPage, page};
 use crate::console::draw::object::{MeasuredObject, buttons, charts, events as events_of};
@@ -68,7 +68,7 @@ pub(crate) async fn one(
     );
     let (objects, missing) = found?;
     let (running, rest) = split(objects);
-    let is_taken = |command: &str| rooms(&app, &viewer).any(|room| room.allows_command(command));
+    let is_taken = |command: &str| offers(&app, &viewer, command, Some(&name), None);
     Ok(page(
         &name,
         CurrentPage::Clusters,

@@ -2,6 +2,7 @@
 
 use super::cluster::visible_cluster;
 use crate::console::auth::viewer::Viewer;
+use crate::console::chat::rooms::{Offers, offers};
 use crate::console::draw::findings;
 use crate::console::draw::findings::FindingsReport;
 use crate::console::draw::layout::{CurrentPage, page};
@@ -54,7 +55,8 @@ pub(crate) async fn one(
     let (who, now) = (viewer.who(), app.now());
     visible_cluster(&app, &who, &name, now).ok_or(ErrorPage::NotFound("This cluster does not exist."))?;
     let results = app.findings_for(&who, &name, now).await?;
-    let report = FindingsReport { cluster: &name, results: &results, has_links: format.is_none() };
+    let offered: Offers<'_> = &|command, cluster, namespace| offers(&app, &viewer, command, cluster, namespace);
+    let report = FindingsReport { cluster: &name, results: &results, offers: format.is_none().then_some(offered) };
     let file = |end: &str| (CONTENT_DISPOSITION, format!("attachment; filename=\"inspection-{name}.{end}\""));
     Ok(match format {
         Some(ReportFormat::Json) => ([file("json")], Json(&results)).into_response(),

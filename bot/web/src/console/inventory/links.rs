@@ -2,7 +2,7 @@
 
 use crate::console::auth::viewer::Viewer;
 use crate::console::chat::command::EDIT;
-use crate::console::chat::rooms::{offers, rooms};
+use crate::console::chat::rooms::offers;
 use crate::console::draw::object::CommandLink;
 use app::{App, address};
 use model::{Kind, Kinds, MEASURED, Target, action_name, kinds};
@@ -28,13 +28,15 @@ pub fn links(app: &App, viewer: &Viewer, target: &Target) -> (Vec<CommandLink>, 
         let address = address::command(command, &target.cluster, target.namespace.as_deref(), &typed, fields);
         CommandLink { address, label: label.into(), about: about.into(), is_reference: false }
     };
-    let is_taken = |command: &str| rooms(app, viewer).any(|room| room.allows_command(command));
+    let namespace =
+        if target.kind == Kind::Namespace { Some(target.name.as_str()) } else { target.namespace.as_deref() };
+    let is_taken = |command: &str| offers(app, viewer, command, Some(&target.cluster), namespace);
     let fitting: Vec<_> = app
         .catalogue
         .actions()
         .into_iter()
         .filter(|action| action.definition().targets.kinds.contains(&target.kind.as_str()))
-        .filter(|action| offers(app, viewer, action.name()))
+        .filter(|action| is_taken(action.name()))
         .collect();
     let mut usual = Vec::new();
     for (kinds, command, label) in [(WITH_LOGS, "logs", "Show logs"), (MEASURED, "forecast", "Show forecast")]
@@ -52,9 +54,7 @@ pub fn links(app: &App, viewer: &Viewer, target: &Target) -> (Vec<CommandLink>, 
     let has_versions = capacity::BUILT_IN
         .action(action_name::RESTORE)
         .is_some_and(|restore| restore.definition().targets.kinds.contains(&target.kind.as_str()));
-    let namespace =
-        if target.kind == Kind::Namespace { Some(target.name.as_str()) } else { target.namespace.as_deref() };
-    if let Some(namespace) = namespace.filter(|_| has_versions && offers(app, viewer, action_name::APPLY)) {
+    if let Some(namespace) = namespace.filter(|_| has_versions && is_taken(action_name::APPLY)) {
         let place = format!("ns/{namespace}");
         let address = address::command(action_name::APPLY, &target.cluster, None, &place, &[(EDIT, &typed)]);
         usual.push(CommandLink { address, label: "Edit".into(), about: String::new(), is_reference: false });

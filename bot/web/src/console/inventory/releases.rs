@@ -3,7 +3,7 @@
 use crate::console::auth::viewer::Viewer;
 use crate::console::chat::rooms::offers;
 use crate::console::draw::release;
-use crate::console::draw::release::{Forms, ReleaseInCluster};
+use crate::console::draw::release::ReleaseInCluster;
 use crate::console::problem::ErrorPage;
 use app::App;
 use app::releases::{ReleaseFilter, access, find};
@@ -61,7 +61,7 @@ pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Html,
             }
         }
     }
-    let can_install = offers(&app, &viewer, action_name::HELM_INSTALL);
+    let can_install = offers(&app, &viewer, action_name::HELM_INSTALL, None, None);
     Ok(release::list(&viewer, found, &troubles, can_install))
 }
 
@@ -89,10 +89,6 @@ pub(crate) async fn one(
     }
     // Sort production clusters last, because they are upgraded last.
     releases.found.sort_by_key(|one| one.cluster.is_production());
-    let forms = Forms {
-        upgrade: offers(&app, &viewer, action_name::HELM_UPGRADE),
-        rollback: offers(&app, &viewer, action_name::HELM_ROLLBACK),
-        uninstall: offers(&app, &viewer, action_name::HELM_UNINSTALL),
-    };
-    Ok(release::one(&viewer, &namespace, &name, &releases, &forms))
+    let offered = |command: &str, cluster: &str| offers(&app, &viewer, command, Some(cluster), Some(&namespace));
+    Ok(release::one(&viewer, &namespace, &name, &releases, &offered))
 }

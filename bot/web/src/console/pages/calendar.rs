@@ -1,6 +1,7 @@
 //! The page `/calendar`: planned changes, schedules, freezes and maintenance.
 
 use crate::console::auth::viewer::Viewer;
+use crate::console::chat::rooms::offers;
 use crate::console::draw::layout::{CurrentPage, page};
 use crate::console::draw::parts::time;
 use crate::console::problem::ErrorPage;
@@ -13,10 +14,14 @@ use maud::{Html, html};
 
 pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Html, ErrorPage> {
     let all = app.calendar_for(&viewer.who(), app.now()).await?;
-    Ok(draw(&viewer, &all, app.now()))
+    Ok(draw(&app, &viewer, &all))
 }
 
-pub(crate) fn draw(viewer: &Viewer, all: &[CalendarEntry], now: Timestamp) -> Html {
+fn draw(app: &App, viewer: &Viewer, all: &[CalendarEntry]) -> Html {
+    let can_end = |one: &CalendarEntry| {
+        let cluster = one.clusters.first().map(String::as_str);
+        one.kind == MAINTENANCE && offers(app, viewer, "maintenance", cluster, one.namespace.as_deref())
+    };
     page(
         "Calendar",
         CurrentPage::Calendar,
@@ -24,16 +29,18 @@ pub(crate) fn draw(viewer: &Viewer, all: &[CalendarEntry], now: Timestamp) -> Ht
         html! {
             h1 { "Calendar" }
             p { "All planned changes, and the scheduled changes and freezes of the next " (AHEAD.as_hours() / 24) " days." }
-            div.buttons { a.button href="/commands/maintenance" { "Begin maintenance" } }
+            @if offers(app, viewer, "maintenance", None, None) {
+                div.buttons { a.button href="/commands/maintenance" { "Begin maintenance" } }
+            }
             div id="live" data-refresh="5" {
                 @if all.is_empty() { p.empty { "Nothing is planned." } }
-                ul.list { @for one in all { (line(one, now)) } }
+                ul.list { @for one in all { (line(one, can_end(one), app.now())) } }
             }
         },
     )
 }
 
-fn line(one: &CalendarEntry, now: Timestamp) -> Html {
+fn line(one: &CalendarEntry, can_end: bool, now: Timestamp) -> Html {
     let text = visible::line(&one.text);
     html! {
         li {
@@ -44,7 +51,7 @@ fn line(one: &CalendarEntry, now: Timestamp) -> Html {
                 }
                 " " span.pill.tone-neutral { (one.kind) }
             }
-            @if one.kind == MAINTENANCE {
+            @if can_end {
                 @let verb = if one.from > now { "Cancel" } else { "End" };
                 a.button href=(end(one)) aria-label={ (verb) " the maintenance of " (visible::line(&one.place())) } { (verb) }
             }

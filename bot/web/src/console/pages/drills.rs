@@ -19,7 +19,7 @@ pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Html,
     for (request, report) in reports::newest(&app, &viewer.who(), PAGE, now).await? {
         all.push((ListedRequest::read(&app.ledger, request, now).await?, report));
     }
-    Ok(drill::list(&viewer, &all, offers(&app, &viewer, model::action_name::DRILL)))
+    Ok(drill::list(&viewer, &all, offers(&app, &viewer, model::action_name::DRILL, None, None)))
 }
 
 /// Handles `GET /drills/{id}`, with the id of the drill's request.

@@ -1,6 +1,7 @@
 //! The page `/rules` shows the active healing rules and runbooks.
 
 use crate::console::auth::viewer::Viewer;
+use crate::console::chat::rooms::offers;
 use crate::console::draw::layout::{CurrentPage, page};
 use app::App;
 use app::cards::visible;
@@ -42,7 +43,9 @@ pub(crate) async fn list(State(app): State<App>, viewer: Viewer) -> Html {
                 h2 id="runbooks" { "Runbooks" }
                 div.help { @for runbook in grammar::described(&app.grammar).iter().filter(|one| one.group == grammar::RUNBOOKS) {
                     article {
-                        a.button href={ "/commands/" (runbook.name) } aria-label={ "Form for " (runbook.name) } { "Form" }
+                        @if offers(&app, &viewer, &runbook.name, None, None) {
+                            a.button href={ "/commands/" (runbook.name) } aria-label={ "Form for " (runbook.name) } { "Form" }
+                        }
                         details {
                             summary { code { (runbook.name) } " " (visible::line(&runbook.about)) }
                             pre.code tabindex="0" { (visible::block(&runbook.details)) }
