@@ -14,6 +14,7 @@ use crate::commands::inventory::drift;
 use crate::commands::inventory::drift::DriftClickOutcome;
 use crate::commands::line::room_refusal_card;
 use crate::commands::reply::{Caller, Reply};
+use crate::commands::suggest::nearest::without_refused;
 use crate::commands::{files, line};
 use crate::shown::Shown;
 use crate::{App, access, cards, shown};
@@ -278,11 +279,25 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
         Reply::Private(card) | Reply::PrivateError(card) => InboxOutcome::Private(*card),
         Reply::Refused(refusal) => InboxOutcome::Private(refused(app, inbound, &refusal).await?),
     };
-    if matches!(handled, InboxOutcome::Shown) {
-        app.ledger.chat().mark_handled(inbound).await?;
-    }
+    let handled = match handled {
+        InboxOutcome::Private(card) => InboxOutcome::Private(with_usable_buttons(app, inbound, card).await?),
+        InboxOutcome::Shown => {
+            app.ledger.chat().mark_handled(inbound).await?;
+            InboxOutcome::Shown
+        }
+    };
     app.metrics.inbox_duration.observe(app.now().duration_since(inbound.at).as_secs_f64().max(0.0));
     Ok(handled)
+}
+
+async fn with_usable_buttons(app: &App, inbound: &ClaimedEvent, card: Card) -> Result<Card, LedgerError> {
+    if card.buttons.is_empty() {
+        return Ok(card);
+    }
+    Ok(match app.gate.who(&inbound.actor).await? {
+        Some(who) => without_refused(app, &inbound.actor, &who, card, inbound.at),
+        None => card,
+    })
 }
 
 /// If the reply is late, tells the person to wait. Then renews the claim until the reply is ready.

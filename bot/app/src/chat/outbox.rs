@@ -10,6 +10,7 @@ use super::{ceiling, symptom};
 use crate::App;
 use crate::access::is_direct_channel;
 use crate::cards::{Card, Tone, draw, incident, request, summary};
+use crate::commands::suggest::nearest::without_refused;
 use crate::shown::{Audience, card_for};
 use connect::trace;
 use futures::FutureExt;
@@ -427,8 +428,9 @@ async fn draw_fixed(app: &App, content: &Value) -> Result<Card, String> {
 
 /// Returns a card without the parts that this person may not see.
 async fn for_person(app: &App, actor: &Actor, card: Card) -> Result<Card, LedgerError> {
-    let who = app.gate.who(actor).await?;
-    Ok(who.and_then(|who| app.card_for_person(&who, card, app.now())).unwrap_or_else(hidden))
+    let (Some(who), now) = (app.gate.who(actor).await?, app.now()) else { return Ok(hidden()) };
+    let card = app.card_for_person(&who, card, now);
+    Ok(card.map_or_else(hidden, |card| without_refused(app, actor, &who, card, now)))
 }
 
 /// Returns the message that replaces a card which its reader may not see. It omits even the title,

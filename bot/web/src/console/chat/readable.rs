@@ -18,9 +18,15 @@ pub fn message_for(
     mut message: RoomMessage,
     now: Timestamp,
 ) -> Option<RoomMessage> {
-    // People always see their own messages. A private message was already filtered for its
-    // recipient.
-    if message.author.as_ref() == Some(actor) || message.only_for.is_some() {
+    // People always see their own messages.
+    if message.author.as_ref() == Some(actor) {
+        return Some(message);
+    }
+    // A private message was already filtered for its recipient, but perhaps not its buttons.
+    if message.only_for.is_some() {
+        let card = message.card.clone().and_then(|card| serde_json::from_value(card).ok());
+        let card = card.map(|card| draw::json(&without_refused(app, actor, who, card, now)));
+        message.card = card.or(message.card.take());
         return Some(message);
     }
     match message.card.take().map(serde_json::from_value::<Card>) {

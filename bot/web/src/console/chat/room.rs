@@ -17,6 +17,7 @@ use app::chat::inbox;
 use app::chat::inbox::InboxOutcome;
 use app::commands::answer::{IncomingCommand, answer_command};
 use app::commands::reply::Reply;
+use app::commands::suggest::nearest::without_refused;
 use app::commands::{grammar, line};
 use app::{App, address};
 use axum::Json;
@@ -274,7 +275,7 @@ async fn answer_in_place(
         return Ok(match reply {
             Reply::Request(request) => opened(request.id),
             Reply::Refused(why) => shown(&refusal(&why)),
-            Reply::Public(card) | Reply::Private(card) => shown(&card),
+            Reply::Public(card) | Reply::Private(card) => shown(&without_refused(app, &viewer.actor, &viewer.who(), *card, now)),
             Reply::PublicError(card) | Reply::PrivateError(card) => shown(&card),
         });
     }

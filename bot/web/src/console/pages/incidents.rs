@@ -262,6 +262,7 @@ pub(crate) async fn read(
     };
     let mut answers = answers.filter_map(|answer| serde_json::from_value(answer).ok()).filter(is_for_reader);
     let answer = answers.find_map(|answer| app.card_for_person(&who, answer, now));
+    let answer = answer.map(|answer| without_refused(app, &viewer.actor, &who, answer, now));
     Ok(Some(IncidentData { card, story, alerts, open, answer }))
 }
 

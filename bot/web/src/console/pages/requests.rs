@@ -8,6 +8,7 @@ use crate::console::draw::layout::{CurrentPage, page};
 use crate::console::draw::request as drawn;
 use crate::console::problem::ErrorPage;
 use crate::console::zone;
+use app::commands::suggest::nearest::without_refused;
 use app::cards::draw::{state_words, value_to_approve};
 use app::cards::request::{request_with_warnings, warn_of_takeover};
 use app::cards::{Button, ButtonStyle, Card, CardField, Code, ListedRequest, visible};
@@ -355,6 +356,7 @@ pub(crate) async fn readable_card(
 ) -> Result<Option<(Card, ButtonFields)>, LedgerError> {
     let card = request_with_warnings(app, view, now).await;
     let Some(card) = app.card_for_person(&viewer.who(), card, now) else { return Ok(None) };
+    let card = without_refused(app, &viewer.actor, &viewer.who(), card, now);
     let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.room.as_ref());
     // Show the whole value, because a card cuts off long texts.
     card.code = value_to_approve(view).map(Code::plain).or(card.code);
