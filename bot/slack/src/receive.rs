@@ -107,7 +107,7 @@ impl Receiver {
                 let stored = self.store(&arrival, STORE_TIMEOUT.saturating_sub(started.elapsed())).await;
                 tracing::debug!(slack.kind = kind, inbox.key = arrival.key, actor = %arrival.actor, ?stored,
                     duration_ms = started.elapsed().as_millis(), "received an event, command or click from Slack");
-                if is_private && stored == IsStored::Yes && settles_card(&arrival.event) {
+                if is_private && stored == IsStored::Yes && settles_card(&self.app.grammar, &arrival.event) {
                     self.remove_private_copy(&arrival);
                 }
                 match stored {

@@ -1,7 +1,7 @@
 //! The effect of a button, encoded as the text that chat platforms store with the button.
 
 use crate::cards::{Button, ButtonAction, ButtonToken, Card, InvalidButtonToken, draw};
-use crate::commands::grammar;
+use crate::commands::grammar::{self, Grammar};
 use ledger::ChatEvent;
 
 /// Prefixes for buttons that send a command. A [`ButtonToken`] contains no spaces, so it cannot
@@ -90,18 +90,42 @@ impl ButtonPayload {
     }
 }
 
-/// Whether a click settles what its card asks. Petrel never redraws a private copy of a card, so the
+/// Whether a click decides or changes something. Petrel never redraws a private copy of a card, so the
 /// platform removes the copy's buttons then.
-pub fn settles_card(event: &ChatEvent) -> bool {
-    use ButtonAction::{Approve, Cancel, Deny, Post, Retry, Skip, Undo};
-    let ChatEvent::Click { button, .. } = event else { return false };
-    matches!(ButtonAction::named(button), Some(Approve | Deny | Cancel | Retry | Skip | Undo | Post))
+pub fn settles_card(grammar: &Grammar, event: &ChatEvent) -> bool {
+    use ButtonAction::{Details, Show, Stop};
+    match event {
+        // "Stop" only asks how.
+        ChatEvent::Click { button, .. } => {
+            ButtonAction::named(button).is_some_and(|action| !matches!(action, Details | Show | Stop))
+        }
+        ChatEvent::Line { text } => grammar.is_change(text) || text.starts_with("undo "),
+        ChatEvent::Files { .. } => false,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cards::{ButtonStyle, Tone};
+
+    #[test]
+    fn a_decision_or_a_change_uses_up_a_private_copy_but_reading_does_not() {
+        let click = |button: &str| ChatEvent::Click {
+            button: button.into(),
+            subject: model::SubjectId::new(),
+            digest: String::new(),
+            reason: None,
+            typed: None,
+        };
+        let line = |text: &str| ChatEvent::Line { text: text.into() };
+        for event in [click("post"), click("take"), click("restore"), line("rollback deploy/web"), line("undo 1f3c")] {
+            assert!(settles_card(Grammar::built_in(), &event), "{event:?}");
+        }
+        for event in [click("details"), click("stop"), line("logs deploy/web")] {
+            assert!(!settles_card(Grammar::built_in(), &event), "{event:?}");
+        }
+    }
 
     #[test]
     fn a_button_can_send_a_command_with_a_reason() {

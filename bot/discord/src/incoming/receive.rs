@@ -169,7 +169,10 @@ async fn process(
     if let Some(incident) = &incident {
         app::chat::thread::complete(app, &actor, incident, &mut event, now).await?;
     }
+    let uses_up_copy = is_on_private_message && app::chat::button::settles_card(&app.grammar, &event);
     let (acknowledged, at_once) = match &event {
+        // The first response removes the buttons, so the answer is a new message.
+        ChatEvent::Line { .. } if uses_up_copy => (Acknowledged::Silent, false),
         ChatEvent::Line { text } => match line::expected_audience(app, &actor, &room, text, now).await? {
             ExpectedAudience::ForRoom => (Acknowledged::Public, false),
             ExpectedAudience::PrivateNow => (Acknowledged::Private, true),
@@ -178,7 +181,6 @@ async fn process(
         _ => (Acknowledged::Silent, true),
     };
     let acknowledged = *chosen.get_or_init(|| acknowledged);
-    let uses_up_copy = is_on_private_message && app::chat::button::settles_card(&event);
     let reply_to = Some(DiscordReplyTarget { acknowledged, token }.encode());
     let sent_at = snowflake::created_at(&id);
     let thread = incident.map(|_| from.channel);
@@ -190,7 +192,9 @@ async fn process(
         },
         Some(inbound) if at_once => handle(app, inbound, acknowledged, uses_up_copy).await,
         Some(inbound) => {
-            InteractionOutcome { then: Some(inbound), ..InteractionOutcome::only(acknowledged.response()) }
+            let updates_copy = uses_up_copy && acknowledged == Acknowledged::Silent;
+            let response = if updates_copy { response::without_buttons() } else { acknowledged.response() };
+            InteractionOutcome { then: Some(inbound), ..InteractionOutcome::only(response) }
         }
     })
 }
