@@ -21,7 +21,8 @@ use crate::{
     },
     shown::{self, Shown},
 };
-use actions::{catalogue::steps_to_undo, words};
+use actions::catalogue::{ValueKind, steps_to_undo};
+use actions::words;
 use jiff::Timestamp;
 use ledger::{Relation, RequestView};
 use model::{Decision, Phase, QuestionKind, Request, RequestState, RunChoice, RunQuestion, SubjectId};
@@ -51,6 +52,9 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         guard: Guard::view(view),
         ..Card::titled(view_tone(view, now), title(request))
     };
+    if let Some(clusters) = skipped_clusters(request, past_time) {
+        card.append_text(Shown::own(format!("The change does not continue on {clusters}.")));
+    }
     for older in view.others(Relation::Replaces) {
         card.fields.insert(
             card.key_field_count(),
@@ -67,6 +71,15 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         );
     }
     card
+}
+
+/// Returns the clusters of `--then` if a request has ended without success.
+fn skipped_clusters(request: &Request, past_time: bool) -> Option<String> {
+    let has_stopped = past_time
+        || request.state.is_final() && !matches!(request.state, RequestState::Succeeded | RequestState::Planned);
+    let definition = capacity::BUILT_IN.action(&request.ask.action).filter(|_| has_stopped)?.definition();
+    let (_, clusters) = definition.given(ValueKind::NextClusters, &request.ask.parameters)?;
+    Some(without_backticks(&clusters.replace(',', ", ")))
 }
 
 /// The request with all its details at this moment, without buttons.
