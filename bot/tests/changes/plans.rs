@@ -1,6 +1,7 @@
 //! Tests standing plans with a simulated clock.
 
 use crate::browser::Browser;
+use crate::draw::phone::assert_fits;
 use crate::environment::{self, Environment, ROOM, Shop, served};
 use app::commands::reply::Reply;
 use app::workers::requests::standing;
@@ -303,6 +304,25 @@ async fn a_proposal_removes_no_pods_that_a_temporary_change_holds() {
     eventually("the pods", async || shop.env.replicas() >= 9).await;
     let blast = shop.ask("hpa propose deploy/checkout --max 6").await.plan.blast;
     assert_eq!(blast.pods, 0, "{blast:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forecast_and_a_proposed_plan_fit_on_a_phone() {
+    let shop = Planned::new("plans_phone").await;
+    shop.env.apply(hpa());
+    let forecast = shop.env.answer("ann", "forecast deploy/checkout", &["Expected to peak"]).await;
+    assert!(forecast.picture.is_some(), "{forecast:?}");
+    assert_fits(&forecast, 1);
+
+    let (app, id) = (&shop.env.app, shop.ask("hpa propose deploy/checkout --dry-run").await.id);
+    let mut view = app.ledger.requests().view(id).await.unwrap().unwrap();
+    // The policy of these tests asks nobody.
+    view.request.state = RequestState::Awaiting;
+    view.request.decision = crate::draw::needs(1);
+    view.request.expires_at = Some(app.now() + SignedDuration::from_mins(30));
+    let proposal = Box::pin(app::cards::request::with_picture(app, &view, app.now())).await;
+    assert!(proposal.asks_for_approval(), "{proposal:?}");
+    assert_fits(&proposal, 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -210,16 +210,16 @@ fn facts(prices: &Prices, terms: &PodTerms, review: &PlanReview, alone: PodUsage
     let end = terms.hours.map_or("with hpa rollback".into(), |hours| format!("after {hours} h"));
     let replayed = show(Duration::from_hours(review.load.length().as_secs().div_ceil(3600)));
     let mut facts = vec![
-        ("Before".to_string(), before.clone()),
         (
-            "Plan".into(),
+            "Plan".to_string(),
             format!("every {every}, a minimum of {} to {} pods{target}; {safety} safety", rest.min, rest.max),
         ),
-        (format!("Last {replayed}, replayed"), replay),
         (
             "Money".into(),
             format!("{} {monthly} a month", if saved < 0.0 { "costs an extra" } else { "saves" }),
         ),
+        ("Before".into(), before.clone()),
+        (format!("Last {replayed}, replayed"), replay),
         (
             "If Petrel stops".into(),
             format!("the autoscaler goes on alone with {resting}. After a crash it keeps {crash}"),

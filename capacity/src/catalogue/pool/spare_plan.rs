@@ -165,8 +165,8 @@ fn facts(prices: &Prices, terms: &SpareTerms, trial: &PoolTrial) -> Vec<(String,
     let end = terms.hours.map_or(command, |hours| format!("after {hours} h"));
     vec![
         ("Plan".into(), format!("every minute, up to {most}; {} safety", terms.safety.as_str())),
-        (format!("Last {}, replayed", replayed(review)), replay),
         ("Money".into(), format!("costs an extra {extra} a month")),
+        (format!("Last {}, replayed", replayed(review)), replay),
         ("Held by".into(), held.into()),
         ("Node start-up".into(), show(Duration::from_secs(terms.node.start_up_s.into()))),
         ("If Petrel stops".into(), format!("no spare nodes. After a crash, the pool keeps up to {most}")),

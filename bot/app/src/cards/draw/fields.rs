@@ -21,6 +21,8 @@ use std::collections::BTreeSet;
 
 /// Diffs above this size in bytes get a warning, because chats show only a part of them.
 const LONG_DIFF: usize = 3_000;
+/// The facts of a standing plan begin with its bounds and its money. The others stand below the buttons.
+const KEY_FACTS_OF_PLAN: usize = 2;
 
 /// Returns the value that a runbook shows to people before they approve the rest of its plan.
 pub fn value_to_approve(view: &RequestView) -> Option<String> {
@@ -106,13 +108,16 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     let objects = blast.objects.iter().filter(|_| blast.pods > 0);
     all.extend(objects.map(|objects| CardField::new("Objects", Shown::own(objects.clone()))));
     // The title of these requests does not say what people approve, but their facts do.
-    let are_key = !plan.flow.standing.is_empty()
-        || matches!(plan.action.as_str(), model::action_name::PREPARE | model::action_name::RESIZE);
-    let fact = |(label, value): &(String, String)| match are_key {
+    let key_facts = match plan.action.as_str() {
+        action_name::PREPARE | action_name::RESIZE => blast.facts.len(),
+        _ if plan.flow.standing.is_empty() => 0,
+        _ => KEY_FACTS_OF_PLAN,
+    };
+    let fact = |(at, (label, value)): (usize, &(String, String))| match at < key_facts {
         true => CardField::key(label, Shown::own(value.clone())),
         false => CardField::new(label, Shown::own(value.clone())),
     };
-    all.extend(blast.facts.iter().map(fact));
+    all.extend(blast.facts.iter().enumerate().map(fact));
     all.extend(blast.quotes.iter().map(|(label, text)| CardField::new(label, Shown::free(text, ""))));
     let (label, at) = match request.state {
         RequestState::Awaiting => ("Expires", request.expires_at),
