@@ -3,32 +3,22 @@
 use serde::{Deserialize, Serialize};
 
 names! {
+    /// [`RequestState::meaning`] explains each state.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
     pub enum RequestState {
-        /// The final state of a dry run.
         Planned = "planned",
-        /// The request waits for votes until `expires_at`.
         Awaiting = "awaiting",
-        /// The run waits for a worker.
         Approved = "approved",
-        /// A worker is changing the cluster.
         Running = "running",
-        /// All steps are done, and Petrel checks their effect.
         Verifying = "verifying",
-        /// The change is done, and has passed the checks of its plan.
         Succeeded = "succeeded",
-        /// The change is done and stays, but Petrel could not see its pods or its signals (G15).
         Unverified = "unverified",
         Refused = "refused",
         Denied = "denied",
-        /// Nobody approved the request in time, or it could not start in time.
         Expired = "expired",
         Cancelled = "cancelled",
-        /// The run failed, and its changes were not completely undone.
         Failed = "failed",
-        /// A step or the verification failed, and the previous state is restored.
         RolledBack = "rolled_back",
-        /// Petrel cannot find out whether a step took effect. A person must look.
         Unknown = "unknown",
     }
 }
@@ -45,6 +35,54 @@ impl RequestState {
     /// Returns true if all steps are done and stay, whether or not Petrel could verify them.
     pub fn is_carried_out(self) -> bool {
         matches!(self, RequestState::Succeeded | RequestState::Unverified)
+    }
+
+    /// Explains the state for the manual.
+    pub fn meaning(self) -> &'static str {
+        match self {
+            RequestState::Planned => {
+                "A dry run has shown the plan, and changed nothing."
+            }
+            RequestState::Awaiting => {
+                "The request waits for votes."
+            }
+            RequestState::Approved => {
+                "The request waits for its start, for earlier requests, or for a worker."
+            }
+            RequestState::Running => {
+                "Petrel is changing the cluster or waits for a decision, or a temporary change is in effect."
+            }
+            RequestState::Verifying => {
+                "All steps are done, and Petrel checks their effect."
+            }
+            RequestState::Succeeded => {
+                "The change is done, and has passed the checks of its plan."
+            }
+            RequestState::Unverified => {
+                "The change is done and stays, but Petrel could not see its pods or its signals."
+            }
+            RequestState::Refused => {
+                "The policy does not allow the change. Nothing was changed."
+            }
+            RequestState::Denied => {
+                "An approver has denied the request before its start. Nothing was changed."
+            }
+            RequestState::Expired => {
+                "Nobody approved the request in time, or it could not start in time. Nothing was changed."
+            }
+            RequestState::Cancelled => {
+                "Somebody has withdrawn or stopped the request, or it is no longer needed. Its card says what stays."
+            }
+            RequestState::Failed => {
+                "The run has failed, and changes may remain. Its card says which."
+            }
+            RequestState::RolledBack => {
+                "A step or the verification has failed, and Petrel has undone the change."
+            }
+            RequestState::Unknown => {
+                "Petrel cannot find out whether a step or an undo took effect. A person must check the target."
+            }
+        }
     }
 
     /// Returns the state as people read it. The API, metrics and the database use `as_str`.
