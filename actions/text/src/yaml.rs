@@ -131,7 +131,9 @@ pub fn is_aliased(text: &str, bytes: &Range<usize>) -> bool {
     for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
         match &event {
             Event::SequenceStart { .. } | Event::MappingStart { .. } => open.push(event.anchor_id()),
-            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => open.truncate(open.len().saturating_sub(1)),
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
+                open.truncate(open.len().saturating_sub(1))
+            }
             Event::Scalar { .. } => {
                 let Some(at) = span.byte_range().filter(|at| !at.is_empty()) else { continue };
                 for anchor in open.iter().copied().chain([event.anchor_id()]).flatten() {

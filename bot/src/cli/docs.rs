@@ -48,7 +48,8 @@ fn states() -> String {
     );
     for state in RequestState::ALL {
         let is_final = if state.is_final() { "yes" } else { "no" };
-        let _ = writeln!(page, "| `{}` | {} | {is_final} | {} |", state.as_str(), state.word(), state.meaning());
+        let _ =
+            writeln!(page, "| `{}` | {} | {is_final} | {} |", state.as_str(), state.word(), state.meaning());
     }
     page
 }

@@ -35,7 +35,9 @@ fn the_card_of_an_undo_that_leaves_a_problem_asks_for_a_check() {
 
 #[test]
 fn a_card_says_that_a_change_without_success_does_not_reach_the_next_clusters() {
-    for (end, has_stopped) in [(examples::ended::undone("2 pods crash-loop"), true), (Outcome::SUCCEEDED, false)] {
+    for (end, has_stopped) in
+        [(examples::ended::undone("2 pods crash-loop"), true), (Outcome::SUCCEEDED, false)]
+    {
         let mut ended = verifying().end(end, at(100)).unwrap();
         ended.ask.action = "helm-upgrade".into();
         ended.ask.parameters = serde_json::json!({"chart": "shop/web", "then": "us,ap"});

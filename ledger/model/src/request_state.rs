@@ -40,30 +40,20 @@ impl RequestState {
     /// Explains the state for the manual.
     pub fn meaning(self) -> &'static str {
         match self {
-            RequestState::Planned => {
-                "A dry run has shown the plan, and changed nothing."
-            }
-            RequestState::Awaiting => {
-                "The request waits for votes."
-            }
+            RequestState::Planned => "A dry run has shown the plan, and changed nothing.",
+            RequestState::Awaiting => "The request waits for votes.",
             RequestState::Approved => {
                 "The request waits for its start, for earlier requests, or for a worker."
             }
             RequestState::Running => {
                 "Petrel is changing the cluster or waits for a decision, or a temporary change is in effect."
             }
-            RequestState::Verifying => {
-                "All steps are done, and Petrel checks their effect."
-            }
-            RequestState::Succeeded => {
-                "The change is done, and has passed the checks of its plan."
-            }
+            RequestState::Verifying => "All steps are done, and Petrel checks their effect.",
+            RequestState::Succeeded => "The change is done, and has passed the checks of its plan.",
             RequestState::Unverified => {
                 "The change is done and stays, but Petrel could not see its pods or its signals."
             }
-            RequestState::Refused => {
-                "The policy does not allow the change. Nothing was changed."
-            }
+            RequestState::Refused => "The policy does not allow the change. Nothing was changed.",
             RequestState::Denied => {
                 "An approver has denied the request before its start. Nothing was changed."
             }
@@ -73,9 +63,7 @@ impl RequestState {
             RequestState::Cancelled => {
                 "Somebody has withdrawn or stopped the request, or it is no longer needed. Its card says what stays."
             }
-            RequestState::Failed => {
-                "The run has failed, and changes may remain. Its card says which."
-            }
+            RequestState::Failed => "The run has failed, and changes may remain. Its card says which.",
             RequestState::RolledBack => {
                 "A step or the verification has failed, and Petrel has undone the change."
             }

@@ -171,7 +171,9 @@ impl Incidents<'_> {
         let mut symptoms = Vec::new();
         while let Some(row) = rows.try_next().await.map_err(sql("read statistics about incidents"))? {
             match IncidentRow::open(row, &self) {
-                Some((incident, handling)) if handling.parent().is_some() => symptoms.push((incident, handling)),
+                Some((incident, handling)) if handling.parent().is_some() => {
+                    symptoms.push((incident, handling))
+                }
                 Some((incident, _)) => count(incident),
                 None => {}
             }

@@ -11,7 +11,11 @@ use helm::names::RESOURCE_POLICY_ANNOTATION;
 
 /// Names the objects of `revisions` that still exist, and that are not among the `known` objects of a
 /// command. Also names what Petrel cannot check, because that must not stop the repair of a release.
-pub async fn leftovers(context: &PlanContext<'_>, revisions: &[HistoryEntry], known: &[ObjectRef]) -> Option<Note> {
+pub async fn leftovers(
+    context: &PlanContext<'_>,
+    revisions: &[HistoryEntry],
+    known: &[ObjectRef],
+) -> Option<Note> {
     let namespace = context.target.namespace.as_deref();
     let (mut seen, mut names) = (known.to_vec(), Vec::new());
     for entry in revisions {

@@ -119,7 +119,9 @@ mod tests {
             typed: None,
         };
         let line = |text: &str| ChatEvent::Line { text: text.into() };
-        for event in [click("post"), click("take"), click("restore"), line("rollback deploy/web"), line("undo 1f3c")] {
+        for event in
+            [click("post"), click("take"), click("restore"), line("rollback deploy/web"), line("undo 1f3c")]
+        {
             assert!(settles_card(Grammar::built_in(), &event), "{event:?}");
         }
         for event in [click("details"), click("stop"), line("logs deploy/web")] {

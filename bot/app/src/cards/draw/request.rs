@@ -76,7 +76,8 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
 /// Returns the clusters of `--then` if a request has ended without success.
 fn skipped_clusters(request: &Request, past_time: bool) -> Option<String> {
     let has_stopped = past_time
-        || request.state.is_final() && !matches!(request.state, RequestState::Succeeded | RequestState::Planned);
+        || request.state.is_final()
+            && !matches!(request.state, RequestState::Succeeded | RequestState::Planned);
     let definition = capacity::BUILT_IN.action(&request.ask.action).filter(|_| has_stopped)?.definition();
     let (_, clusters) = definition.given(ValueKind::NextClusters, &request.ask.parameters)?;
     Some(without_backticks(&clusters.replace(',', ", ")))

@@ -275,7 +275,9 @@ async fn answer_in_place(
         return Ok(match reply {
             Reply::Request(request) => opened(request.id),
             Reply::Refused(why) => shown(&refusal(&why)),
-            Reply::Public(card) | Reply::Private(card) => shown(&without_refused(app, &viewer.actor, &viewer.who(), *card, now)),
+            Reply::Public(card) | Reply::Private(card) => {
+                shown(&without_refused(app, &viewer.actor, &viewer.who(), *card, now))
+            }
             Reply::PublicError(card) | Reply::PrivateError(card) => shown(&card),
         });
     }

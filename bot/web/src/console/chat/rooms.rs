@@ -20,7 +20,13 @@ pub type Offers<'a> = &'a dyn Fn(&str, Option<&str>, Option<&str>) -> bool;
 
 /// Whether the viewer may be able to use the form of a command. `None` stands for any cluster or
 /// namespace.
-pub fn offers(app: &App, viewer: &Viewer, command: &str, cluster: Option<&str>, namespace: Option<&str>) -> bool {
+pub fn offers(
+    app: &App,
+    viewer: &Viewer,
+    command: &str,
+    cluster: Option<&str>,
+    namespace: Option<&str>,
+) -> bool {
     let action = match command {
         "maintenance" | "inspect-accept" => Some(IncidentAction::Silence.as_str()),
         _ => app.catalogue.action(command).map(|_| command),

@@ -1,7 +1,7 @@
 //! Draws the findings of inspections in a cluster, as a page or as a file.
 
-use crate::console::chat::rooms::Offers;
 use super::{parts::time, prose::prose};
+use crate::console::chat::rooms::Offers;
 use actions::inspection::{UNAPPROVED, check};
 use app::address;
 use app::cards::inspection::{label, summary, worst};
@@ -105,7 +105,8 @@ impl FindingsReport<'_> {
 
     fn object(&self, group: &Findings, one: &StoredFinding, is_new: bool) -> Html {
         let namespace = one.namespace.as_deref();
-        let page = address::object(self.cluster, namespace, &one.kind, &one.name).filter(|_| self.offers.is_some());
+        let page =
+            address::object(self.cluster, namespace, &one.kind, &one.name).filter(|_| self.offers.is_some());
         html! {
             li {
                 span {

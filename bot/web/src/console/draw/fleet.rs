@@ -114,8 +114,11 @@ impl FleetTable<'_> {
     }
 
     fn table(&self) -> Html {
-        let (shown, rest) =
-            self.rows.split_at(self.rows.len().min(if self.offers.is_some() { MAX_ROWS } else { usize::MAX }));
+        let (shown, rest) = self.rows.split_at(self.rows.len().min(if self.offers.is_some() {
+            MAX_ROWS
+        } else {
+            usize::MAX
+        }));
         html! {
             div.scroll tabindex="0" role="group" aria-label="Workloads" {
                 table.rows {

@@ -55,9 +55,19 @@ pub(crate) async fn list(
         .retain(|one| one.what.namespace.as_deref().zip(namespace).is_none_or(|(own, wanted)| own == wanted));
     full.shortages.sort_by(|a, b| a.what.days.total_cmp(&b.what.days));
     let prices = &app.config.prices;
-    let offered = |command: &str, cluster: Option<&str>, namespace: Option<&str>| offers(&app, &viewer, command, cluster, namespace);
-    let page =
-        CapacityPage { fleet: &fleet, order, clusters: &clusters, cluster, namespace, full: &full, prices, offers: &offered };
+    let offered = |command: &str, cluster: Option<&str>, namespace: Option<&str>| {
+        offers(&app, &viewer, command, cluster, namespace)
+    };
+    let page = CapacityPage {
+        fleet: &fleet,
+        order,
+        clusters: &clusters,
+        cluster,
+        namespace,
+        full: &full,
+        prices,
+        offers: &offered,
+    };
     Ok(page.draw(&viewer))
 }
 

@@ -55,8 +55,10 @@ pub(crate) async fn one(
     let (who, now) = (viewer.who(), app.now());
     visible_cluster(&app, &who, &name, now).ok_or(ErrorPage::NotFound("This cluster does not exist."))?;
     let results = app.findings_for(&who, &name, now).await?;
-    let offered: Offers<'_> = &|command, cluster, namespace| offers(&app, &viewer, command, cluster, namespace);
-    let report = FindingsReport { cluster: &name, results: &results, offers: format.is_none().then_some(offered) };
+    let offered: Offers<'_> =
+        &|command, cluster, namespace| offers(&app, &viewer, command, cluster, namespace);
+    let report =
+        FindingsReport { cluster: &name, results: &results, offers: format.is_none().then_some(offered) };
     let file = |end: &str| (CONTENT_DISPOSITION, format!("attachment; filename=\"inspection-{name}.{end}\""));
     Ok(match format {
         Some(ReportFormat::Json) => ([file("json")], Json(&results)).into_response(),

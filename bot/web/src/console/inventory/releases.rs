@@ -89,6 +89,7 @@ pub(crate) async fn one(
     }
     // Sort production clusters last, because they are upgraded last.
     releases.found.sort_by_key(|one| one.cluster.is_production());
-    let offered = |command: &str, cluster: &str| offers(&app, &viewer, command, Some(cluster), Some(&namespace));
+    let offered =
+        |command: &str, cluster: &str| offers(&app, &viewer, command, Some(cluster), Some(&namespace));
     Ok(release::one(&viewer, &namespace, &name, &releases, &offered))
 }
