@@ -59,9 +59,9 @@ pub use incidents::call::{DueCall, RecentPage};
 pub use incidents::investigation::{Investigation, ModelUsage};
 pub use incidents::moments::IncidentMoment;
 pub use incidents::{
-    ActionSuccessRate, AlertUpdate, BatchChanges, BatchKeys, BatchState, CLAIMS_PER_CLUSTER, HealingChange,
-    HealingEntry, HealingState, HistoryWindow, IncidentFilter, IncidentUpdate, RuleFigures, StormChange,
-    StormState, Wakeups,
+    ActionSuccessRate, AlertUpdate, BatchChanges, BatchKeys, BatchState, CLAIMS_PER_CLUSTER, Claims,
+    HealingChange, HealingEntry, HealingState, HistoryWindow, IncidentContext, IncidentFilter,
+    IncidentUpdate, NEXT_IN_LINE, RuleFigures, StormChange, StormState, Wakeups,
 };
 pub use inventory::drift::{Drift, DriftFilter};
 pub use inventory::object_version::VersionFilter;

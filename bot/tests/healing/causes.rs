@@ -70,7 +70,6 @@ async fn after_release(name: &str) -> Environment {
     let config = format!("[heal]\npack = true\n{}", shop.config());
     let env = Environment { app: environment::app(environment::ledger(name).await, &config, POLICY), shop };
     env.app.healer.rules.reload().unwrap();
-    env.app.ledger.incidents().pack_installed_at().await.unwrap();
     let mut checkout = env.object("apps/v1", "Deployment", "checkout");
     checkout["spec"]["template"]["spec"]["containers"][0]["env"] =
         json!([{"name": "URL", "value": "http://ledger"}]);

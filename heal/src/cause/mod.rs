@@ -22,13 +22,49 @@ pub use neighbours::acquit_release;
 
 use crate::Healer;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{IncidentFilter, Result};
+use ledger::Result;
 use model::IncidentId;
-use model::incident::{Cause, Diagnosis, Handling, Incident};
+use model::incident::{Cause, Diagnosis, Group, Handling, Incident};
 
 /// Petrel looks at a new problem and at a symptom this often, and at an old problem less often.
 const SHORTEST_PAUSE: SignedDuration = SignedDuration::from_secs(50);
 const LONGEST_PAUSE: SignedDuration = SignedDuration::from_mins(30);
+
+/// The result of a search for the cause, before it is stored.
+pub struct Look {
+    found: Option<Cause>,
+    is_unread: bool,
+    /// The cause, if other incidents can share it.
+    source: Option<Group>,
+    at: Timestamp,
+}
+
+impl Look {
+    /// Whether the result concerns no other incident, so that any change of this one can store it.
+    pub fn is_own(&self, handling: &Handling) -> bool {
+        self.source.is_none() && handling.parent().is_none()
+    }
+
+    /// Puts the result into `handling` if it concerns no other incident.
+    pub fn apply(&self, incident: &Incident, handling: &mut Handling) {
+        if self.is_own(handling) {
+            handling.diagnosis = Some(self.conclude(incident, handling, &[]));
+        }
+    }
+
+    /// Stores the result, and links the incident to that of its cause. Returns the incident if it is open.
+    pub async fn store(&self, healer: &Healer, id: IncidentId) -> Result<Option<(Incident, Handling)>> {
+        let decide = |own: &Incident, handling: &Handling, related: &[(Incident, Handling)]| {
+            self.conclude(own, handling, related)
+        };
+        healer.ledger.incidents().store_diagnosis(id, self.source.as_ref(), decide).await
+    }
+
+    fn conclude(&self, own: &Incident, handling: &Handling, related: &[(Incident, Handling)]) -> Diagnosis {
+        let next = link::conclude(own, handling, self.found.clone(), related, self.at);
+        keep_cause(handling, Diagnosis { is_outdated: false, is_unread: self.is_unread, ..next })
+    }
+}
 
 /// Looks for the cause if that is due, and stores it. Returns the incident if it has done so.
 pub async fn diagnose(
@@ -37,7 +73,27 @@ pub async fn diagnose(
     handling: &Handling,
     now: Timestamp,
 ) -> Result<Option<(Incident, Handling)>> {
-    if !is_due(incident, handling, now) || Box::pin(has_later_outage(healer, incident)).await? {
+    if !is_due(incident, handling, now) {
+        return Ok(None);
+    }
+    let others = healer.ledger.incidents().context(incident).await?.others;
+    match Box::pin(look(healer, incident, handling, &others, now)).await? {
+        Some(look) => Box::pin(look.store(healer, incident.id)).await,
+        None => Ok(None),
+    }
+}
+
+/// Looks for the cause if that is due. `others` are the other open incidents of the same object.
+pub async fn look(
+    healer: &Healer,
+    incident: &Incident,
+    handling: &Handling,
+    others: &[Incident],
+    now: Timestamp,
+) -> Result<Option<Look>> {
+    // During a later outage of the same object, Petrel would find the cause of that one.
+    let is_later_outage = |other: &Incident| other.is_outage() && other.times.began > incident.times.began;
+    if !is_due(incident, handling, now) || others.iter().any(is_later_outage) {
         return Ok(None);
     }
     let event = handling.leading_event();
@@ -54,13 +110,7 @@ pub async fn diagnose(
     });
     let found = Box::pin(zone::add(healer, &incident.group, found)).await?;
     let source = found.as_ref().and_then(|cause| cause.source(&incident.group));
-    let decide = |own: &Incident, handling: &Handling, related: &[(Incident, Handling)]| {
-        keep_cause(
-            handling,
-            Diagnosis { is_outdated: false, is_unread, ..link::conclude(own, handling, found, related, now) },
-        )
-    };
-    healer.ledger.incidents().store_diagnosis(incident.id, source.as_ref(), decide).await
+    Ok(Some(Look { found, is_unread, source, at: now }))
 }
 
 /// Lets the record keep the cause of an alert if a later look explains less.
@@ -90,14 +140,6 @@ pub async fn turns_out_a_symptom(healer: &Healer, id: IncidentId, now: Timestamp
     };
     let diagnosed = Box::pin(diagnose(healer, &incident, &handling, now)).await?;
     Ok(diagnosed.is_some_and(|(own, handling)| handling.is_symptom(&own.group)))
-}
-
-/// Whether a later outage of the same object is open. What Petrel finds then is the cause of that one.
-async fn has_later_outage(healer: &Healer, own: &Incident) -> Result<bool> {
-    let group = Some(own.group.clone());
-    let filter = IncidentFilter { open: true, group, limit: 10, ..IncidentFilter::default() };
-    let open = healer.ledger.incidents().find_incidents(&filter).await?;
-    Ok(open.iter().any(|(other, _)| other.is_outage() && other.times.began > own.times.began))
 }
 
 /// Returns when Petrel last saw the cause of a symptom, if it has not found that cause since.

@@ -22,9 +22,9 @@ use std::time::{Duration, Instant};
 const BATCH_SIZE: u32 = 256;
 /// Maximum number of namespaces whose pods a batch lists at the same time.
 const NAMESPACES_AT_ONCE: usize = 8;
-/// Minimum time between two batches.
-/// Each batch needs about a dozen SQL statements, regardless of its size.
-const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(5);
+/// Minimum time between two batches. A batch needs six SQL statements, regardless of its size. An event
+/// after a longer pause does not wait.
+const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval between checks while events wait or alerts stop flapping. A notification triggers an
 /// earlier check.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use super::{drill, trust};
 use crate::healer::{Healer, Rooms};
 use crate::incident::uncounted;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{HealingChange, HealingEntry, HealingState, RequestView, Result};
+use ledger::{HealingChange, HealingEntry, HealingState, HistoryWindow, RequestView, Result};
 use model::incident::{
     AwaitedEnd, CircuitBreaker, Handling, HealingAttempt, HealingResult, Incident, Next, ProposedStep,
     RuleExecution, Silence, StepEnd, Task,
@@ -128,14 +128,14 @@ pub async fn pause(
     until: Timestamp,
     now: Timestamp,
 ) -> Result<NextMove> {
-    let none = history_window(&healer.rules.current(), Vec::new(), now);
+    let none = HistoryWindow::nothing();
     Box::pin(healer.ledger.incidents().change_incident(
         id,
         &none,
         now,
         |HealingState { incident, handling, .. }| {
             let is_current = handling.execution.as_ref() == Some(execution);
-            let handling = Handling { execution: Some(next), ..handling };
+            let handling = Handling { execution: Some(next.clone()), ..handling };
             (is_current.then(|| HealingChange::new(incident, handling, until)), ())
         },
     ))
@@ -161,13 +161,17 @@ pub async fn record(
         true => Box::pin(trust::notice(healer, incident, execution)).await?,
         false => None,
     };
-    let none = history_window(&healer.rules.current(), Vec::new(), now);
-    let progress = Box::pin(healer.ledger.incidents().change_incident(incident.id, &none, now, |state| {
+    // Only the end of a rule needs its healing.
+    let window = match event {
+        StepEvent::RequestPending(_) | StepEvent::Retry => HistoryWindow::nothing(),
+        _ => history_window(&healer.rules.current(), Vec::new(), now),
+    };
+    let progress = Box::pin(healer.ledger.incidents().change_incident(incident.id, &window, now, |state| {
         if state.handling.execution.as_ref() != Some(execution) || state.incident.end.is_some() {
             return (None, NextMove::Wait);
         }
-        let mut change = follow_up(&healer.rooms, state, execution, event, by_drill, now);
-        if let Some(notice) = proven.map(|notice| json!(notice)) {
+        let mut change = follow_up(&healer.rooms, state, execution, &event, by_drill, now);
+        if let Some(notice) = proven.as_ref().map(|notice| json!(notice)) {
             let message = |room| (format!("proven:{}:{room}", execution.id), room, notice.clone());
             change.messages.extend(healer.rooms.of(incident.group.cluster()).into_iter().map(message));
         }
@@ -183,17 +187,17 @@ fn follow_up(
     rooms: &Rooms,
     mut state: HealingState,
     execution: &RuleExecution,
-    event: StepEvent,
+    event: &StepEvent,
     by_drill: bool,
     now: Timestamp,
 ) -> HealingChange {
     let mut handling = state.handling.clone();
-    if let StepEvent::RequestPending(view) | StepEvent::RequestEnded { view, .. } = &event {
+    if let StepEvent::RequestPending(view) | StepEvent::RequestEnded { view, .. } = event {
         state.incident = with_times(state.incident, execution, view);
         handling.request = Some(view.request.id);
     }
     let mut ending = execution.clone();
-    match &event {
+    match event {
         StepEvent::RequestPending(view) => {
             let waits_for = Some((view.request.id, Some(view.request.state)));
             handling.execution = Some(RuleExecution { retrying_since: None, ..ending });
@@ -227,7 +231,7 @@ fn follow_up(
             if note.is_some() {
                 (handling.note, handling.unplanned) = (note.clone(), about.clone());
                 let has_failed = matches!(event, StepEvent::Ended { end, .. }
-                    if end == StepEnd::Failed || pack::is_shipped(&execution.rule));
+                    if *end == StepEnd::Failed || pack::is_shipped(&execution.rule));
                 handling.plan_error = note.clone().filter(|_| has_failed);
             }
             for healing in &mut state.incident.healings {
@@ -252,7 +256,7 @@ fn follow_up(
         }
         next => next,
     };
-    if matches!(&event, StepEvent::RequestEnded { view, .. } if view.request.state == RequestState::Denied) {
+    if matches!(event, StepEvent::RequestEnded { view, .. } if view.request.state == RequestState::Denied) {
         state.incident.record_denial();
     }
     let group = state.incident.group.clone();
@@ -264,7 +268,7 @@ fn follow_up(
     // A takeover that ends this rule must not stop the rules for a problem that it does not cover.
     let has_other_problem =
         is_taken && handling.leading_event().is_some_and(|lead| !state.incident.is_held_for(lead));
-    let allows_more_rules = is_postponed || has_other_problem || allows_more_rules(&event, execution, &state);
+    let allows_more_rules = is_postponed || has_other_problem || allows_more_rules(event, execution, &state);
     let mut change = match next {
         Next::Go(next) => {
             handling.execution = Some(next);
@@ -272,7 +276,7 @@ fn follow_up(
         }
         Next::Over(result) => {
             let has_run = ending.acted
-                || matches!(&event, StepEvent::RequestEnded { view, .. } if !view.steps.is_empty());
+                || matches!(event, StepEvent::RequestEnded { view, .. } if !view.steps.is_empty());
             let is_unused = pack::is_shipped(&execution.rule)
                 && result == HealingResult::NotDone
                 && !has_run

@@ -69,7 +69,9 @@ pub async fn intervene(
                 after_end = Some(change);
                 (None, InterventionOutcome::Done)
             }
-            Ok(change) => (Some(HealingChange { events, ..change }), InterventionOutcome::Done),
+            Ok(change) => {
+                (Some(HealingChange { events: events.clone(), ..change }), InterventionOutcome::Done)
+            }
             Err(refusal) => (None, InterventionOutcome::Refused(refusal)),
         }
     };

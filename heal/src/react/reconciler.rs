@@ -16,23 +16,27 @@ use engine::runner::is_known_only_elsewhere;
 use jiff::Timestamp;
 use language::ast::{Probe, Term};
 use ledger::{
-    CLAIMS_PER_CLUSTER, HealingChange, HealingState, HistoryWindow, Queue, Result, Ticker, Wake, Wakeups,
+    CLAIMS_PER_CLUSTER, Claims, HealingChange, HealingState, HistoryWindow, NEXT_IN_LINE, Queue, Result,
+    Ticker, Wake, Wakeups,
 };
 use model::event::{Event, Severity};
 use model::incident::{Alert, Group, Handling, Incident, RuleExecution, Silence};
-use model::{IncidentId, RequestId, pack};
+use model::{IncidentId, Recovery, RequestId, pack};
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::TryRecvError;
 use tokio::task;
 use tokio::task::JoinSet;
+use tokio::time::sleep_until;
 
 /// Minimum time between two scans. A scan finds the incidents whose time has come, and those whose
 /// notification was lost.
 const POLL: Duration = Duration::from_millis(500);
 /// Minimum time between two checks for due incidents.
 const GATHER: Duration = Duration::from_millis(2);
+/// How soon to check an incident again after its task has ended. Any earlier claim does that too.
+const RECHECK: Duration = Duration::from_millis(30);
 /// A waiting incident that none of people's own rules matches rests for at least this long for each
 /// newer one that is at least as severe. So thousands of them cost only a few looks per second.
 const REST_PER_NEWER: Duration = Duration::from_secs(2);
@@ -62,6 +66,8 @@ pub async fn work(healer: Healer) {
     let mut left: HashMap<IncidentId, Instant> = HashMap::new();
     // The rules for which this replica has woken the resting incidents.
     let mut version: Option<String> = None;
+    let mut backlog = Backlog::default();
+    let mut recheck_at: Option<Instant> = None;
     loop {
         tokio::select! {
             goes_on = ticker.next() => if !goes_on { break },
@@ -70,15 +76,18 @@ pub async fn work(healer: Healer) {
                 if handler == Handler::OtherReplica {
                     left.extend(busy.get(&task).map(|id| (*id, Instant::now() + LEFT_FOR)));
                 }
-                // The last claim may have left out incidents of a busy cluster.
-                heard.due |= busy.len() >= CLAIMS_PER_CLUSTER;
                 // Check the incident again, because it could not be claimed while its previous task
                 // was running.
                 heard.incidents.extend(busy.remove(&task));
-                ticker.wait(Duration::ZERO);
+                match backlog.exists || heard.due {
+                    true => ticker.wait(Duration::ZERO),
+                    false => recheck_at = recheck_at.or(Some(Instant::now() + RECHECK)),
+                }
                 continue;
             }
+            () = sleep_until(recheck_at.unwrap_or(next_scan).into()), if recheck_at.is_some() => {}
         }
+        recheck_at = None;
         let rules = healer.rules.current();
         if version.as_deref() != Some(rules.version()) {
             match healer.ledger.incidents().wake_resting(healer.now()).await {
@@ -99,21 +108,18 @@ pub async fn work(healer: Healer) {
         }
         left.retain(|_, until| now < *until);
         let except: Vec<IncidentId> = busy.values().chain(left.keys()).copied().collect();
-        let only = (now < next_scan).then_some(&heard);
-        let claimed =
-            healer.ledger.incidents().claim_incidents(limit as u32, &except, only, LEASE, healer.now()).await;
-        let claimed = claimed.unwrap_or_else(|error| {
+        let is_scan = now >= next_scan;
+        let only = (!is_scan).then_some(&heard);
+        let claims =
+            healer.ledger.incidents().claim_in_turn(limit as u32, &except, only, LEASE, healer.now());
+        let Claims { claimed, next } = claims.await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot claim incidents; trying again");
-            Vec::new()
+            Claims::default()
         });
-        // Keep the notifications for the next round if the limit of claims was reached, because
-        // more incidents may be due.
-        if claimed.len() < limit {
-            heard = Wakeups::default();
-            if now >= next_scan {
-                next_scan = now + POLL;
-            }
+        if is_scan {
+            next_scan = now + POLL;
         }
+        heard = backlog.after_claim(is_scan || heard.due, claimed.len(), next);
         for (incident, handling) in claimed {
             let (healer, id) = (healer.clone(), incident.id);
             let task = tasks.spawn(async move {
@@ -127,6 +133,27 @@ pub async fn work(healer: Healer) {
     }
     // Wait until the current steps have ended.
     while tasks.join_next().await.is_some() {}
+}
+
+/// Remembers that incidents wait for a free task. Ranking all of them is expensive, so several claims
+/// share one ranking.
+#[derive(Default)]
+struct Backlog {
+    exists: bool,
+    claimed_since_ranking: usize,
+}
+
+impl Backlog {
+    /// Returns what the next claim must look at.
+    fn after_claim(&mut self, has_ranked_all: bool, claimed: usize, next: Vec<IncidentId>) -> Wakeups {
+        if has_ranked_all {
+            *self = Backlog::default();
+        }
+        self.exists |= !next.is_empty();
+        self.claimed_since_ranking += claimed;
+        let is_used_up = next.is_empty() || self.claimed_since_ranking + CLAIMS_PER_CLUSTER > NEXT_IN_LINE;
+        Wakeups { due: self.exists && is_used_up, requests: Vec::new(), incidents: next }
+    }
 }
 
 /// Who handles a claimed incident.
@@ -171,9 +198,12 @@ pub async fn reconcile(
     (mut incident, mut handling): (Incident, Handling),
     now: Timestamp,
 ) -> Result<()> {
-    let mut is_new = false;
+    // Set right after the start of a rule.
+    let mut started: Option<Recovery> = None;
     for _ in 0..STEPS {
-        if !is_new && let Some(next) = Box::pin(recovery::notice(healer, &incident, &handling, now)).await? {
+        if started.is_none()
+            && let Some(next) = Box::pin(recovery::notice(healer, &incident, &handling, now)).await?
+        {
             (incident, handling) = next;
         }
         if incident.end.is_some() {
@@ -181,16 +211,17 @@ pub async fn reconcile(
         }
         let next = match &handling.execution {
             None => {
-                is_new = true;
-                Box::pin(try_rules(healer, &incident, &handling, now)).await?
+                let (next, recovery) = Box::pin(try_rules(healer, &incident, &handling, now)).await?;
+                started = recovery;
+                next
             }
             Some(execution) => {
-                let standing = match std::mem::take(&mut is_new) {
-                    true => Some(Standing::New),
-                    false if incident.alerts == 1 && !has_grown_worse(&incident, &handling) => {
+                let standing = match started.take() {
+                    Some(recovery) => Some(Standing::New(recovery)),
+                    None if incident.alerts == 1 && !has_grown_worse(&incident, &handling) => {
                         Some(Standing::Running)
                     }
-                    false => Box::pin(standing_of_rule(healer, &incident, &handling, execution, now)).await?,
+                    None => Box::pin(standing_of_rule(healer, &incident, &handling, execution, now)).await?,
                 };
                 if let Some(standing) = standing
                     && Box::pin(step::run(healer, &incident, execution, standing, now)).await?
@@ -259,38 +290,43 @@ async fn standing_of_rule(
 }
 
 /// Tries the rules for an incident. If a rule has started, or another alert leads now, returns the
-/// updated incident.
+/// updated incident. After a start, also returns the last recovery of Petrel.
 async fn try_rules(
     healer: &Healer,
     incident: &Incident,
     handling: &Handling,
     now: Timestamp,
-) -> Result<Option<(Incident, Handling)>> {
+) -> Result<(Option<(Incident, Handling)>, Option<Recovery>)> {
     let id = incident.id;
-    let alerts = healer.ledger.incidents().alerts(id).await?;
-    if let Some(next) = Box::pin(follow_lead(healer, incident, handling, &alerts, now)).await? {
-        return Ok(Some(next));
+    let context = healer.ledger.incidents().context(incident).await?;
+    let (alerts, installed) = (&context.alerts, context.pack_installed_at);
+    if let Some(next) = Box::pin(follow_lead(healer, incident, handling, alerts, now)).await? {
+        return Ok((Some(next), None));
     }
-    let mut site = Site::of(healer, &incident.group).await?;
-    let diagnosed = match Box::pin(crate::cause::diagnose(healer, incident, handling, now)).await? {
-        Some((own, handling)) => {
-            let linked = Box::pin(relapse::link(healer, &own, &handling, now)).await?;
-            Some(linked.unwrap_or((own, handling)))
-        }
+    let mut site = Site::of(&context);
+    let mut look = Box::pin(crate::cause::look(healer, incident, handling, &context.others, now)).await?;
+    let may_be_relapse = look.is_some() && context.has_history;
+    // The decision stores the cause, unless that links the incident to others.
+    let stored = match look.take_if(|look| !look.is_own(handling)) {
+        Some(look) => Box::pin(look.store(healer, id)).await?,
         None => None,
     };
-    let (incident, handling) =
-        diagnosed.as_ref().map_or((incident, handling), |(own, handling)| (own, handling));
+    let with_cause = |(incident, mut handling): (Incident, Handling)| {
+        if let Some(look) = &look {
+            look.apply(&incident, &mut handling);
+        }
+        (incident, handling)
+    };
+    let mut known = with_cause(stored.unwrap_or_else(|| (incident.clone(), handling.clone())));
+    if may_be_relapse && let Some(linked) = Box::pin(relapse::link(healer, &known.0, &known.1, now)).await? {
+        known = with_cause(linked);
+    }
+    let (incident, handling) = (&known.0, &known.1);
     let is_stopped = candidates::is_stopped(incident, handling);
     let rules = healer.rules.current();
     let began = Instant::now();
-    let find = |installed| candidates::find(&rules, (incident, handling), &alerts, installed).all;
-    let installed = match find(Timestamp::MIN).iter().any(|one| one.rule.is_shipped()) {
-        true => healer.ledger.incidents().pack_installed_at().await?,
-        false => Timestamp::MIN,
-    };
-    let (mut facts, titles) =
-        evaluate_conditions(healer, &find(installed), incident, is_stopped, now).await?;
+    let found = candidates::find(&rules, (incident, handling), alerts, installed).all;
+    let (mut facts, titles) = evaluate_conditions(healer, &found, incident, is_stopped, now).await?;
     if !titles.is_empty() && !is_stopped {
         site.read_workload(healer, &incident.group).await;
     }
@@ -306,10 +342,13 @@ async fn try_rules(
     let newer = if may_rest { healer.ledger.incidents().count_newer(id, MAX_NEWER).await? } else { 0 };
     // Conditions can be slow, and a silence that began meanwhile must count.
     let now = now + Duration::from_secs(began.elapsed().as_secs());
+    let window =
+        if titles.is_empty() { HistoryWindow::nothing() } else { history_window(&rules, titles, now) };
     let started = healer
         .ledger
         .incidents()
-        .change_incident(id, &history_window(&rules, titles, now), now, |mut state| {
+        .change_incident(id, &window, now, |mut state| {
+            (state.incident, state.handling) = with_cause((state.incident, state.handling));
             keep_attempts_that_count(&healer.clusters, &mut state);
             let decider = Decider {
                 state: &state,
@@ -330,12 +369,12 @@ async fn try_rules(
                 }
                 HealingDecision::Start(change) => {
                     let started = (change.incident.clone(), change.handling.clone());
-                    (Some(change), Some(started))
+                    (Some(change), Some((started, state.recovery)))
                 }
             }
         })
         .await?;
-    Ok(started.flatten())
+    Ok(started.flatten().unzip())
 }
 
 /// Whether an incident is new, critical and no symptom, so that no flood may make it rest.
@@ -408,4 +447,20 @@ async fn answer(healer: &Healer, when: &Term, event: &Event, skips_commands: boo
         return ConditionResult { outcome: Truth::Unknown, why: "healing is stopped".into() };
     }
     condition::answer(healer, when, event).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backlog_is_ranked_again_only_when_its_first_incidents_are_used_up() {
+        let (mut backlog, line) = (Backlog::default(), || vec![IncidentId::new()]);
+        assert!(!backlog.after_claim(true, 1, Vec::new()).due && !backlog.exists);
+        assert!(!backlog.after_claim(true, CLAIMS_PER_CLUSTER, line()).due);
+        let claims = (1..NEXT_IN_LINE).find(|_| backlog.after_claim(false, 1, line()).due);
+        assert_eq!(claims, Some(2 * CLAIMS_PER_CLUSTER + 1));
+        assert!(!backlog.after_claim(true, 1, line()).due);
+        assert!(backlog.after_claim(false, 1, Vec::new()).due, "the line may have been cut");
+    }
 }

@@ -3,6 +3,7 @@
 use crate::incident::NODE_DOWN;
 use crate::rules::Rules;
 use jiff::{SignedDuration, Timestamp};
+use language::ast::LimitScope;
 use ledger::HistoryWindow;
 
 /// Maximum period of `limit` and `unless` clauses. The checker refuses longer ones.
@@ -18,7 +19,12 @@ pub fn history_window(rules: &Rules, titles: Vec<String>, now: Timestamp) -> His
     let longest = titles.iter().filter_map(longest_of).max().unwrap_or_default();
     let longest = SignedDuration::try_from(longest).unwrap_or(LONGEST_WINDOW);
     let window = longest.clamp(SignedDuration::from_hours(1), LONGEST_WINDOW);
+    let mut limits =
+        titles.iter().filter_map(|title| rules.by_title(title)).flat_map(|rule| &rule.text.limits);
+    let has_only_own_limits = limits.all(|limit| limit.value.scope.value == LimitScope::Workload);
     HistoryWindow {
+        has_only_own_limits,
+        skips_storm: false,
         attempts: Some(now.saturating_sub(window).unwrap_or(Timestamp::MIN)),
         rules: titles,
         node_down: NODE_DOWN.map(String::from).to_vec(),

@@ -5,7 +5,7 @@ use crate::why::edits::is_changed_again;
 use actions::watcher::release_digest;
 use cluster::views::{View, Workload};
 use cluster::{ClusterError, Missing, owner};
-use ledger::Result;
+use ledger::{IncidentContext, Result};
 use model::incident::{Group, RuleExecution};
 use model::{Request, Target, WORKLOADS, action_name};
 use serde_json::Value;
@@ -40,11 +40,9 @@ pub struct Site {
 }
 
 impl Site {
-    /// Asks only the ledger. Call this before a diagnosis, which a request that ends can outdate.
-    pub async fn of(healer: &Healer, group: &Group) -> Result<Site> {
-        let Some(target) = group.target() else { return Ok(Site::default()) };
-        let is_held = healer.ledger.runs().holds_back_rules(&target).await?;
-        Ok(Site { hold: is_held.then_some(Hold::Request), release: None })
+    /// Read the context before a diagnosis, which a request that ends can outdate.
+    pub fn of(context: &IncidentContext) -> Site {
+        Site { hold: context.is_held.then_some(Hold::Request), release: None }
     }
 
     /// Adds what the workload itself shows.

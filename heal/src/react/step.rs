@@ -13,9 +13,9 @@ use actions::catalogue::PlanError;
 use engine::gate::{Rejection, SubmitOutcome};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{DecisionOutcome, RequestOrigin, RequestView, Result, WaitingIncident};
-use model::incident::{Incident, ProposedStep, RuleExecution, Silence, StepEnd, Storm, Task};
+use model::incident::{HealingAttempt, Incident, ProposedStep, RuleExecution, Silence, StepEnd, Storm, Task};
 use model::{
-    Ask, CATCH_UP_TIME, Decision, IncidentId, QuestionKind, Request, RequestId, RequestState, Run,
+    Ask, CATCH_UP_TIME, Decision, IncidentId, QuestionKind, Recovery, Request, RequestId, RequestState, Run,
     RunFailure, StepRecord, StepState, Target, kinds, outcome::without_console, pack,
 };
 use serde_json::{Map, Value};
@@ -27,8 +27,8 @@ const IN_MAINTENANCE: &str = "a maintenance has begun";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// The rule has just started, so its request cannot exist yet.
-    New,
+    /// The rule has just started, so its request cannot exist yet, and this recovery is the last one.
+    New(Recovery),
     Running,
     /// A worse alert needs another fix. The rule waits neither for a first approval nor for `verify`.
     Overtaken,
@@ -42,7 +42,7 @@ pub async fn run(
     standing: Standing,
     now: Timestamp,
 ) -> Result<NextMove> {
-    let (is_new, is_overtaken) = (standing == Standing::New, standing == Standing::Overtaken);
+    let (is_new, is_overtaken) = (matches!(standing, Standing::New(_)), standing == Standing::Overtaken);
     let done = |end| StepEvent::Ended { end, note: None, about: None };
     match execution.task {
         Task::Ask { request } => {
@@ -60,7 +60,7 @@ pub async fn run(
                     let abandoned = StepEvent::Abandoned { note: Some(why), about: None };
                     record(healer, incident, execution, abandoned, now).await
                 }
-                None => on_heap(|| submit(healer, incident, execution, request, is_new, now)).await,
+                None => on_heap(|| submit(healer, incident, execution, request, standing, now)).await,
             }
         }
         Task::Tell => record(healer, incident, execution, StepEvent::Notify, now).await,
@@ -81,8 +81,17 @@ fn on_heap<F: Future>(start: impl FnOnce() -> F) -> std::pin::Pin<Box<F>> {
 
 /// Whether Petrel may have missed the end of the rule's alert in a recent outage. A later report
 /// proves nothing, because senders first retry their old messages.
-async fn may_have_missed_end(healer: &Healer, execution: &RuleExecution, now: Timestamp) -> Result<bool> {
-    let Some(recovered_at) = healer.ledger.replicas().recovery().await?.within(CATCH_UP_TIME, now) else {
+async fn may_have_missed_end(
+    healer: &Healer,
+    execution: &RuleExecution,
+    standing: Standing,
+    now: Timestamp,
+) -> Result<bool> {
+    let recovery = match standing {
+        Standing::New(recovery) => recovery,
+        _ => healer.ledger.replicas().recovery().await?,
+    };
+    let Some(recovered_at) = recovery.within(CATCH_UP_TIME, now) else {
         return Ok(false);
     };
     let alert = healer.ledger.incidents().alert(execution.fingerprint).await?;
@@ -111,9 +120,10 @@ async fn submit(
     incident: &Incident,
     execution: &RuleExecution,
     request: RequestId,
-    is_new: bool,
+    standing: Standing,
     now: Timestamp,
 ) -> Result<NextMove> {
+    let is_new = matches!(standing, Standing::New(_));
     // A shipped rule that finds nothing to propose has not failed.
     let is_offer = pack::is_shipped(&execution.rule) && !execution.acted && execution.otherwise.is_empty();
     let ended = |end: StepEnd, why: String, about: Option<(String, Target)>| {
@@ -145,7 +155,8 @@ async fn submit(
         _ => Storm::Calm,
     };
     let stormy = || (!storm.allows_acting_alone()).then(|| Reason::Storm.to_string());
-    let outage = may_have_missed_end(healer, execution, now).await?.then(|| Reason::Outage.to_string());
+    let outage =
+        may_have_missed_end(healer, execution, standing, now).await?.then(|| Reason::Outage.to_string());
     let name = matched_name(incident, execution);
     let (id, actor) = (incident.id, actor(name));
     let note = asked.basis.as_ref().unwrap_or(note);
@@ -178,8 +189,19 @@ async fn submit(
         SubmitOutcome::Request { request, .. } => {
             // A healing counts towards the limits from its start, until its first request needs people.
             let needs_people = !matches!(request.decision, Decision::Allow { .. });
-            if execution.approval_reason.is_none() && needs_people == (request.id == execution.id) {
-                healer.ledger.incidents().set_exempt(execution.id, needs_people).await?;
+            if execution.approval_reason.is_none()
+                && needs_people == (request.id == execution.id)
+                && let Some(healing) = incident.healings.iter().rfind(|one| one.request == execution.id)
+            {
+                let attempt = HealingAttempt {
+                    rule: execution.rule.clone(),
+                    target: incident.group.clone(),
+                    at: healing.asked,
+                    healed: false,
+                    rolled_back: false,
+                    is_exempt: needs_people,
+                };
+                healer.ledger.incidents().recount_attempt(execution.id, &attempt).await?;
             }
             // When the request changes, the reconciler checks the incident again.
             // After a retry, `follow` must record at once that the request exists.

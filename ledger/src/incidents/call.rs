@@ -52,23 +52,31 @@ impl Incidents<'_> {
         Ok(due.collect())
     }
 
-    /// Sets when to check the incident again; `None` means never. Does nothing if the incident has
-    /// changed in the meantime.
-    pub async fn schedule_call_check(self, due: &DueCall, again: Option<Timestamp>) -> Result<()> {
-        let (incident, seen) = (due.incident.0, due.due_at);
-        let query = match again {
-            Some(at) => sqlx::query!(
-                "/* call.again */ update incident_call set due_at = $3 where incident = $1 and due_at = $2",
-                incident,
-                seen,
-                utc(at)
-            ),
-            None => sqlx::query!(
-                "/* call.forget */ delete from incident_call where incident = $1 and due_at = $2",
-                incident,
-                seen
-            ),
-        };
+    /// Sets when to check incidents again. Leaves out those that have changed in the meantime.
+    pub async fn postpone_calls(self, checked: &[(&DueCall, Timestamp)]) -> Result<()> {
+        if checked.is_empty() {
+            return Ok(());
+        }
+        let query = sqlx::query!(
+            "/* call.again */ update incident_call set due_at = ($3::timestamptz[])[array_position($1::uuid[], incident)]
+             where incident = any (array(
+                 select incident from incident_call
+                 where incident = any ($1) and due_at = ($2::timestamptz[])[array_position($1, incident)]
+                 for no key update skip locked))",
+            &checked.iter().map(|(due, _)| due.incident.0).collect::<Vec<_>>(),
+            &checked.iter().map(|(due, _)| due.due_at).collect::<Vec<_>>(),
+            &checked.iter().map(|(_, again)| utc(*again)).collect::<Vec<_>>()
+        );
+        query.execute(&self.pool).await.map(drop).map_err(sql("store whom to call about an incident"))
+    }
+
+    /// Ends the checks of an incident, unless it has changed in the meantime.
+    pub async fn forget_call(self, due: &DueCall) -> Result<()> {
+        let query = sqlx::query!(
+            "/* call.forget */ delete from incident_call where incident = $1 and due_at = $2",
+            due.incident.0,
+            due.due_at
+        );
         query.execute(&self.pool).await.map(drop).map_err(sql("store whom to call about an incident"))
     }
 

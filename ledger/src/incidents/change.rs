@@ -1,115 +1,119 @@
 //! Changes one incident.
 
-use super::rows::{AlertRow, AttemptRow, BreakerRow, IncidentRow, SilenceRow};
+use super::HealingChange;
+use super::diagnosis::shows_same_cause;
+use super::rows::IncidentRow;
+use super::state::{Basis, HealingState, HistoryWindow};
 use super::write::{postpone, write_change};
-use super::{HealingChange, StormState};
 use crate::database::connection::DbConnection;
 use crate::database::record::JsonText;
 use crate::database::rows::read;
-use crate::database::time::utc;
 use crate::signed::{Document, Signed};
 use crate::{Incidents, Result, Wake, sql};
 use jiff::Timestamp;
 use model::IncidentId;
-use model::event::Event;
-use model::incident::{Alert, CircuitBreaker, Handling, HealingAttempt, Incident, IncidentEvidence, Silence};
+use model::incident::{Handling, Incident, IncidentEvidence};
 use sqlx::PgExecutor;
-use std::collections::HashMap;
 
-/// Selects the data that [`crate::Incidents::change_incident`] reads besides the incident.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct HistoryWindow {
-    /// Reads healings that started after this time.
-    pub attempts: Option<Timestamp>,
-    /// For these rules, reads the healings of all clusters.
-    pub rules: Vec<String>,
-    /// Names of alerts that mean that a node is down.
-    pub node_down: Vec<String>,
-}
-
-/// Everything that influences decisions about an incident.
-#[derive(Clone, Debug, PartialEq)]
-pub struct HealingState {
-    pub incident: Incident,
-    pub handling: Handling,
-    /// The active alerts of the incident, as [`crate::Incidents::alerts`] returns them.
-    pub alerts: Vec<(Alert, Event)>,
-    /// The circuit breakers of the incident's target, one for each rule.
-    pub breakers: Vec<CircuitBreaker>,
-    /// The healings that [`HistoryWindow`] selects.
-    pub attempts: Vec<HealingAttempt>,
-    /// Whether a circuit breaker or a healing lacks a valid signature. If so, somebody may have
-    /// tampered with the limits of healing.
-    pub limits_forged: bool,
-    /// Silences that have not ended.
-    pub silences: Vec<Silence>,
-    /// The numbers that decide whether the cluster is in an alert storm.
-    pub storm: StormState,
-    /// Active alerts of the cluster whose name is in [`HistoryWindow::node_down`].
-    pub nodes_down: Vec<Alert>,
-}
-
-impl HealingState {
-    /// Returns the circuit breaker of a rule for the target of this incident.
-    pub fn breaker(&self, rule: &str) -> CircuitBreaker {
-        let breaker = self.breakers.iter().find(|breaker| breaker.rule == rule);
-        breaker.cloned().unwrap_or_else(|| CircuitBreaker::new(rule, self.incident.group.clone()))
-    }
-}
+const CHANGING: &str = "change an incident";
+/// How often to try to store evidence while others change the incident. Petrel collects lost
+/// evidence again.
+const EVIDENCE_TRIES: usize = 5;
 
 impl Incidents<'_> {
-    /// Changes an incident in one transaction, while holding a lock for its cluster. Writes nothing
-    /// if `decide` returns no change. Returns `None` if the incident does not exist.
+    /// Reads the state of an incident, and stores the change that `decide` returns. Returns `None` if
+    /// the incident does not exist.
+    ///
+    /// Holds no lock between reading and writing. If the incident or its limits have changed
+    /// meanwhile, calls `decide` once more, this time with the locks of the cluster and the incident.
     pub async fn change_incident<T>(
         self,
         id: IncidentId,
         since: &HistoryWindow,
         now: Timestamp,
-        decide: impl FnOnce(HealingState) -> (Option<HealingChange>, T),
+        mut decide: impl FnMut(HealingState) -> (Option<HealingChange>, T),
     ) -> Result<Option<T>> {
-        let db_error = sql("change an incident");
-        let _permit = self.cluster_lock_permits.acquire().await;
-        let mut tx = self.begin().await.map_err(db_error)?;
-        // Lock the cluster, then the incident. `apply_event_batch` locks the incident too, so the
-        // reads below see all earlier changes.
-        let query = sqlx::query_scalar!(
-            r#"select i as "incident!: Signed<IncidentRow>" from incident i
-               where id = (select id from incident, pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce(cluster, '')))
-                           where id = $1)
-               for no key update"#,
-            id.0
-        );
-        let row = query.fetch_optional(&mut *tx).await.map_err(db_error)?;
-        let Some(incident) = row.and_then(|row| row.verify(&self)) else { return Ok(None) };
-        let (state, breakers) = self.read_state(&mut tx, &incident, since, now).await?;
-        let unchanged = HealingChange::new(state.incident.clone(), state.handling.clone(), now);
+        let db_error = sql(CHANGING);
+        let Some((state, basis)) = self.read_state(&self.pool, id, since, now).await? else {
+            return Ok(None);
+        };
         let (change, outcome) = decide(state);
         let Some(change) = change else { return Ok(Some(outcome)) };
-        // Every look at a running rule counts as a change, because its request decides about paging.
-        if change.handling.execution.is_none()
-            && change == (HealingChange { due_at: change.due_at, ..unchanged })
-        {
-            let is_redrawn = postpone(&mut tx, id, change.due_at, now).await?;
-            tx.commit().await.map_err(db_error)?;
-            if is_redrawn {
-                self.wake(Wake::Card);
-            }
-        } else {
-            write_change(&mut tx, &self.keys, incident, &breakers, &change, now).await?;
-            let has_events = !change.events.is_empty();
-            if has_events {
-                self.signals().insert_events(&mut tx, "petrel", &change.events, now).await?;
-            }
-            tx.commit().await.map_err(db_error)?;
-            self.wake(Wake::Card);
-            if has_events {
-                self.wake(Wake::Event);
-            }
+        if let Some(wakes) = Box::pin(self.store_unless_outdated(basis, since, &change, now)).await? {
+            wakes.into_iter().for_each(|wake| self.wake(wake));
+            return Ok(Some(outcome));
         }
-        if change.due_at <= now {
-            self.wake(Wake::Incident);
-        }
+        let _permit = self.cluster_lock_permits.acquire().await;
+        let mut tx = self.begin().await.map_err(db_error)?;
+        // Lock the cluster, then the incident.
+        let query = sqlx::query!(
+            "select id from incident
+             where id = (select id from incident, pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce(cluster, '')))
+                         where id = $1)
+             for no key update",
+            id.0
+        );
+        query.fetch_optional(&mut *tx).await.map_err(db_error)?;
+        let Some((state, basis)) = self.read_state(&mut *tx, id, since, now).await? else { return Ok(None) };
+        let (change, outcome) = decide(state);
+        let Some(change) = change else { return Ok(Some(outcome)) };
+        // The healings of a rule in other clusters can still change. Nothing else can.
+        let basis = Basis { attempts: None, ..basis };
+        let wakes = Box::pin(self.store(&mut tx, basis, since, &change, now)).await?;
+        let wakes = wakes.ok_or(sqlx::Error::RowNotFound).map_err(db_error)?;
+        tx.commit().await.map_err(db_error)?;
+        wakes.into_iter().for_each(|wake| self.wake(wake));
         Ok(Some(outcome))
+    }
+
+    /// Like [`Self::store`], and commits. Most changes are a single statement.
+    async fn store_unless_outdated(
+        self,
+        basis: Basis,
+        since: &HistoryWindow,
+        change: &HealingChange,
+        now: Timestamp,
+    ) -> Result<Option<Vec<Wake>>> {
+        let db_error = sql(CHANGING);
+        let _permit = match change.breaker {
+            Some(_) => Some(self.cluster_lock_permits.acquire().await),
+            None => None,
+        };
+        if change.silences.is_empty() && change.messages.is_empty() && change.events.is_empty() {
+            let mut connection = self.pool.acquire().await.map_err(db_error)?;
+            return self.store(&mut connection, basis, since, change, now).await;
+        }
+        let mut tx = self.begin().await.map_err(db_error)?;
+        let wakes = self.store(&mut tx, basis, since, change, now).await?;
+        tx.commit().await.map_err(db_error)?;
+        Ok(wakes)
+    }
+
+    /// Writes a change, and returns whom to wake after the commit. Writes nothing and returns `None`
+    /// if the `basis` of the change is outdated.
+    async fn store(
+        self,
+        connection: &mut DbConnection,
+        basis: Basis,
+        since: &HistoryWindow,
+        change: &HealingChange,
+        now: Timestamp,
+    ) -> Result<Option<Vec<Wake>>> {
+        let shows_card = if only_postpones(change, &basis.incident, &basis.handling) {
+            postpone(connection, &self.keys, basis, change, now).await?
+        } else {
+            let is_written = write_change(connection, &self.keys, basis, since, change, now).await?;
+            // The first request of a rule follows at once, and its card shows both.
+            is_written.then_some(change.started.is_none() || change.waits_for.is_none())
+        };
+        let Some(shows_card) = shows_card else { return Ok(None) };
+        let has_events = !change.events.is_empty();
+        if has_events {
+            self.signals().insert_events(connection, "petrel", &change.events, now).await?;
+        }
+        let wakes =
+            [(shows_card, Wake::Card), (has_events, Wake::Event), (change.due_at <= now, Wake::Incident)];
+        Ok(Some(wakes.into_iter().filter_map(|(is_due, wake)| is_due.then_some(wake)).collect()))
     }
 
     /// Locks an incident. Returns `None` if it does not exist or has no valid signature.
@@ -126,72 +130,25 @@ impl Incidents<'_> {
         Ok(row.and_then(|row| row.verify(&self)))
     }
 
-    /// Reads everything that influences decisions about an incident. Also returns the revision of
-    /// each circuit breaker.
-    async fn read_state(
-        self,
-        tx: &mut DbConnection,
-        incident: &IncidentRow,
-        since: &HistoryWindow,
-        now: Timestamp,
-    ) -> Result<(HealingState, HashMap<String, i64>)> {
-        let query = sqlx::query!(
-            r#"select
-                array(select b from breaker b where group_key = $1) as "breakers!: Vec<BreakerRow>",
-                array(select a from attempt a
-                    where at > $2 and at < $5::timestamptz + interval '1 minute'
-                      and (cluster is not distinct from $3 or rule = any ($4))
-                    order by at) as "attempts!: Vec<Signed<AttemptRow>>",
-                array(select s from silence s where until > $5) as "silences!: Vec<Signed<SilenceRow>>",
-                array(select alert from alert
-                    where is_active and cluster = $3 and name = any ($6)) as "nodes_down!: Vec<AlertRow>",
-                array(select alert from first_alerts($7) as alert) as "alerts!: Vec<AlertRow>""#,
-            incident.group_key,
-            utc(since.attempts.unwrap_or(now)),
-            incident.cluster,
-            &since.rules,
-            utc(now),
-            &since.node_down,
-            incident.id
-        );
-        let row = query.fetch_one(&mut *tx).await.map_err(sql("read an incident"))?;
-        let own: Incident = read(&incident.doc.0)?;
-        let revisions = row.breakers.iter().map(|breaker| breaker.state.unverified());
-        let revisions = revisions.map(|state| (state.rule.clone(), state.revision)).collect();
-        let (breakers, are_signed): (Vec<_>, Vec<_>) =
-            row.breakers.into_iter().map(|breaker| breaker.breaker(&self, &own.group)).unzip();
-        let count = row.attempts.len();
-        let attempts: Vec<_> =
-            row.attempts.into_iter().filter_map(|row| AttemptRow::open(row, &self)).collect();
-        let state = HealingState {
-            alerts: row.alerts.into_iter().filter_map(|alert| alert.with_event(&self)).collect(),
-            breakers,
-            incident: own,
-            handling: read(&incident.handling.0)?,
-            limits_forged: attempts.len() < count || are_signed.contains(&false),
-            attempts,
-            silences: self.silences_in_force(row.silences),
-            storm: self.storm_state(tx, incident.cluster.as_deref(), now).await?,
-            nodes_down: row.nodes_down.into_iter().filter_map(|alert| alert.alert(&self)).collect(),
-        };
-        Ok((state, revisions))
-    }
-
     /// Stores the evidence for an open incident, unless the incident already has evidence. Of
     /// newer evidence, it stores only the chart.
     pub async fn store_incident_evidence(self, id: IncidentId, seen: IncidentEvidence) -> Result<()> {
-        let db_error = sql("store the evidence of an incident");
-        let mut tx = self.begin().await.map_err(db_error)?;
-        let Some(incident) = self.lock_incident(&mut tx, id).await? else { return Ok(()) };
-        let mut handling: Handling = read(&incident.handling.0)?;
-        handling.seen = Some(match handling.seen.take() {
-            Some(first) if seen.at <= first.at => return Ok(()),
-            Some(first) => IncidentEvidence { at: seen.at, metric: seen.metric.or(first.metric), ..first },
-            None => seen,
-        });
-        self.write_handling(&mut *tx, incident, &handling, true).await?;
-        tx.commit().await.map_err(db_error)?;
-        self.wake(Wake::Card);
+        for _ in 0..EVIDENCE_TRIES {
+            let Some(row) = self.incident_row(id).await?.and_then(|row| row.verify(&self)) else { break };
+            let (incident, mut handling): (Incident, Handling) = (read(&row.doc.0)?, read(&row.handling.0)?);
+            handling.seen = Some(match handling.seen.take() {
+                _ if incident.end.is_some() => break,
+                Some(first) if seen.at <= first.at => break,
+                Some(first) => {
+                    IncidentEvidence { at: seen.at, metric: seen.metric.clone().or(first.metric), ..first }
+                }
+                None => seen.clone(),
+            });
+            if self.write_handling(&self.pool, row, &handling, true).await? {
+                self.wake(Wake::Card);
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -224,4 +181,16 @@ impl Incidents<'_> {
         let changed = query.fetch_optional(executor).await;
         Ok(changed.map_err(sql("store what Petrel knows about an incident"))?.is_some())
     }
+}
+
+/// Whether a change only sets the time of the next look, and records that the cause is still the same.
+/// Every look at a running rule counts as a change, because its request decides about paging.
+fn only_postpones(change: &HealingChange, incident: &Incident, handling: &Handling) -> bool {
+    let diagnosis = &change.handling.diagnosis;
+    change.handling.execution.is_none()
+        && shows_same_cause(handling.diagnosis.as_ref(), diagnosis.as_ref())
+        && {
+            let handling = Handling { diagnosis: diagnosis.clone(), ..handling.clone() };
+            *change == HealingChange::new(incident.clone(), handling, change.due_at)
+        }
 }

@@ -14,6 +14,17 @@ use uuid::Uuid;
 /// slow cluster would delay the healing of all others.
 pub const CLAIMS_PER_CLUSTER: usize = 12;
 
+/// Maximum number of incidents of one cluster in [`Claims::next`].
+pub const NEXT_IN_LINE: usize = 4 * CLAIMS_PER_CLUSTER;
+
+#[derive(Debug, Default)]
+pub struct Claims {
+    pub claimed: Vec<(Incident, Handling)>,
+    /// The first of the incidents that had to wait. A worker passes them as [`Wakeups::incidents`], so
+    /// that its next claims need not rank all due incidents again.
+    pub next: Vec<IncidentId>,
+}
+
 /// The wake-ups that a worker has received since it last claimed incidents.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Wakeups {
@@ -21,7 +32,7 @@ pub struct Wakeups {
     pub due: bool,
     /// Requests that have changed.
     pub requests: Vec<RequestId>,
-    /// Incidents that became due while a task was already handling them.
+    /// Incidents that are next in line, or that became due while a task was already handling them.
     pub incidents: Vec<IncidentId>,
 }
 
@@ -53,6 +64,18 @@ impl Incidents<'_> {
         query.execute(&self.pool).await.map(drop).map_err(sql("wake incidents"))
     }
 
+    /// Like [`Self::claim_in_turn`], for a caller that needs only the claimed incidents.
+    pub async fn claim_incidents(
+        self,
+        limit: u32,
+        except: &[IncidentId],
+        heard: Option<&Wakeups>,
+        lease: SignedDuration,
+        now: Timestamp,
+    ) -> Result<Vec<(Incident, Handling)>> {
+        Ok(self.claim_in_turn(limit, except, heard, lease, now).await?.claimed)
+    }
+
     /// Claims open incidents that are due or whose request has changed. The claim lasts for
     /// `lease`. Skips the incidents in `except`, and counts them towards [`CLAIMS_PER_CLUSTER`]. If
     /// `heard` is set, considers only incidents that had a wake-up.
@@ -62,14 +85,14 @@ impl Incidents<'_> {
     /// seconds later, up to four minutes, so that a flood does not delay other namespaces.
     ///
     /// Ends incidents without a valid signature, so that they do not block others.
-    pub async fn claim_incidents(
+    pub async fn claim_in_turn(
         self,
         limit: u32,
         except: &[IncidentId],
         heard: Option<&Wakeups>,
         lease: SignedDuration,
         now: Timestamp,
-    ) -> Result<Vec<(Incident, Handling)>> {
+    ) -> Result<Claims> {
         // Look at the incidents that are due by this time. `None` disables this condition.
         let due_by = heard.is_none_or(|heard| heard.due).then_some(now);
         let is_scan = heard.is_none();
@@ -77,7 +100,7 @@ impl Incidents<'_> {
         let heard = heard.unwrap_or(&nothing);
         // The statement has no joins. After quiet times, the planner expects a single open incident
         // and chooses nested loops, which take minutes for thousands of them.
-        let query = sqlx::query_scalar!(
+        let query = sqlx::query!(
             r#"/* incident.claim */ with looked_at as materialized (
                  (select id, cluster, namespace, due_at, request, request_state, severity from incident
                   where ended_at is null and due_at <= $1 order by due_at)
@@ -99,8 +122,11 @@ impl Incidents<'_> {
                      or due_at > $4::timestamptz + interval '30 days')
              ), busy as materialized (
                  select cluster from incident where id = any ($5)
-             ), chosen as materialized (
+             ), ranked as materialized (
                  select * from (select *, row_number() over (partition by cluster order by turn) as nth from ready) i
+                 where nth <= $10
+             ), chosen as materialized (
+                 select * from ranked i
                  where case when nth <= $8
                      then nth <= $8 - (select count(*) from busy where cluster is not distinct from i.cluster) end
                  -- The next step compares each pair of these rows. Other workers may have locked some.
@@ -117,9 +143,11 @@ impl Incidents<'_> {
                  update incident i set due_at = $7,
                      request_state = coalesce((select state from request r where r.id = i.request), request_state)
                  where id = any (array(select id from due)) returning i)
-             select i as "incident!: Signed<IncidentRow>"
+             select array(select i from claimed) as "claimed!: Vec<Signed<IncidentRow>>",
+                 array(select id from ranked where id <> all (array(select id from due))
+                       order by nth, turn limit 200) as "next!"
              -- A claim that a crash of the database loses is made again, so it need not wait for the disk.
-             from claimed, set_config('synchronous_commit', 'off', true)"#,
+             from set_config('synchronous_commit', 'off', true)"#,
             due_by.map(utc),
             &heard.requests.iter().map(|id| id.0).collect::<Vec<_>>(),
             &heard.incidents.iter().map(|id| id.0).collect::<Vec<_>>(),
@@ -128,13 +156,14 @@ impl Incidents<'_> {
             i64::from(limit),
             utc(now + lease),
             CLAIMS_PER_CLUSTER as i64,
-            is_scan
+            is_scan,
+            NEXT_IN_LINE as i64
         );
-        let rows = query.fetch_all(&self.pool).await.map_err(sql("claim incidents"))?;
-        let mut forged: Vec<Uuid> = rows.iter().map(|row| row.unverified().id).collect();
-        let claimed = self.signed_incidents(rows);
+        let found = query.fetch_one(&self.pool).await.map_err(sql("claim incidents"))?;
+        let mut forged: Vec<Uuid> = found.claimed.iter().map(|row| row.unverified().id).collect();
+        let claimed = self.signed_incidents(found.claimed);
         forged.retain(|id| claimed.iter().all(|(incident, _)| incident.id.0 != *id));
         end_forged(&self.pool, &forged, now).await?;
-        Ok(claimed)
+        Ok(Claims { claimed, next: found.next.into_iter().map(IncidentId).collect() })
     }
 }

@@ -29,7 +29,7 @@ impl Incidents<'_> {
         let mut tx = self.begin().await.map_err(db_error)?;
         // Symptoms of one cause arrive together, and each must see the earlier ones.
         let query = sqlx::query!(
-            "select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext($1))",
+            "select pg_advisory_xact_lock(hashtext('petrel.cause'), hashtext($1))",
             source.cluster().unwrap_or_default()
         );
         query.execute(&mut *tx).await.map_err(db_error)?;
@@ -123,5 +123,10 @@ impl Incidents<'_> {
 /// Returns whether the card must be redrawn.
 fn replace_diagnosis(handling: &mut Handling, diagnosis: &Diagnosis) -> bool {
     let last = handling.diagnosis.replace(diagnosis.clone());
-    last.is_none_or(|last| last.cause != diagnosis.cause || last.parent != diagnosis.parent)
+    !shows_same_cause(last.as_ref(), Some(diagnosis))
+}
+
+/// Whether the card of an incident looks the same with both diagnoses.
+pub(super) fn shows_same_cause(one: Option<&Diagnosis>, other: Option<&Diagnosis>) -> bool {
+    one.map(|one| (&one.cause, one.parent)) == other.map(|other| (&other.cause, other.parent))
 }

@@ -2,7 +2,7 @@
 //! about the changes, in `react/assign_events.rs`.
 
 use super::rows::{AlertEvent, AlertRow, AlertState, IncidentRow};
-use super::{HealingEntry, record_all};
+use super::{EntryColumns, HealingEntry};
 use crate::database::connection::DbConnection;
 use crate::database::record::JsonText;
 use crate::database::time::{Time, utc};
@@ -86,63 +86,21 @@ impl Incidents<'_> {
         if !is_mine {
             return Ok(false);
         }
-        let (stored_rows, incidents) = self.lock_incidents(&mut tx, batch, now).await?.into_iter().unzip();
-        let state = self.read_batch_state(&mut tx, batch, incidents, now).await?;
+        let (stored_rows, state) = self.read_batch_state(&mut tx, batch, now).await?;
         let event_ids = state.event_ids.clone();
         let changes = decide(state);
         let has_changed_incidents = !changes.incidents.is_empty();
-        let written = async {
-            write_incidents(&mut tx, &self.keys, stored_rows, &changes.incidents, now).await?;
-            write_alerts(&mut tx, &self.keys, &changes.alerts, now).await?;
-            record_all(&mut tx, &changes.entries, now).await
-        };
-        if let Err(error) = written.await {
+        if let Err(error) = write_batch(&mut tx, &self.keys, &event_ids, stored_rows, &changes, now).await {
             // Wait until the lock is free, because the caller retries a refused batch at once.
             let _ = tx.rollback().await;
             return Err(error);
         }
-        let query =
-            sqlx::query!("/* incident.assign */ delete from event_waiting where id = any ($1)", &event_ids);
-        query.execute(&mut *tx).await.map_err(db_error)?;
         tx.commit().await.map_err(db_error)?;
         if has_changed_incidents {
             self.wake(Wake::Card);
             self.wake(Wake::Incident);
         }
         Ok(true)
-    }
-
-    /// Locks the open incidents of these events in the order of their ids, to avoid deadlocks with
-    /// `change_incident`. Ends forged incidents.
-    async fn lock_incidents(
-        self,
-        tx: &mut DbConnection,
-        batch: &BatchKeys,
-        now: Timestamp,
-    ) -> Result<Vec<(IncidentRow, Incident)>> {
-        let query = sqlx::query_scalar!(
-            r#"select i as "incident!: Signed<IncidentRow>" from incident i
-               where num_nulls(ended_at) = 1 and id = any (
-                   array(select unnest(array(select id from incident where ended_at is null and group_key between key and key
-                                             order by group_key))
-                         from unnest($1::text[]) key)
-                   || array(select incident from alert where fingerprint = any ($2) or settle_at <= $3))
-               order by id for no key update"#,
-            &batch.groups.iter().map(Group::key).collect::<Vec<_>>(),
-            &batch.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
-            utc(now)
-        );
-        let rows = query.fetch_all(&mut *tx).await.map_err(sql("lock incidents"))?;
-        let (mut incidents, mut forged) = (Vec::new(), Vec::new());
-        for row in rows {
-            let id = row.unverified().id;
-            match row.verify(&self).and_then(|row| Some((row.incident(&self)?, row))) {
-                Some((incident, row)) => incidents.push((row, incident)),
-                None => forged.push(id),
-            }
-        }
-        end_forged(tx, &forged, now).await?;
-        Ok(incidents)
     }
 
     /// Whether an alert may have stopped flapping. A batch ends that, even if it has no events.
@@ -154,18 +112,29 @@ impl Incidents<'_> {
         query.fetch_one(&self.pool).await.map_err(sql("find alerts that have stopped flapping"))
     }
 
+    /// Also locks the open incidents of the batch, and returns their rows. It locks them in the order of
+    /// their ids, to avoid deadlocks. One that ends while the statement waits is returned as ended.
+    /// Ends forged incidents and alerts.
     async fn read_batch_state(
         self,
         tx: &mut DbConnection,
         batch: &BatchKeys,
-        mut incidents: Vec<Incident>,
         now: Timestamp,
-    ) -> Result<BatchState> {
+    ) -> Result<(Vec<IncidentRow>, BatchState)> {
         let query = sqlx::query!(
-            r#"select
-                array(select id from event_waiting where id = any ($1) order by id) as "events!",
-                array(select alert from alert where fingerprint = any ($2) or settle_at <= $3) as "alerts!: Vec<AlertRow>",
-                array(select i from incident i where group_key = any ($4) and ended_at > $5) as "ended!: Vec<Signed<IncidentRow>>""#,
+            r#"with alerts as materialized (
+                   select alert, incident from alert where fingerprint = any ($2) or settle_at <= $3
+               ), open_incidents as materialized (
+                   select id from incident where num_nulls(ended_at) = 1 and id = any (
+                       array(select unnest(array(select id from incident where ended_at is null and group_key between key and key
+                                                 order by group_key))
+                             from unnest($4::text[]) key)
+                       || array(select incident from alerts)))
+               select array(select id from event_waiting where id = any ($1) order by id) as "events!",
+                   array(select alert from alerts) as "alerts!: Vec<AlertRow>",
+                   array(select i from incident i where id = any (array(select id from open_incidents))
+                         order by id for no key update) as "locked!: Vec<Signed<IncidentRow>>",
+                   array(select i from incident i where group_key = any ($4) and ended_at > $5) as "ended!: Vec<Signed<IncidentRow>>""#,
             &batch.event_ids,
             &batch.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
             utc(now),
@@ -173,6 +142,18 @@ impl Incidents<'_> {
             utc(now - INHERITANCE_WINDOW)
         );
         let row = query.fetch_one(&mut *tx).await.map_err(sql("read alerts"))?;
+        let (mut rows, mut incidents, mut forged) = (Vec::new(), Vec::new(), Vec::new());
+        for locked in row.locked {
+            let id = locked.unverified().id;
+            match locked.verify(&self).and_then(|locked| Some((locked.incident(&self)?, locked))) {
+                Some((incident, locked)) => {
+                    incidents.push(incident);
+                    rows.push(locked);
+                }
+                None => forged.push(id),
+            }
+        }
+        end_forged(&mut *tx, &forged, now).await?;
         // The column `ended_at` is not signed, so check in the signed document whether the incident
         // has ended.
         let ended = self.signed_incidents(row.ended).into_iter().map(|(incident, _)| incident);
@@ -194,7 +175,7 @@ impl Incidents<'_> {
             );
             query.execute(tx).await.map_err(sql("end forged alerts"))?;
         }
-        Ok(BatchState { event_ids: row.events, alerts, incidents })
+        Ok((rows, BatchState { event_ids: row.events, alerts, incidents }))
     }
 }
 
@@ -211,17 +192,8 @@ pub(super) async fn end_forged(executor: impl PgExecutor<'_>, forged: &[Uuid], n
     query.execute(executor).await.map(drop).map_err(sql("end forged incidents"))
 }
 
-/// Writes changed incidents. `stored_rows` are the incidents that existed before.
-async fn write_incidents(
-    tx: &mut DbConnection,
-    keys: &Keys,
-    stored_rows: Vec<IncidentRow>,
-    updates: &[IncidentUpdate],
-    now: Timestamp,
-) -> Result<()> {
-    if updates.is_empty() {
-        return Ok(());
-    }
+/// Returns the signed columns of changed incidents. `stored_rows` are the incidents that existed before.
+fn incident_columns(stored_rows: Vec<IncidentRow>, updates: &[IncidentUpdate], keys: &Keys) -> Value {
     let mut stored_rows: HashMap<Uuid, IncidentRow> =
         stored_rows.into_iter().map(|row| (row.id, row)).collect();
     let rows = updates.iter().map(|IncidentUpdate { incident, handling, .. }| {
@@ -238,57 +210,7 @@ async fn write_incidents(
         columns["ended_at"] = json!(incident.ended_at().map(to_the_microsecond));
         columns
     });
-    let rows: Value = rows.collect();
-    let query = sqlx::query!(
-        "with written as (
-             insert into incident as i (id, group_key, cluster, namespace, severity, began_at, taken_by,
-                 doc, handling, revision, signature, ended_at, opened_at, due_at)
-             select id, group_key, cluster, namespace, severity, began_at, taken_by,
-                 doc::json, handling::json, revision, signature, ended_at, $2, $2
-             from json_to_recordset($1::text::json) as given (
-                 id uuid, group_key text, cluster text, namespace text, severity smallint, began_at timestamptz,
-                 taken_by text[], doc text, handling text, revision bigint, signature text, ended_at timestamptz)
-             on conflict (id) do update set doc = excluded.doc, severity = excluded.severity,
-                 began_at = excluded.began_at, taken_by = excluded.taken_by, ended_at = excluded.ended_at,
-                 due_at = least(i.due_at, excluded.due_at), revision = excluded.revision, signature = excluded.signature
-             returning id)
-         -- Lock cards in the order of their ids, because votes and runs also change them.
-         update card set version = version + 1 where id = any (array(
-             select id from card where incident = any (array(select id from written)) order by id for no key update))",
-        rows.to_string(),
-        utc(now)
-    );
-    query.execute(&mut *tx).await.map_err(sql("write incidents"))?;
-    show_incidents(tx, updates).await
-}
-
-/// Creates the cards of new incidents, and queues their delivery to rooms.
-async fn show_incidents(tx: &mut DbConnection, updates: &[IncidentUpdate]) -> Result<()> {
-    let mut cards: Vec<Uuid> = Vec::new();
-    let mut incidents: Vec<Uuid> = Vec::new();
-    let mut rooms: Vec<String> = Vec::new();
-    for update in updates {
-        let card = CardId::new();
-        for room in &update.rooms {
-            cards.push(card.0);
-            incidents.push(update.incident.id.0);
-            rooms.push(room.0.clone());
-        }
-    }
-    if cards.is_empty() {
-        return Ok(());
-    }
-    let query = sqlx::query!(
-        "with given as (select * from unnest($1::uuid[], $2::uuid[], $3::text[]) as g (card, incident, room)),
-         made as (insert into card (id, incident) select distinct card, incident from given
-             on conflict (incident) do nothing returning id, incident, version)
-         insert into delivery (card, room, wanted) select made.id, given.room, made.version
-         from given join made using (incident) on conflict do nothing",
-        &cards,
-        &incidents,
-        &rooms
-    );
-    query.execute(tx).await.map(drop).map_err(sql("show incidents"))
+    rows.collect()
 }
 
 /// Returns the signed columns of an alert. The documents are texts, because the signatures cover
@@ -315,35 +237,85 @@ fn alert_columns(AlertUpdate { alert, settle_at, began_at, event }: &AlertUpdate
     })
 }
 
-async fn write_alerts(
+/// Writes incidents with their cards, alerts and log entries, and deletes the applied events.
+async fn write_batch(
     tx: &mut DbConnection,
     keys: &Keys,
-    updates: &[AlertUpdate],
+    event_ids: &[i64],
+    stored_rows: Vec<IncidentRow>,
+    changes: &BatchChanges,
     now: Timestamp,
 ) -> Result<()> {
-    if updates.is_empty() {
-        return Ok(());
+    let alerts: Value = changes.alerts.iter().map(|update| alert_columns(update, keys)).collect();
+    let (mut cards, mut shown, mut rooms) = (Vec::new(), Vec::new(), Vec::new());
+    for update in &changes.incidents {
+        let card = CardId::new();
+        for room in &update.rooms {
+            cards.push(card.0);
+            shown.push(update.incident.id.0);
+            rooms.push(room.0.clone());
+        }
     }
-    let rows: Value = updates.iter().map(|update| alert_columns(update, keys)).collect();
+    let entries = EntryColumns::of(&changes.entries);
     let query = sqlx::query!(
-        "insert into alert (fingerprint, cluster, name, incident, is_active, settle_at, began_at,
-             severity, doc, signature, source, event, event_signature, at)
-         select fingerprint, cluster, name, incident, is_active, settle_at, began_at,
-             severity, doc::json, signature, source, event::json, event_signature, $2
-         from json_to_recordset($1::text::json) as given (
-             fingerprint text, cluster text, name text, incident uuid, is_active boolean, settle_at timestamptz,
-             began_at timestamptz, severity smallint, doc text, signature text, source text, event text,
-             event_signature text)
-         on conflict (fingerprint) do update set incident = excluded.incident, is_active = excluded.is_active,
-             settle_at = excluded.settle_at, began_at = coalesce(excluded.began_at, alert.began_at),
-             severity = excluded.severity, doc = excluded.doc, signature = excluded.signature, at = excluded.at,
-             -- Without a new event, keep the last one.
-             source = coalesce(excluded.source, alert.source),
-             event = case when excluded.event::text = 'null' then alert.event else excluded.event end,
-             event_signature = case when excluded.event::text = 'null'
-                 then alert.event_signature else excluded.event_signature end",
-        rows.to_string(),
-        utc(now)
+        "/* incident.assign */ with written as (
+             insert into incident as i (id, group_key, cluster, namespace, severity, began_at, taken_by,
+                 doc, handling, revision, signature, ended_at, opened_at, due_at)
+             select id, group_key, cluster, namespace, severity, began_at, taken_by,
+                 doc::json, handling::json, revision, signature, ended_at, $1, $1
+             from json_to_recordset($2::text::json) as given (
+                 id uuid, group_key text, cluster text, namespace text, severity smallint, began_at timestamptz,
+                 taken_by text[], doc text, handling text, revision bigint, signature text, ended_at timestamptz)
+             on conflict (id) do update set doc = excluded.doc, severity = excluded.severity,
+                 began_at = excluded.began_at, taken_by = excluded.taken_by, ended_at = excluded.ended_at,
+                 due_at = least(i.due_at, excluded.due_at), revision = excluded.revision, signature = excluded.signature
+             returning id
+         ), redrawn as (
+             -- Lock cards in the order of their ids, because votes and runs also change them.
+             update card set version = version + 1 where id = any (array(
+                 select id from card where incident = any (array(select id from written)) order by id for no key update))
+         ), shown as (
+             select * from unnest($3::uuid[], $4::uuid[], $5::text[]) as given (card, incident, room)
+         ), new_cards as (
+             insert into card (id, incident) select distinct card, incident from shown
+             on conflict (incident) do nothing returning id, incident, version
+         ), queued as (
+             insert into delivery (card, room, wanted) select new_cards.id, shown.room, new_cards.version
+             from shown join new_cards using (incident) on conflict do nothing
+         ), written_alerts as (
+             insert into alert (fingerprint, cluster, name, incident, is_active, settle_at, began_at,
+                 severity, doc, signature, source, event, event_signature, at)
+             select fingerprint, cluster, name, incident, is_active, settle_at, began_at,
+                 severity, doc::json, signature, source, event::json, event_signature, $1
+             from json_to_recordset($6::text::json) as given (
+                 fingerprint text, cluster text, name text, incident uuid, is_active boolean, settle_at timestamptz,
+                 began_at timestamptz, severity smallint, doc text, signature text, source text, event text,
+                 event_signature text)
+             on conflict (fingerprint) do update set incident = excluded.incident, is_active = excluded.is_active,
+                 settle_at = excluded.settle_at, began_at = coalesce(excluded.began_at, alert.began_at),
+                 severity = excluded.severity, doc = excluded.doc, signature = excluded.signature, at = excluded.at,
+                 -- Without a new event, keep the last one.
+                 source = coalesce(excluded.source, alert.source),
+                 event = case when excluded.event::text = 'null' then alert.event else excluded.event end,
+                 event_signature = case when excluded.event::text = 'null'
+                     then alert.event_signature else excluded.event_signature end
+         ), recorded as (
+             insert into entry (at, kind, actor, request, body)
+             select $1, kind, actor, request, body::json
+             from unnest($7::text[], $8::text[], $9::uuid[], $10::text[]) as given (kind, actor, request, body)
+         )
+         delete from event_waiting where id = any ($11)",
+        utc(now),
+        incident_columns(stored_rows, &changes.incidents, keys).to_string(),
+        &cards,
+        &shown,
+        &rooms,
+        alerts.to_string(),
+        &entries.kinds,
+        &entries.actors,
+        &entries.requests as _,
+        &entries.bodies,
+        event_ids
     );
-    query.execute(tx).await.map(drop).map_err(sql("write alerts"))
+    query.execute(tx).await.map(drop).map_err(sql("write incidents and alerts"))
 }

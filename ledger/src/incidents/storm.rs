@@ -3,12 +3,11 @@
 use super::rows::StormRow;
 use super::{HealingEntry, record_all};
 use crate::chat::outbox::{FixedCard, post_card};
-use crate::database::connection::DbConnection;
 use crate::database::record::JsonText;
 use crate::database::time::utc;
 use crate::signed::{Document, Signed};
 use crate::{Incidents, Result, Wake, sql};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use model::RoomId;
 use model::incident::{Storm, StormCounts};
 use serde_json::Value;
@@ -44,8 +43,8 @@ impl Incidents<'_> {
         let query =
             sqlx::query!("select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext($1))", cluster);
         query.execute(&mut *tx).await.map_err(db_error)?;
-        let state = self.storm_state(&mut tx, Some(cluster), now).await?;
-        if let Some(StormChange { storm, entry, messages }) = decide(state) {
+        let state = self.storm_states_of(&mut *tx, Some(cluster), now).await?.pop();
+        if let Some(StormChange { storm, entry, messages }) = state.and_then(|(_, state)| decide(state)) {
             let row = StormRow {
                 cluster: cluster.into(),
                 is_active: storm != Storm::Calm,
@@ -72,15 +71,10 @@ impl Incidents<'_> {
         Ok(())
     }
 
-    pub(super) async fn storm_state(
-        self,
-        tx: &mut DbConnection,
-        cluster: Option<&str>,
-        now: Timestamp,
-    ) -> Result<StormState> {
-        let calm = StormState { storm: Storm::Calm, load: StormCounts::default() };
-        let Some(cluster) = cluster else { return Ok(calm) };
-        Ok(self.storm_states_of(tx, Some(cluster), now).await?.pop().map_or(calm, |(_, state)| state))
+    /// Takes the counts in the order in which `storm_counts` returns them.
+    pub(super) fn storm_state(self, row: Option<Signed<StormRow>>, counts: [i64; 3]) -> StormState {
+        let [opened, arrivals, unhealthy] = counts.map(|count| count as usize);
+        StormState { storm: self.signed_storm(row), load: StormCounts { opened, arrivals, unhealthy } }
     }
 
     /// Returns the state of each cluster that has open incidents or an alert storm.
@@ -97,39 +91,23 @@ impl Incidents<'_> {
         let query = sqlx::query!(
             r#"select c.cluster as "cluster!",
                 (select s from storm s where cluster = c.cluster) as "storm: Signed<StormRow>",
-                (select count(*) from (select from incident where cluster = c.cluster and opened_at between $4 and $3
-                    and began_at >= $5 limit $6) i) as "opened!",
-                (select count(*) from (select from alert
-                    where cluster = c.cluster and began_at between $2 and $3 limit $6) a) as "arrivals!",
-                (select count(*) from (select from (
-                        select distinct incident from alert
-                        where cluster = c.cluster and is_active and (source like 'kubernetes/%' or source like 'verdicts/%')
-                        order by incident desc) h
-                    where (select i.began_at >= $5 and starts_with(i.group_key, '{"workload"') from incident i where i.id = h.incident)
-                    limit $7) w) as "unhealthy!"
+                opened as "opened!", arrivals as "arrivals!", unhealthy as "unhealthy!"
                from (select $1::text as cluster
                      union select cluster from incident where $1 is null and ended_at is null
-                     union select cluster from storm where $1 is null and is_active) c
+                     union select cluster from storm where $1 is null and is_active) c,
+                   storm_counts(c.cluster, $2, $3, $4, $5, $6)
                where c.cluster is not null"#,
             only,
-            utc(now - SignedDuration::from_mins(1)),
-            // Also count alerts that begin in the near future, because the clocks of replicas
-            // differ.
-            utc(now + SignedDuration::from_mins(1)),
+            utc(now),
             utc(now - StormCounts::WINDOW),
             utc(now - StormCounts::STANDING_AFTER),
             StormCounts::ENOUGH as i64,
             StormCounts::MANY_UNHEALTHY as i64
         );
         let rows = query.fetch_all(executor).await.map_err(sql("check for an alert storm"))?;
-        let states = rows.into_iter().map(|row| {
-            let load = StormCounts {
-                opened: row.opened as usize,
-                arrivals: row.arrivals as usize,
-                unhealthy: row.unhealthy as usize,
-            };
-            (row.cluster, StormState { storm: self.signed_storm(row.storm), load })
-        });
+        let states = rows
+            .into_iter()
+            .map(|row| (row.cluster, self.storm_state(row.storm, [row.opened, row.arrivals, row.unhealthy])));
         Ok(states.collect())
     }
 

@@ -1,20 +1,10 @@
-//! Since when the shipped rules exist, and how a rule's last fixes have ended.
+//! How a rule's last fixes have ended.
 
-use crate::database::time::timestamp;
 use crate::{Incidents, Result, sql};
-use jiff::Timestamp;
 use model::RequestId;
 use model::incident::Group;
 
 impl Incidents<'_> {
-    /// Returns when this database first got a version of Petrel with shipped rules.
-    pub async fn pack_installed_at(self) -> Result<Timestamp> {
-        let query = sqlx::query_scalar("select min(installed_on) from _sqlx_migrations where version >= 330");
-        let at: Option<chrono::DateTime<chrono::Utc>> =
-            query.fetch_one(&self.pool).await.map_err(sql("read the time of the installation"))?;
-        Ok(at.map_or(Timestamp::MIN, timestamp))
-    }
-
     /// Counts the newest fixes of a rule in the namespace of `group` that were approved and worked,
     /// up to `limit`. The running fix `current` counts as having worked. A denial ends the series,
     /// and a proposal that nobody has answered does not.

@@ -1,8 +1,8 @@
-//! Writes a change of one incident. Each function writes one part, in the transaction of
-//! [`crate::Incidents::change_incident`].
+//! Writes a change of one incident for [`crate::Incidents::change_incident`].
 
-use super::rows::{AttemptRow, BreakerState, IncidentRow, SilenceRow};
-use super::{HealingEntry, record_all};
+use super::rows::{AttemptRow, BreakerState, SilenceRow};
+use super::state::{Basis, HistoryWindow};
+use super::{EntryColumns, HealingEntry, record_all};
 use crate::chat::outbox::{FixedCard, post_card};
 use crate::database::connection::DbConnection;
 use crate::database::record::JsonText;
@@ -11,10 +11,8 @@ use crate::signed::Document;
 use crate::{Incidents, NewEvent, Result, Wake, sql};
 use jiff::Timestamp;
 use model::incident::{CircuitBreaker, Handling, HealingAttempt, HealingResult, Incident, Silence};
-use model::{IncidentId, Keys, RequestId, RequestState, RoomId};
+use model::{Keys, RequestId, RequestState, RoomId};
 use serde_json::Value;
-use std::collections::HashMap;
-use uuid::Uuid;
 
 /// A change of one incident, with everything that the same transaction writes.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,158 +54,165 @@ impl HealingChange {
     }
 }
 
-/// Writes the change. `breakers` contains the revisions of the circuit breakers for this target.
+/// Writes the change, and redraws the card. Writes nothing and returns false if `basis` is outdated.
+/// Silences and messages are further statements, so they need a transaction.
 pub(super) async fn write_change(
-    tx: &mut DbConnection,
+    connection: &mut DbConnection,
     keys: &Keys,
-    incident: IncidentRow,
-    breakers: &HashMap<String, i64>,
+    basis: Basis,
+    since: &HistoryWindow,
     change: &HealingChange,
-    now: Timestamp,
-) -> Result<()> {
-    let incident = incident.next(&change.incident, JsonText::of(&change.handling));
-    if let Some(breaker) = &change.breaker {
-        let revision = breakers.get(&breaker.rule).map_or(0, |revision| revision.saturating_add(1));
-        write_breaker(tx, keys, &incident, breaker, revision).await?;
-    }
-    if let Some((id, attempt)) = &change.started {
-        begin_attempt(tx, keys, &incident, id.0, attempt, now).await?;
-    }
-    if let Some((id, result, attempt)) = &change.ended {
-        end_attempt(tx, keys, id.0, *result, attempt, now).await?;
-    }
-    for silence in &change.silences {
-        write_silence(tx, keys, silence).await?;
-    }
-    for (key, room, card) in &change.messages {
-        post_card(&mut *tx, keys, FixedCard { key, room, only_for: None, content: card }).await?;
-    }
-    record_all(tx, &change.entries, now).await?;
-    write_incident(tx, keys, &incident, change).await
-}
-
-/// Only sets when an incident is due again. Returns whether its card was redrawn, which is
-/// necessary because silences begin and end without a change of the incident.
-pub(super) async fn postpone(
-    tx: &mut DbConnection,
-    id: IncidentId,
-    due_at: Timestamp,
     now: Timestamp,
 ) -> Result<bool> {
-    let query = sqlx::query!(
-        "/* incident.postpone */ with postponed as (
-             update incident set due_at = $2, request = null, request_state = null where id = $1)
-         update card set version = version + 1
-         where incident = $1 and exists (select from silence where until > $3::timestamptz - interval '1 hour')",
-        id.0,
-        utc(due_at),
-        utc(now)
-    );
-    Ok(query.execute(tx).await.map_err(sql("postpone an incident"))?.rows_affected() > 0)
+    if !write_incident(connection, keys, basis, since, change, now).await? {
+        return Ok(false);
+    }
+    for silence in &change.silences {
+        write_silence(connection, keys, silence).await?;
+    }
+    for (key, room, card) in &change.messages {
+        post_card(&mut *connection, keys, FixedCard { key, room, only_for: None, content: card }).await?;
+    }
+    Ok(true)
 }
 
-/// Writes the incident, and redraws its card.
-async fn write_incident(
-    tx: &mut DbConnection,
+/// Sets when an incident is due again, and stores the time of its diagnosis. Returns `None` if `basis`
+/// is outdated, and else whether the card was redrawn. That is necessary because silences begin and end
+/// without a change of the incident. Does not wait for the disk, because a lost look is repeated.
+pub(super) async fn postpone(
+    connection: &mut DbConnection,
     keys: &Keys,
-    incident: &IncidentRow,
+    basis: Basis,
     change: &HealingChange,
-) -> Result<()> {
-    let state = change.waits_for.and_then(|(_, state)| state);
+    now: Timestamp,
+) -> Result<Option<bool>> {
+    let mut row = basis.row;
+    if change.handling != basis.handling {
+        (row.handling, row.revision) = (JsonText::of(&change.handling), row.revision.saturating_add(1));
+    }
+    let query = sqlx::query_scalar!(
+        r#"/* incident.postpone */ with postponed as (
+               update incident set due_at = $3, request = null, request_state = null,
+                   handling = $4::text::json, revision = $5, signature = $6
+               where id = $1 and xmin::text = $2 returning id
+           ), redrawn as (
+               update card set version = version + 1
+               where incident = (select id from postponed)
+                 and exists (select from silence where until > $7::timestamptz - interval '1 hour')
+               returning id)
+           select exists (select from redrawn) as "is_redrawn!"
+           from postponed, set_config('synchronous_commit', 'off', true)"#,
+        row.id,
+        basis.version,
+        utc(change.due_at),
+        row.handling.0,
+        row.revision,
+        row.sign(keys),
+        utc(now)
+    );
+    query.fetch_optional(connection).await.map_err(sql("postpone an incident"))
+}
+
+/// Writes the incident with its circuit breaker, its healing and its log entries.
+///
+/// Only a change of a circuit breaker takes the lock of the cluster, and every start of a healing is
+/// one. A start does not wait for the disk: it has no effect before its next step is stored, and that
+/// commit makes all earlier ones durable.
+async fn write_incident(
+    connection: &mut DbConnection,
+    keys: &Keys,
+    basis: Basis,
+    since: &HistoryWindow,
+    change: &HealingChange,
+    now: Timestamp,
+) -> Result<bool> {
+    let incident = basis.row.next(&change.incident, JsonText::of(&change.handling));
+    let last_revision =
+        change.breaker.as_ref().and_then(|breaker| basis.breakers.get(&breaker.rule)).copied();
+    let breaker = change.breaker.as_ref().map(|breaker| BreakerState {
+        rule: breaker.rule.clone(),
+        group_key: incident.group_key.clone(),
+        revision: last_revision.map_or(0, |revision| revision.saturating_add(1)),
+        doc: JsonText::of(breaker),
+    });
+    let attempt_row =
+        |id: &RequestId, attempt: &HealingAttempt| AttemptRow { id: id.0, doc: JsonText::of(attempt) };
+    let started = change.started.as_ref().map(|(id, attempt)| attempt_row(id, attempt));
+    let ended = change.ended.as_ref().map(|(id, _, attempt)| attempt_row(id, attempt));
+    // A healing that needs approval anyway depends on other targets only through the limits of its rule.
+    let counts_others =
+        change.started.as_ref().is_some_and(|(_, attempt)| !attempt.is_exempt || !since.has_only_own_limits);
+    let (breaker, started, ended) = (breaker.as_ref(), started.as_ref(), ended.as_ref());
+    let entries = EntryColumns::of(&change.entries);
     let query = sqlx::query!(
         "/* incident.change */ with changed as (
              update incident
-             set doc = $2::text::json, handling = $3::text::json, revision = $4, signature = $5, ended_at = $6,
-                 request = $7, request_state = $8, due_at = $9, severity = $10, began_at = $11, taken_by = $12
-             where id = $1)
-         update card set version = version + 1 where incident = $1",
+             set doc = $4::text::json, handling = $5::text::json, revision = $6, signature = $7, ended_at = $8,
+                 request = $9, request_state = $10, due_at = $11, severity = $12, began_at = $13, taken_by = $14
+             where id = $1 and xmin::text = $2
+               and (select case when $15::text is null then true
+                           else lock_limits($16, $17, $15, $18, $19, $20, $3, $21) end)
+             returning id, cluster, group_key
+         ), redrawn as (
+             update card set version = version + 1 where incident = (select id from changed)
+         ), written_breaker as (
+             insert into breaker (rule, group_key, cluster, doc, blocked_at, revision, signature)
+             select $15, group_key, cluster, $22::text::json, $23, $24, $25 from changed where $15 is not null
+             on conflict (rule, group_key) do update set doc = excluded.doc, blocked_at = excluded.blocked_at,
+                 revision = excluded.revision, signature = excluded.signature
+         ), started_attempt as (
+             insert into attempt (id, incident, rule, cluster, doc, at, signature)
+             select $26, id, $27, cluster, $28::text::json, $3, $29 from changed where $26::uuid is not null
+         ), ended_attempt as (
+             update attempt set doc = $31::text::json, signature = $32, result = $33, ended_at = $3
+             where id = $30 and ended_at is null and exists (select from changed)
+         ), recorded as (
+             insert into entry (at, kind, actor, request, body)
+             select $3, kind, actor, request, body::json
+             from unnest($34::text[], $35::text[], $36::uuid[], $37::text[]) as given (kind, actor, request, body)
+             where exists (select from changed)
+         )
+         select case when $26 is not null then set_config('synchronous_commit', 'off', true) end as durability
+         from changed",
         incident.id,
+        basis.version,
+        utc(now),
         incident.doc.0,
         incident.handling.0,
         incident.revision,
         incident.sign(keys),
         change.incident.ended_at().map(utc),
         change.waits_for.map(|(request, _)| request.0),
-        state.map(RequestState::as_str),
+        change.waits_for.and_then(|(_, state)| state).map(RequestState::as_str),
         utc(change.due_at),
         incident.severity,
         incident.began_at.map(|at| at.0),
-        &incident.taken_by
-    );
-    query.execute(tx).await.map(drop).map_err(sql("write an incident"))
-}
-
-async fn write_breaker(
-    tx: &mut DbConnection,
-    keys: &Keys,
-    incident: &IncidentRow,
-    breaker: &CircuitBreaker,
-    revision: i64,
-) -> Result<()> {
-    let row = BreakerState {
-        rule: breaker.rule.clone(),
-        group_key: incident.group_key.clone(),
-        revision,
-        doc: JsonText::of(breaker),
-    };
-    let query = sqlx::query!(
-        "insert into breaker (rule, group_key, cluster, doc, blocked_at, revision, signature)
-         values ($1, $2, $3, $4::text::json, $5, $6, $7)
-         on conflict (rule, group_key) do update set doc = excluded.doc, blocked_at = excluded.blocked_at,
-             revision = excluded.revision, signature = excluded.signature",
-        breaker.rule,
+        &incident.taken_by,
+        breaker.map(|breaker| breaker.rule.as_str()),
+        incident.cluster,
         incident.group_key,
-        incident.cluster,
-        row.doc.0,
-        breaker.blocked.map(utc),
-        revision,
-        row.sign(keys)
+        last_revision,
+        &since.rules,
+        utc(since.start(now)),
+        basis.attempts.filter(|_| counts_others),
+        breaker.map(|breaker| breaker.doc.0.as_str()),
+        change.breaker.as_ref().and_then(|breaker| breaker.blocked).map(utc),
+        breaker.map(|breaker| breaker.revision),
+        breaker.map(|breaker| breaker.sign(keys)),
+        started.map(|attempt| attempt.id),
+        change.started.as_ref().map(|(_, attempt)| attempt.rule.as_str()),
+        started.map(|attempt| attempt.doc.0.as_str()),
+        started.map(|attempt| attempt.sign(keys)),
+        ended.map(|attempt| attempt.id),
+        ended.map(|attempt| attempt.doc.0.as_str()),
+        ended.map(|attempt| attempt.sign(keys)),
+        change.ended.as_ref().map(|(_, result, _)| result.as_str()),
+        &entries.kinds,
+        &entries.actors,
+        &entries.requests as _,
+        &entries.bodies
     );
-    query.execute(tx).await.map(drop).map_err(sql("write a circuit breaker"))
-}
-
-async fn begin_attempt(
-    tx: &mut DbConnection,
-    keys: &Keys,
-    incident: &IncidentRow,
-    id: Uuid,
-    attempt: &HealingAttempt,
-    now: Timestamp,
-) -> Result<()> {
-    let row = AttemptRow { id, doc: JsonText::of(attempt) };
-    let query = sqlx::query!(
-        "insert into attempt (id, incident, rule, cluster, doc, at, signature)
-         values ($1, $2, $3, $4, $5::text::json, $6, $7)",
-        id,
-        incident.id,
-        attempt.rule,
-        incident.cluster,
-        row.doc.0,
-        utc(now),
-        row.sign(keys)
-    );
-    query.execute(tx).await.map(drop).map_err(sql("begin a healing"))
-}
-
-async fn end_attempt(
-    tx: &mut DbConnection,
-    keys: &Keys,
-    id: Uuid,
-    result: HealingResult,
-    attempt: &HealingAttempt,
-    now: Timestamp,
-) -> Result<()> {
-    let row = AttemptRow { id, doc: JsonText::of(attempt) };
-    let query = sqlx::query!(
-        "update attempt set doc = $2::text::json, signature = $3, result = $4, ended_at = $5
-         where id = $1 and ended_at is null",
-        id,
-        row.doc.0,
-        row.sign(keys),
-        result.as_str(),
-        utc(now)
-    );
-    query.execute(tx).await.map(drop).map_err(sql("end a healing"))
+    Ok(query.fetch_optional(connection).await.map_err(sql("write an incident"))?.is_some())
 }
 
 /// Returns false if a silence with this id exists.
@@ -236,7 +241,7 @@ impl Incidents<'_> {
         let db_error = sql("store a silence");
         let cluster = silences.first().and_then(|silence| silence.matcher.cluster.as_deref());
         let mut tx = self.begin().await.map_err(db_error)?;
-        // Take the lock of `change_incident`, so that every later decision sees the silence.
+        // A decision that has not seen the silence either holds this lock, or finds its incident changed.
         let query =
             sqlx::query("select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce($1, '')))")
                 .bind(cluster);

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// How often each replica must call [`crate::Replicas::send_heartbeat`].
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// A longer gap between two heartbeats is an outage. A normal restart takes less time.
-const MAX_GAP: Duration = Duration::from_secs(45);
+pub(crate) const MAX_GAP: Duration = Duration::from_secs(45);
 
 impl Replicas<'_> {
     /// Records that Petrel is running. Returns true if this heartbeat ends an outage.
@@ -46,10 +46,7 @@ impl Replicas<'_> {
 
     /// Returns when the last outage ended. Returns the current time if the last heartbeat is old.
     pub async fn recovery(self) -> Result<Recovery> {
-        let query = sqlx::query_scalar!(
-            "select case when at < now() - make_interval(secs => $1) then now() else recovered_at end from heartbeat",
-            MAX_GAP.as_secs_f64()
-        );
+        let query = sqlx::query_scalar!("select * from last_recovery($1)", MAX_GAP.as_secs_f64());
         let at = query.fetch_optional(&self.pool).await.map_err(sql("read the end of the last outage"))?;
         Ok(Recovery(at.flatten().map(timestamp)))
     }

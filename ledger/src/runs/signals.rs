@@ -4,7 +4,7 @@ use crate::database::record::JsonText;
 use crate::database::time::utc;
 use crate::{LedgerError, Result, Runs, Wake, sql};
 use jiff::Timestamp;
-use model::{Fence, SignalWatch, Target, action_name};
+use model::{Fence, SignalWatch, Target};
 
 impl Runs<'_> {
     /// Stores a watch that lasts `until`. A later run that changes one of the `objects`, which are
@@ -40,19 +40,6 @@ impl Runs<'_> {
             self.wake(Wake::Run);
         }
         Ok(())
-    }
-
-    /// Returns true while a request rolls out, is verified or is undone on an object. Drills do not
-    /// count, nor do runs that wait for a person or for the end of a temporary change.
-    pub async fn holds_back_rules(self, object: &Target) -> Result<bool> {
-        let query = sqlx::query_scalar!(
-            r#"select exists (select from run u where ended_at is null and started_at is not null and question is null
-                   and ($1 = any (watched) or not frees_target and (u.target = $1 or $1 = any (targets || objects)))
-                   and (select r.action from request r where r.id = u.request) <> $2) as "holds!""#,
-            object.key(),
-            action_name::DRILL
-        );
-        query.fetch_one(&self.pool).await.map_err(sql("look for a change of an object"))
     }
 
     /// Returns true if a run changes, verifies or undoes a workload, and so answers for its health.

@@ -38,7 +38,7 @@ pub async fn store_batch(ledger: &Ledger, incidents: &[&Incident], alerts: Vec<A
 async fn decide(ledger: &Ledger, id: IncidentId, change: Option<HealingChange>) -> Option<HealingState> {
     let since =
         HistoryWindow { attempts: Some(at(0) - SignedDuration::from_hours(1)), ..HistoryWindow::default() };
-    ledger.incidents().change_incident(id, &since, NOW, |state| (change, state)).await.unwrap()
+    ledger.incidents().change_incident(id, &since, NOW, |state| (change.clone(), state)).await.unwrap()
 }
 
 #[tokio::test]

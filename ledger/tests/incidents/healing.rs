@@ -113,7 +113,7 @@ async fn a_fix_that_helped_is_known_for_its_target_and_for_the_same_alert_nearby
     let change = HealingChange { started, ..HealingChange::new(healed.clone(), Handling::default(), at(0)) };
     ledger
         .incidents()
-        .change_incident(healed.id, &HistoryWindow::default(), at(0), |_| (Some(change), ()))
+        .change_incident(healed.id, &HistoryWindow::default(), at(0), |_| (Some(change.clone()), ()))
         .await
         .unwrap();
     let last = ledger.requests().view(healed.healings[1].request).await.unwrap().unwrap().request;
@@ -264,9 +264,86 @@ async fn the_incidents_of_one_cluster_cannot_take_all_claims() {
     };
     let busy = claim(&[]).await;
     assert_eq!(busy.len(), CLAIMS_PER_CLUSTER);
-    assert_eq!(claim(&busy).await, []);
+    let waiting =
+        ledger.incidents().claim_in_turn(99, &busy, None, SignedDuration::ZERO, at(1)).await.unwrap();
+    assert_eq!((waiting.claimed.len(), waiting.next.len()), (0, CLAIMS_PER_CLUSTER));
     assert_eq!(claim(&busy[1..]).await.len(), 1);
     let query = sqlx::query("update incident set cluster = 'slow' where id = any ($1)");
     query.bind(busy.iter().map(|id| id.0).collect::<Vec<_>>()).execute(&sql).await.expect("another cluster");
     assert_eq!(claim(&busy).await.len(), CLAIMS_PER_CLUSTER - 1);
+}
+
+#[tokio::test]
+async fn a_start_is_decided_again_if_another_one_has_used_the_limits_meanwhile() {
+    for (is_exempt, expected) in [(false, vec![0, 0, 1]), (true, vec![0, 0])] {
+        let (ledger, sql) = fresh_with_sql(&format!("healing_starts_{is_exempt}")).await;
+        let incidents = [opened("web").0, opened("api").0];
+        let updates = incidents.iter().map(incident_update).collect();
+        let changes = BatchChanges { incidents: updates, ..BatchChanges::default() };
+        ledger.incidents().apply_event_batch(&BatchKeys::default(), at(0), |_| changes).await.unwrap();
+        let mut lock = sql.begin().await.unwrap();
+        let query = "select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce(cluster, ''))) from incident";
+        raw_sql(query).execute(&mut *lock).await.expect("the cluster's lock");
+        let (decided, mut decisions) = tokio::sync::mpsc::unbounded_channel();
+        let window =
+            HistoryWindow { attempts: Some(at(-60)), has_only_own_limits: true, ..HistoryWindow::default() };
+        let decide = |state: ledger::HealingState| {
+            decided.send(state.attempts.len()).unwrap();
+            let (breaker, target) = (Some(state.breaker("r")), state.incident.group.clone());
+            let attempt = HealingAttempt {
+                rule: "r".into(),
+                target,
+                at: at(0),
+                healed: false,
+                rolled_back: false,
+                is_exempt,
+            };
+            let started = Some((model::RequestId::new(), attempt));
+            (
+                Some(HealingChange {
+                    breaker,
+                    started,
+                    ..HealingChange::new(state.incident, state.handling, at(9))
+                }),
+                (),
+            )
+        };
+        let starts =
+            incidents.iter().map(|one| ledger.incidents().change_incident(one.id, &window, at(0), decide));
+        let mut seen = Vec::new();
+        let release = async {
+            while seen.len() < 2 {
+                seen.extend(decisions.recv().await);
+            }
+            lock.commit().await.unwrap();
+        };
+        tokio::join!(futures::future::try_join_all(starts), release).0.expect("both starts");
+        seen.extend(decisions.try_recv());
+        assert_eq!(seen, expected, "a healing that needs approval does not depend on the others");
+        let stored: i64 = sqlx::query_scalar("select count(*) from attempt").fetch_one(&sql).await.unwrap();
+        assert_eq!(stored, 2);
+    }
+}
+
+#[tokio::test]
+async fn a_change_is_decided_again_if_its_incident_was_woken_meanwhile() {
+    let (ledger, sql) = fresh_with_sql("healing_woken").await;
+    let (incident, _) = opened("web");
+    let changes = BatchChanges { incidents: vec![incident_update(&incident)], ..BatchChanges::default() };
+    ledger.incidents().apply_event_batch(&BatchKeys::default(), at(0), |_| changes).await.unwrap();
+    let mut wake = sql.begin().await.unwrap();
+    raw_sql("update incident set due_at = due_at").execute(&mut *wake).await.unwrap();
+    let (decided, mut decisions) = tokio::sync::mpsc::unbounded_channel();
+    let decide = |state: ledger::HealingState| {
+        decided.send(()).unwrap();
+        (Some(HealingChange::new(state.incident, state.handling, at(600))), ())
+    };
+    let commit = async {
+        decisions.recv().await;
+        wake.commit().await.unwrap();
+    };
+    let window = HistoryWindow::nothing();
+    let (changed, ()) =
+        tokio::join!(ledger.incidents().change_incident(incident.id, &window, at(0), decide), commit);
+    assert_eq!((changed.unwrap(), decisions.len()), (Some(()), 1));
 }

@@ -43,22 +43,43 @@ const UNCERTAIN: SignedDuration = SignedDuration::from_hours(1);
 
 pub async fn call(app: &App, pager: Option<&Pager>, now: Timestamp) -> Result<(), LedgerError> {
     let due = app.ledger.incidents().due_calls().await?;
-    let silences = if due.is_empty() { Vec::new() } else { app.ledger.incidents().silences(now).await? };
+    if due.is_empty() {
+        return Ok(());
+    }
+    let silences = app.ledger.incidents().silences(now).await?;
+    // One statement settles most incidents. The others are read when it is their turn, because the
+    // paging service can be slow.
+    let ids = Vec::from_iter(due.iter().map(|due| due.incident));
+    let mut quiet = app.ledger.incidents().incidents_with(&ids).await?;
+    quiet.retain(|(incident, handling)| {
+        incident.end.is_none() && is_harmless(incident) && handling.escalation.is_none()
+    });
+    let mut checked = Vec::new();
     // The keys of the pages that the service has accepted in this round.
     let mut open_pages = HashSet::new();
     for due in &due {
         if pager.is_some_and(Pager::has_long_outage) {
             break;
         }
+        if due.sent.is_none() && due.page.is_none() && quiet.iter().any(|(one, _)| one.id == due.incident) {
+            checked.push((due, now + IDLE));
+            continue;
+        }
         let again = page_if_needed(app, pager, due, &silences, &mut open_pages, now).await.unwrap_or_else(|error| {
             tracing::warn!(incident.id = %due.incident, %error, "cannot page people about an incident; trying again");
             Some(RETRY)
         });
-        // Read the clock again, because the paging service may have responded slowly.
-        let again = again.map(|wait| app.now().saturating_add(wait).unwrap_or(Timestamp::MAX));
-        app.ledger.incidents().schedule_call_check(due, again).await?;
+        match again {
+            // Read the clock again, because the paging service may have responded slowly.
+            Some(wait) => checked.push((due, app.now().saturating_add(wait).unwrap_or(Timestamp::MAX))),
+            None => app.ledger.incidents().forget_call(due).await?,
+        }
     }
-    Ok(())
+    app.ledger.incidents().postpone_calls(&checked).await
+}
+
+fn is_harmless(incident: &Incident) -> bool {
+    incident.severity < Severity::CRITICAL && incident.escalated.is_none()
 }
 
 /// Checks an incident and pages people if necessary. Returns the delay before the next check, or
@@ -106,7 +127,7 @@ async fn page_if_needed(
             draw::notice(&HealingNotice::escalation(&incident, &escalation.why), |name| app.labels(name));
         tell_on_call(app, &format!("{}:{}", incident.id, escalation.key), &card, now).await?;
     }
-    let is_harmless = incident.severity < Severity::CRITICAL && incident.escalated.is_none();
+    let is_harmless = is_harmless(&incident);
     let key = due.sent.as_ref().or(due.page.as_ref());
     if is_harmless && key.is_none() {
         return Ok(Some(IDLE));
