@@ -12,6 +12,9 @@ use uuid::Uuid;
 /// watcher extends this time.
 const MAX_DELAY: SignedDuration = SignedDuration::from_mins(10);
 
+/// Maximum number of requests in one read, which has their whole plans.
+const REQUESTS_AT_ONCE: usize = 32;
+
 /// Maps an object's uid to the requests of its open steps, with one entry per step. A step is open
 /// while Petrel can still attribute a version of the object to it.
 pub(crate) type OpenSteps = BTreeMap<Uuid, Vec<RequestId>>;
@@ -30,37 +33,64 @@ impl Inventory<'_> {
             let requests: BTreeSet<_> = one.configurations.iter().filter_map(|seen| seen.request).collect();
             requests.into_iter().for_each(|request| named.entry(request).or_default().push(&one.object));
         }
-        let mut open = OpenSteps::new();
-        for (request, objects) in named {
-            let Some(view) = self.requests().view(request).await? else { continue };
-            for object in objects {
-                let ends = step_ends(&view, object);
-                let is_recent = |end: &Option<Timestamp>| {
-                    end.zip(current_at).is_none_or(|(end, current)| current.duration_since(end) <= MAX_DELAY)
-                };
-                if ends.iter().any(is_recent) {
-                    let left = ends.len().saturating_sub(self.count_versions(request, object).await?);
-                    open.entry(object.uid).or_default().extend(vec![request; left]);
+        let is_recent = |end: &Option<Timestamp>| {
+            end.zip(current_at).is_none_or(|(end, current)| current.duration_since(end) <= MAX_DELAY)
+        };
+        let (ids, mut changes) = (Vec::from_iter(named.keys().copied()), Vec::new());
+        for ids in ids.chunks(REQUESTS_AT_ONCE) {
+            for view in self.requests().views(ids).await? {
+                for object in named.remove(&view.request.id).unwrap_or_default() {
+                    let ends = step_ends(&view, object);
+                    if ends.iter().any(is_recent) {
+                        changes.push(RecentChange { request: view.request.id, object, steps: ends.len() });
+                    }
                 }
             }
+        }
+        changes.sort_by_key(|change| change.request);
+        let (mut open, versions) = (OpenSteps::new(), self.count_versions(&changes).await?);
+        for (RecentChange { request, object, steps }, versions) in changes.into_iter().zip(versions) {
+            open.entry(object.uid).or_default().extend(vec![request; steps.saturating_sub(versions as usize)]);
         }
         Ok(open)
     }
 
-    /// Counts the versions of an object that a request made.
-    async fn count_versions(self, request: RequestId, object: &KnownObject) -> Result<usize> {
+    /// Counts the versions that each request has made of its object, in the same order.
+    async fn count_versions(self, changes: &[RecentChange<'_>]) -> Result<Vec<i64>> {
+        if changes.is_empty() {
+            return Ok(Vec::new());
+        }
+        let column = |of: fn(&KnownObject) -> &str| {
+            Vec::from_iter(changes.iter().map(|change| of(change.object).to_string()))
+        };
+        let clusters = column(|object| &object.cluster);
+        let kinds = column(|object| &object.kind);
+        let namespaces = column(|object| object.namespace.as_deref().unwrap_or_default());
+        let names = column(|object| &object.name);
+        let requests = Vec::from_iter(changes.iter().map(|change| change.request.0));
         let query = sqlx::query_scalar!(
-            r#"select count(*) as "count!" from object_version
-               where cluster = $1 and kind = $2 and namespace = $3 and name = $4 and request = $5"#,
-            object.cluster,
-            object.kind,
-            object.namespace.as_deref().unwrap_or_default(),
-            object.name,
-            request.0
+            r#"select (select count(*) from object_version v
+                       where v.cluster = c.cluster and v.kind = c.kind and v.namespace = c.namespace
+                         and v.name = c.name and v.request = c.request) as "count!"
+               from unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::uuid[])
+                   with ordinality as c (cluster, kind, namespace, name, request, place)
+               order by place"#,
+            &clusters[..],
+            &kinds[..],
+            &namespaces[..],
+            &names[..],
+            &requests[..]
         );
-        let count = query.fetch_one(&self.pool).await.map_err(sql("count the versions of a request"))?;
-        Ok(count as usize)
+        query.fetch_all(&self.pool).await.map_err(sql("count the versions of requests"))
     }
+}
+
+/// An object that a request has recently changed, or is changing.
+struct RecentChange<'a> {
+    request: RequestId,
+    object: &'a KnownObject,
+    /// The number of started steps that target the object.
+    steps: usize,
 }
 
 /// Returns the end time of each started step that targets the object. A running step has `None`.
