@@ -1,5 +1,5 @@
 //! Measures the way from a request to its effect, and an idle Petrel: `./dev bench spine`. An
-//! argument selects a single figure: `submit`, `pause`, `restart` or `idle`.
+//! argument selects a single figure: `submit`, `pause`, `restart`, `idle` or `outage`.
 //!
 //! Runs the real programs, which reach a durable Postgres over TCP. Postgres, the practice cluster,
 //! the replicas and the load generator share one machine. For comparison, plain inserts into the
@@ -7,7 +7,7 @@
 
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, PgPool};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -24,6 +24,11 @@ const WARM_UP: usize = 3 * RATE;
 const REQUESTS: usize = WARM_UP + 12 * RATE;
 const QUEUED: usize = 2000;
 const IDLE_FOR: Duration = Duration::from_secs(20);
+/// The number and the rate of the requests whose statements are counted.
+const COUNTED: usize = 100;
+const COUNTED_RATE: u32 = 10;
+/// Longer than two timeouts of a call.
+const OUTAGE: Duration = Duration::from_secs(25);
 
 pub async fn measure(only: Option<&String>) -> Result<()> {
     let wanted = |name: &str| only.is_none_or(|only| only == name);
@@ -38,6 +43,10 @@ pub async fn measure(only: Option<&String>) -> Result<()> {
     }
     if wanted("idle") {
         idle_and_one_request().await?;
+    }
+    if wanted("outage") {
+        first_command_after("a silent", json!({"latency_ms": 3_600_000})).await?;
+        first_command_after("a refusing", json!({"refuse_for_ms": OUTAGE.as_millis() as u64})).await?;
     }
     Ok(())
 }
@@ -220,7 +229,7 @@ async fn drain(action: &str, target: &str) -> Result<()> {
 async fn idle_and_one_request() -> Result<()> {
     let mut env = Environment::new().await?;
     allow_all(&env)?;
-    workloads(&env, 15).await?;
+    workloads(&env, COUNTED + 1).await?;
     let started = Instant::now();
     env.start().await?;
     row(
@@ -239,29 +248,67 @@ async fn idle_and_one_request() -> Result<()> {
     row("idle: resident memory", format!("{:.0} MB", memory(pid)?), "<= 45 MB");
     row("  without the pages of its program file", format!("{:.0} MB", own_memory(pid)?), "");
 
-    let (mut statements, mut commits) = (Vec::new(), Vec::new());
-    for n in 0..15 {
-        let pause = async {
-            env.api("ann").request_for(&format!("pause deploy/app-{n}{}", env.scope_options())).await;
-            sleep(Duration::from_millis(300)).await;
-        };
-        let mut all = env.proxy.record(pause).await;
-        // Leave out what an idle replica does too, except for the seal.
-        all.retain(|one| {
-            one.label().as_deref() == Some("seal")
-                || idle.iter().all(|idle| idle.statements != one.statements)
-        });
-        statements.push(count(&all));
-        // The searches for cards and notices find nothing to write.
-        let is_search =
-            |one: &Transaction| matches!(one.label().as_deref(), Some("outbox.claim" | "notice.claim"));
-        commits.push(all.iter().filter(|one| one.may_write() && !is_search(one)).count() as f64);
+    let pause = |n: usize| {
+        let (ann, line) = (env.api("ann"), format!("pause deploy/app-{n}{}", env.scope_options()));
+        async move { ann.ask(&format!("counted-{n}"), &line).await.map(drop) }
+    };
+    // The first request opens connections, and asks the cluster for its kinds.
+    pause(COUNTED).await?;
+    sleep(Duration::from_secs(2)).await;
+    let (began, mut asks) = (Instant::now(), JoinSet::new());
+    let send_all = async {
+        let mut tick = interval(Duration::from_secs(1) / COUNTED_RATE);
+        for n in 0..COUNTED {
+            tick.tick().await;
+            asks.spawn(pause(n));
+        }
+        // The watcher stores the changes of a cluster once a second.
+        sleep(Duration::from_secs(2)).await;
+    };
+    let all = env.proxy.record(send_all).await;
+    let idle_periods = began.elapsed().div_duration_f64(IDLE_FOR);
+    ensure!(unfinished(&env).await? == 0, "can this machine handle {COUNTED_RATE} requests per second?");
+    asks.join_all().await.into_iter().collect::<Result<()>>()?;
+    all_succeed(&env, COUNTED + 1).await?;
+    // The searches for cards and notices find nothing to write.
+    let is_search =
+        |one: &Transaction| matches!(one.label().as_deref(), Some("outbox.claim" | "notice.claim"));
+    let commits =
+        |all: &[Transaction]| all.iter().filter(|one| one.may_write() && !is_search(one)).count() as f64;
+    let each = |busy: f64, idle: f64| format!("{:.1}", (busy - idle * idle_periods) / COUNTED as f64);
+    let what = format!("pause, {COUNTED_RATE}/s, beyond an idle replica");
+    row(&format!("{what}: statements"), each(count(&all), count(&idle)), "<= 22");
+    row(&format!("{what}: commits"), each(commits(&all), commits(&idle)), "<= 7");
+    Ok(())
+}
+
+/// Measures the time from the end of a cluster's outage until a command works. Commands keep
+/// arriving during the outage.
+async fn first_command_after(what: &str, fault: Value) -> Result<()> {
+    let mut env = Environment::for_benchmarks().await?;
+    workloads(&env, 1).await?;
+    env.start().await?;
+    let plan = || {
+        let (ann, line) = (env.api("ann"), format!("pause deploy/app-0 --dry-run{}", env.scope_options()));
+        let key = model::RequestId::new().to_string();
+        async move { ann.ask(&key, &line).await.is_ok_and(|answer| answer["request"]["state"] == "planned") }
+    };
+    ensure!(plan().await, "the command fails without an outage");
+    let ends_by_itself = fault["latency_ms"].is_null();
+    env.cluster.fault(fault).await?;
+    let (back_at, mut during) = (Instant::now() + OUTAGE, JoinSet::new());
+    while let Some(left) = back_at.checked_duration_since(Instant::now()) {
+        during.spawn(plan());
+        sleep(left.min(Duration::from_millis(700))).await;
     }
-    all_succeed(&env, 15).await?;
-    // The watcher stores the changes of a cluster once a second, so most requests meet none of that.
-    let mean = statements.iter().sum::<f64>() / statements.len() as f64;
-    row("one pause, request -> result: statements", median(statements).to_string(), "<= 27");
-    row("one pause, request -> result: commits", median(commits).to_string(), "<= 9");
-    row("  mean statements, with those of the watcher that sees the change", format!("{mean:.0}"), "");
+    if !ends_by_itself {
+        env.cluster.fault(json!({"latency_ms": 0})).await?;
+    }
+    while !plan().await {
+        ensure!(back_at.elapsed() < Duration::from_mins(2), "no command works after the outage");
+        sleep(Duration::from_millis(100)).await;
+    }
+    let seconds = format!("{:.2} s", back_at.elapsed().as_secs_f64());
+    row(&format!("{what} cluster is back -> first command"), seconds, "<= 2 s");
     Ok(())
 }
