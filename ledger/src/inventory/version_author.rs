@@ -50,7 +50,9 @@ impl Inventory<'_> {
         changes.sort_by_key(|change| change.request);
         let (mut open, versions) = (OpenSteps::new(), self.count_versions(&changes).await?);
         for (RecentChange { request, object, steps }, versions) in changes.into_iter().zip(versions) {
-            open.entry(object.uid).or_default().extend(vec![request; steps.saturating_sub(versions as usize)]);
+            open.entry(object.uid)
+                .or_default()
+                .extend(vec![request; steps.saturating_sub(versions as usize)]);
         }
         Ok(open)
     }

@@ -60,7 +60,12 @@ async fn a_drill_outlasts_the_progress_deadline_and_can_be_repaired_afterwards()
     let _runner = env.runner("w1").await;
     let status = || env.get("Deployment", "checkout").expect("it")["status"].to_string();
     eventually("the deadline", async || status().contains("ProgressDeadlineExceeded")).await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    // A drill checks every two seconds, and must not take the deadline for a failure of its own.
+    for _ in 0..3 {
+        let calls = env.practice.faults().calls();
+        env.advance(Duration::from_secs(2));
+        eventually("a check", async || env.practice.faults().calls() > calls).await;
+    }
     env.ends(env.ask("rollback deploy/checkout").await, RequestState::Succeeded).await;
     env.ends(id, RequestState::Succeeded).await;
 }
