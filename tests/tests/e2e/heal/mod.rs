@@ -1,6 +1,7 @@
 //! Tests healing, from an alert to the repaired workload, also with faults in between.
 
 mod causes;
+mod cost;
 mod crash;
 mod intake;
 mod outcomes;

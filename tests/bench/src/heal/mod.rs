@@ -5,7 +5,8 @@
 //! share one machine. For comparison, plain inserts into the same Postgres show how fast the
 //! machine is.
 
-use crate::spine::plain_inserts;
+mod propose;
+
 use anyhow::{Context, Result, bail, ensure};
 use heal::intake::{AllowedClusters, IntakeContext, read};
 use heal::rules::{RuleFile, Rules};
@@ -28,14 +29,6 @@ use tokio::task::JoinSet;
 const ALERTS_A_MESSAGE: usize = 20;
 const MESSAGES: usize = 2_000;
 const SENDERS: usize = 8;
-/// Number of clusters that send alerts. With one cluster, the benchmark would reach the limit of
-/// repairs per namespace.
-const CLUSTERS: usize = 34;
-const WORKLOADS: usize = 9;
-/// Number of warm-up alerts, which open connections and prepare SQL statements.
-const WARM_UP: usize = 3 * CLUSTERS;
-/// Alerts per second.
-const RATE: u64 = 100;
 const BURST: usize = 5_000;
 const OPEN: usize = 2_000;
 const RULES: usize = 1_000;
@@ -50,7 +43,7 @@ pub async fn measure(only: Option<&String>) -> Result<()> {
         matching();
     }
     if wanted("propose") {
-        proposing().await?;
+        propose::measure().await?;
     }
     if wanted("burst") {
         burst().await?;
@@ -69,6 +62,12 @@ pub async fn measure(only: Option<&String>) -> Result<()> {
 
 /// Starts a replica with these rules, the shipped ones, and a high rate limit for alerts.
 async fn environment(rules: &str, clusters: usize) -> Result<Environment> {
+    let mut env = without_replica(rules, clusters).await?;
+    env.start().await?;
+    Ok(env)
+}
+
+async fn without_replica(rules: &str, clusters: usize) -> Result<Environment> {
     let names: Vec<String> = (0..clusters).map(|n| format!("c{n}")).chain(["test".into()]).collect();
     let intake = format!("clusters = {names:?}\nper_minute = 1000000");
     let mut config =
@@ -78,9 +77,8 @@ async fn environment(rules: &str, clusters: usize) -> Result<Environment> {
         let kubeconfig = plain.cluster.kubeconfig.display();
         write!(config, "\n[[cluster]]\nname = \"c{n}\"\nkubeconfig = \"{kubeconfig}\"\n")?;
     }
-    let mut env = plain.with_more_config(config)?;
+    let env = plain.with_more_config(config)?;
     env.write_rules(rules)?;
-    env.start().await?;
     Ok(env)
 }
 
@@ -125,62 +123,6 @@ fn scaling_rule(cluster: &str) -> String {
     format!(
         "rule \"more in {cluster}\" {{\n on alert \"Sick\" where cluster == \"{cluster}\"\n then [ scale(workload, replicas: +1, max: 50) ]\n verify within 1m {{ alert resolved }}\n}}\n"
     )
-}
-
-/// Measures the time from an alert until its request is in the database, at a steady rate. Each
-/// alert opens an incident, and each request waits for approval.
-async fn proposing() -> Result<()> {
-    let rules: String = (0..CLUSTERS).map(|n| scaling_rule(&format!("c{n}"))).collect();
-    let env = environment(&rules, CLUSTERS).await?;
-    for n in 0..WORKLOADS {
-        env.cluster.deployment(&format!("w{n}"), 1).await?;
-    }
-    for n in 0..WORKLOADS {
-        env.cluster.ready("Deployment", &format!("w{n}"), 1).await;
-    }
-    let (hook, namespace) = (hook(&env)?, env.cluster.namespace.clone());
-    let pool = PgPool::connect(&env.owner_url).await?;
-    until_inventory_has(&pool, (CLUSTERS + 1) * WORKLOADS, &namespace).await;
-    // Do not measure the first alert, because it is slower.
-    hook.tell(&[alert(json!({"alertname": "Noise", "cluster": "c0"}), Timestamp::now(), None)]).await?;
-    sqlx::query(RAW_TABLE).execute(&pool).await?;
-    let mut plain = plain_inserts(&pool, RATE as usize).await?;
-    let mut sent: HashMap<String, Instant> = HashMap::new();
-    let mut tasks = JoinSet::new();
-    let mut tick = tokio::time::interval(Duration::from_micros(1_000_000 / RATE));
-    let machine = Machine::begin();
-    let heard = told_of_requests(&pool).await?;
-    let done = CLUSTERS * WORKLOADS;
-    let seen = tokio::spawn(listen(heard, pool, done));
-    tick.reset();
-    for n in 0..done {
-        tick.tick().await;
-        let (cluster, workload) = (format!("c{}", n % CLUSTERS), format!("w{}", n / CLUSTERS));
-        let labels =
-            json!({"alertname": "Sick", "cluster": cluster, "namespace": namespace, "deployment": workload});
-        if n >= WARM_UP {
-            sent.insert(format!("{cluster}: {namespace}/Deployment {workload}"), Instant::now());
-        }
-        let hook = hook.clone();
-        tasks.spawn(async move { hook.tell(&[alert(labels, Timestamp::now(), None)]).await });
-    }
-    while let Some(told) = tasks.join_next().await {
-        ensure!(told??.0.is_success(), "an alert was refused");
-    }
-    let (seen, machine) = (seen.await??, machine.end());
-    let mut late: Vec<f64> = sent
-        .iter()
-        .filter_map(|(target, sent)| Some(seen.get(target)?.duration_since(*sent).as_secs_f64() * 1000.0))
-        .collect();
-    ensure!(seen.len() == done, "{} of {done} alerts led to a request", seen.len());
-    late.sort_by(f64::total_cmp);
-    plain.sort_by(f64::total_cmp);
-    let ratio = percentile(&late, 0.5) / percentile(&plain, 0.5);
-    latencies(&format!("alert to request, {RATE} alerts/s"), late, "");
-    latencies("  for comparison: a durable insert of one row, same rate", plain, "");
-    row("  ratio of the medians", format!("{ratio:.1}"), "<= 20");
-    machine.row();
-    Ok(())
 }
 
 /// Waits until the watchers have read all clusters, because that would disturb the measurement.
