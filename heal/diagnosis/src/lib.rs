@@ -26,7 +26,7 @@ pub use fault::*;
 pub use finding::{Change, ChangeKind, Evidence, Finding, Fix, Measure, Source};
 pub use object::ObjectRef;
 pub use scene::named_services;
-pub use snapshot::{Alert, AlertSign, KINDS, Log, LogSource, Scope, Series, Signals, Snapshot};
+pub use snapshot::{Alert, AlertSign, KINDS, Log, LogSource, Parsed, Scope, Series, Signals, Snapshot};
 pub use words::{Explanation, Line};
 
 /// Returns the faults that harm the snapshot's scope, the likeliest cause first. Symptoms are no

@@ -28,19 +28,13 @@ pub(crate) const LATELY: SignedDuration = SignedDuration::from_hours(1);
 pub(crate) struct Scene<'a> {
     pub snapshot: &'a Snapshot,
     pub workloads: Vec<Workload<'a>>,
-    events: BTreeMap<&'a ObjectRef, Vec<&'a Event>>,
+    /// By Service, the positions of the workloads that it leads to, or was meant to.
+    behind: BTreeMap<&'a ObjectRef, Vec<usize>>,
 }
 
 impl<'a> Scene<'a> {
     pub fn new(snapshot: &'a Snapshot) -> Self {
-        let mut events = BTreeMap::<_, Vec<&Event>>::new();
-        for event in
-            snapshot.objects.events.values().filter(|one| snapshot.now.duration_since(one.last) <= LATELY)
-        {
-            events.entry(&event.about).or_default().push(event);
-        }
-        events.values_mut().for_each(|events| events.sort_by_key(|one| std::cmp::Reverse(one.last)));
-        let mut scene = Self { snapshot, workloads: ownership::workloads(snapshot), events };
+        let mut scene = Self { snapshot, workloads: ownership::workloads(snapshot), behind: BTreeMap::new() };
         for workload in &mut scene.workloads {
             let id = &workload.id;
             let map = |name: &str| snapshot.objects.config_maps.get(&id.sibling("ConfigMap", name));
@@ -49,6 +43,11 @@ impl<'a> Scene<'a> {
             workload.addresses = addresses;
         }
         scene.assign_services();
+        for one in &scene.workloads {
+            for service in one.services.iter().chain(&one.lost_services) {
+                scene.behind.entry(*service).or_default().push(one.position);
+            }
+        }
         for at in 0..scene.workloads.len() {
             let pods = scene.workloads[at].pods.iter();
             let back_offs = pods.filter_map(|pod| Some((pod.id(), onset::back_off(scene.pod_events(pod))?)));
@@ -61,7 +60,11 @@ impl<'a> Scene<'a> {
 
     /// Newest first.
     pub fn events(&self, about: &ObjectRef) -> impl Iterator<Item = &'a Event> + use<'a, '_> {
-        self.events.get(about).into_iter().flatten().copied()
+        let snapshot = self.snapshot;
+        let mut events = snapshot.objects.events_about(about);
+        events.retain(|one| snapshot.now.duration_since(one.last) <= LATELY);
+        events.sort_by_key(|one| std::cmp::Reverse(one.last));
+        events.into_iter()
     }
 
     /// Newest first. The pods of a StatefulSet have the names of their predecessors.
@@ -72,9 +75,7 @@ impl<'a> Scene<'a> {
 
     /// Returns the workloads that a Service leads to, or was meant to.
     pub fn behind(&self, service: &ObjectRef) -> impl Iterator<Item = &Workload<'a>> {
-        self.workloads
-            .iter()
-            .filter(move |one| one.services.iter().chain(&one.lost_services).any(|id| *id == service))
+        self.behind.get(service).into_iter().flatten().map(|at| &self.workloads[*at])
     }
 
     /// Returns the workloads that call this one, and that have pods.
@@ -191,14 +192,28 @@ impl<'a> Scene<'a> {
 
     fn assign_services(&mut self) {
         let mut lost = Vec::new();
+        let mut by_label = BTreeMap::<(&String, &String), BTreeSet<usize>>::new();
+        if !self.snapshot.objects.services.is_empty() {
+            for one in &self.workloads {
+                for label in one.label_sets().flatten().flatten() {
+                    by_label.entry(label).or_default().insert(one.position);
+                }
+            }
+        }
         for (id, service) in &self.snapshot.objects.services {
             let Some(selector) = selector(service) else { continue };
-            let neighbours = self.workloads.iter_mut().filter(|one| one.id.namespace == id.namespace);
-            let served = Vec::from_iter(
-                neighbours.filter(|one| one.label_sets().any(|labels| pod::has_labels(labels, selector))),
-            );
-            let is_served = !served.is_empty();
-            served.into_iter().for_each(|one| one.services.push(id));
+            let with_label = selector.iter().map(|label| by_label.get(&label));
+            let fewest = with_label.min_by_key(|found| found.map_or(0, BTreeSet::len)).flatten();
+            let mut is_served = false;
+            for at in fewest.into_iter().flatten() {
+                let one = &mut self.workloads[*at];
+                if one.id.namespace == id.namespace
+                    && one.label_sets().any(|labels| pod::has_labels(labels, selector))
+                {
+                    one.services.push(id);
+                    is_served = true;
+                }
+            }
             let is_lost = !is_served && self.is_empty(id) && self.deletion_behind(id).is_none();
             lost.extend(is_lost.then_some((id, service, selector)));
         }

@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kind::Kind;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 #[derive(Default)]
 struct Family<'a> {
@@ -18,7 +19,7 @@ pub(super) fn workloads(snapshot: &Snapshot) -> Vec<Workload<'_>> {
     let mut families = BTreeMap::<ObjectRef, Family<'_>>::new();
     for (id, controller) in &snapshot.objects.controllers {
         match parent(id, &controller.metadata) {
-            Some(parent) => families.entry(parent).or_default().children.push((id, controller)),
+            Some(parent) => families.entry(parent).or_default().children.push((id, controller.as_ref())),
             None if id.kind == Kind::ControllerRevision => {}
             None => _ = families.entry(id.clone()).or_default(),
         }
@@ -61,7 +62,7 @@ fn parent(id: &ObjectRef, metadata: &ObjectMeta) -> Option<ObjectRef> {
 
 fn workload_of(snapshot: &Snapshot, id: &ObjectRef, pod: &Pod) -> ObjectRef {
     let controllers = &snapshot.objects.controllers;
-    let selects = |(other, one): &(&ObjectRef, &Controller)| {
+    let selects = |(other, one): &(&ObjectRef, &Arc<Controller>)| {
         other.namespace == id.namespace
             && one
                 .selector
@@ -88,7 +89,7 @@ fn assemble<'a>(
     id: ObjectRef,
     mut family: Family<'a>,
 ) -> Workload<'a> {
-    let controller = snapshot.objects.controllers.get(&id);
+    let controller = snapshot.objects.controllers.get(&id).map(Arc::as_ref);
     let is_subject = matches!(&snapshot.scope, Scope::Workload(subject) if *subject == id);
     let is_news = |at: Option<jiff::Timestamp>| {
         is_subject || at.is_some_and(|at| snapshot.now.duration_since(at) < LATELY)
@@ -101,6 +102,7 @@ fn assemble<'a>(
             .objects
             .controllers
             .get_key_value(&id)
+            .map(|(id, job)| (id, job.as_ref()))
             .filter(|_| id.kind == Kind::Job));
         job = newest.filter(|(_, job)| {
             let is_over = job.condition("Complete", "True").is_some() || job.is_suspended;

@@ -3,6 +3,7 @@
 mod objects;
 mod signals;
 
+pub use objects::Parsed;
 pub(crate) use objects::{Controller, Event, Objects};
 pub(crate) use signals::quantile;
 pub use signals::{Series, Signals};
@@ -145,6 +146,11 @@ impl Snapshot {
     /// Adds an object that may lack its `kind`, as the items of the API server's lists do.
     pub fn add_as(&mut self, kind: &str, object: &Value) {
         self.objects.add(kind, object);
+    }
+
+    /// Adds parsed objects. Keeps the version of each object that the snapshot has already.
+    pub fn include(&mut self, parsed: &Parsed) {
+        self.objects.include(&parsed.0);
     }
 
     /// Says that the snapshot has all objects of a kind in a namespace, which is empty for nodes,

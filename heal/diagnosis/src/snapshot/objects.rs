@@ -14,18 +14,33 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 const CONTROLLERS: Kinds =
     kinds![Deployment, StatefulSet, DaemonSet, Job, CronJob, Rollout, ReplicaSet, ControllerRevision];
 
 type ByName<T> = BTreeMap<ObjectRef, T>;
 
+/// Objects that are parsed once, for any number of snapshots.
+#[derive(Clone, Debug, Default)]
+pub struct Parsed(pub(super) Objects);
+
+impl Parsed {
+    /// See [`crate::Snapshot::add_as`].
+    pub fn add_as(&mut self, kind: &str, object: &Value) {
+        self.0.add(kind, object);
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Objects {
+    /// Of all objects but events.
     pub names: BTreeSet<ObjectRef>,
-    pub controllers: ByName<Controller>,
+    pub controllers: ByName<Arc<Controller>>,
     pub pods: ByName<Pod>,
-    pub events: ByName<Event>,
+    /// By the object that they are about.
+    events: Arc<ByName<ByName<Event>>>,
+    included_events: Vec<Arc<ByName<ByName<Event>>>>,
     pub autoscalers: ByName<Autoscaler>,
     pub services: ByName<Service>,
     pub slices: ByName<EndpointSlice>,
@@ -93,10 +108,15 @@ impl Objects {
         }
         match Kind::named(kind) {
             Some(kind) if CONTROLLERS.contains(kind) => {
-                put(&mut self.controllers, &id, Controller::read(kind, object))
+                put(&mut self.controllers, &id, Controller::read(kind, object).map(Arc::new))
             }
             Some(Kind::Pod) => put(&mut self.pods, &id, read(object)),
-            Some(Kind::Event) => put(&mut self.events, &id, Event::read(object)),
+            Some(Kind::Event) => {
+                if let Some(event) = Event::read(object) {
+                    Arc::make_mut(&mut self.events).entry(event.about.clone()).or_default().insert(id, event);
+                }
+                return;
+            }
             Some(Kind::HorizontalPodAutoscaler) => {
                 put(&mut self.autoscalers, &id, Autoscaler::read(&id, object))
             }
@@ -115,6 +135,35 @@ impl Objects {
             _ => {}
         }
         self.names.insert(id);
+    }
+
+    /// Adds the events of `other`, and those of its objects that are new.
+    pub fn include(&mut self, other: &Objects) {
+        fn merge<T: Clone>(own: &mut ByName<T>, other: &ByName<T>, known: &BTreeSet<ObjectRef>) {
+            let new = other.iter().filter(|(id, _)| !known.contains(*id));
+            own.extend(new.map(|(id, object)| (id.clone(), object.clone())));
+        }
+        let known = &self.names;
+        merge(&mut self.controllers, &other.controllers, known);
+        merge(&mut self.pods, &other.pods, known);
+        merge(&mut self.autoscalers, &other.autoscalers, known);
+        merge(&mut self.services, &other.services, known);
+        merge(&mut self.slices, &other.slices, known);
+        merge(&mut self.routes, &other.routes, known);
+        merge(&mut self.policies, &other.policies, known);
+        merge(&mut self.config_maps, &other.config_maps, known);
+        merge(&mut self.quotas, &other.quotas, known);
+        merge(&mut self.claims, &other.claims, known);
+        merge(&mut self.volumes, &other.volumes, known);
+        merge(&mut self.classes, &other.classes, known);
+        merge(&mut self.nodes, &other.nodes, known);
+        self.names.extend(other.names.iter().cloned());
+        self.included_events.extend((!other.events.is_empty()).then(|| other.events.clone()));
+    }
+
+    pub fn events_about(&self, about: &ObjectRef) -> Vec<&Event> {
+        let all = self.included_events.iter().chain([&self.events]);
+        all.filter_map(|events| events.get(about)).flat_map(BTreeMap::values).collect()
     }
 }
 
