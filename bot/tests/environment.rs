@@ -99,6 +99,8 @@ pub fn app_under(ledger: Ledger, config: &str, policy: impl FnOnce(&Catalogue) -
         config.heal.pack = heal::rules::Pack::default();
     }
     config.runner.stable_for = std::time::Duration::ZERO;
+    // On a busy machine, a look that takes too long would make a fix wait for approval.
+    config.heal.cause_timeout = Some(std::time::Duration::from_secs(10));
     config.sandbox.program = env!("CARGO_BIN_EXE_petrel").into();
     let policy = policy(&config.catalogue);
     App::new(config, ledger, policy, CancellationToken::new())

@@ -2,8 +2,10 @@
 
 use crate::intake::{EventCounter, otlp};
 use crate::objective::Objectives;
+use crate::react::EvidenceQueue;
 use crate::rules::RulesHandle;
 use crate::turns::Turns;
+use crate::why::SharedReads;
 use cluster::Clusters;
 use engine::gate::Gate;
 use jiff::Timestamp;
@@ -12,6 +14,7 @@ use model::RoomId;
 use sandbox::Sandbox;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// Everything that the healing workers need. Clones are cheap.
@@ -26,6 +29,10 @@ pub struct Healer {
     pub rooms: Arc<Rooms>,
     pub sandbox: Sandbox,
     pub turns: Turns,
+    /// The time for each round of the look for an incident's cause.
+    pub cause_timeout: Duration,
+    pub shared_reads: SharedReads,
+    pub evidence: EvidenceQueue,
     pub events: EventCounter,
     /// The log patterns that this process has learned from OpenTelemetry data.
     pub otlp: otlp::Intakes,

@@ -13,8 +13,6 @@ pub enum Work {
     Report(String),
     /// A task that collects the evidence of an incident.
     Evidence,
-    /// An incident that waits for its evidence. Further incidents get none.
-    EvidenceQueue,
     /// The pause after this cluster has not answered a search for a cause.
     CausePause(String),
 }
@@ -29,7 +27,6 @@ impl Work {
             // With their pauses, these tasks handle about ten incidents per second, which protects
             // the cluster in an alert storm.
             Work::Evidence => 2,
-            Work::EvidenceQueue => 64,
             Work::CausePause(_) => 1,
         }
     }

@@ -29,6 +29,16 @@ pub struct PodEvidence {
     pub reasons: Vec<String>,
 }
 
+impl PodEvidence {
+    /// Keeps the last lines of a log whose secrets are hidden.
+    pub fn of_log<'a>(pod: &str, lines: impl IntoIterator<Item = &'a str>) -> PodEvidence {
+        let lines = Vec::from_iter(lines);
+        let last = &lines[lines.len().saturating_sub(LINES as usize)..];
+        let log = last.iter().map(|line| line.chars().take(WIDE).collect()).collect();
+        PodEvidence { pod: Some(pod.into()), log, reasons: Vec::new() }
+    }
+}
+
 pub async fn gather(
     cluster: &Cluster,
     namespace: &str,
@@ -38,8 +48,8 @@ pub async fn gather(
 ) -> PodEvidence {
     let log = tokio::time::timeout(LOG_TIMEOUT, log(cluster, namespace, kind, name, pod));
     let (log, reasons) = tokio::join!(log, reasons(cluster, Some(namespace), kind, name));
-    let (pod, log) = log.unwrap_or(Ok(None)).map_err(log_omitted_evidence).ok().flatten().unzip();
-    PodEvidence { pod, log: log.unwrap_or_default(), reasons }
+    let log = log.unwrap_or(Ok(None)).map_err(log_omitted_evidence).ok().flatten();
+    PodEvidence { reasons, ..log.unwrap_or_default() }
 }
 
 /// Returns the newest warnings about an object, which can also be a node.
@@ -95,7 +105,7 @@ async fn log(
     kind: &str,
     name: &str,
     pod: Option<&str>,
-) -> Result<Option<(String, Vec<String>)>, ClusterError> {
+) -> Result<Option<PodEvidence>, ClusterError> {
     let pod = match pod {
         Some(pod) => pod.to_string(),
         None => match lines::pods(cluster, namespace, kind, name)
@@ -108,8 +118,7 @@ async fn log(
         },
     };
     let log = lines::last(cluster, namespace, &pod, LINES).await?;
-    let cut = |line: String| line.chars().take(WIDE).collect();
-    Ok(Some((pod, log.into_iter().map(cut).collect())))
+    Ok(Some(PodEvidence::of_log(&pod, log.iter().map(String::as_str))))
 }
 
 /// Orders pods by their problems: failed pods, unready pods, then pods with more restarts. Pods whose

@@ -99,6 +99,7 @@ async fn the_diagnosis_of_an_incident_reads_its_surroundings_from_the_inventory(
             let question = Question {
                 cluster,
                 ledger: Some(ledger),
+                sharing: None,
                 scope,
                 alert: None,
                 now: ledger.now(),

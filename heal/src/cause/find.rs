@@ -1,16 +1,16 @@
 //! Asks for the cause of an incident, for a few seconds only, because rules wait.
 
-use super::{acquit_release, reports_harm};
+use super::{acquit_release, next_look, reports_harm};
 use crate::Healer;
 use crate::checks::CPU_AT_LIMIT;
 use crate::turns::Work;
-use crate::why::{Limits, Obstacle, Question, ReadRight, Unread, ask};
+use crate::why::{Limits, Obstacle, Question, ReadRight, Sharing, Unread, ask};
 use actions::health::latest_watch;
 use diagnosis::{Alert, AlertSign, ObjectRef, Scope};
 use jiff::Timestamp;
 use ledger::Ledger;
 use model::event::Event;
-use model::incident::{Cause, Group};
+use model::incident::{Cause, Group, Handling, Incident};
 use model::{Health, Target};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -25,10 +25,11 @@ pub(super) struct Unreadable;
 
 pub(super) async fn find_cause(
     healer: &Healer,
-    group: &Group,
+    (incident, handling): (&Incident, &Handling),
     event: &Event,
     now: Timestamp,
 ) -> Result<Option<Cause>, Unreadable> {
+    let group = &incident.group;
     let cluster = group.cluster().and_then(|name| healer.clusters.get(name).ok());
     let Some((cluster, subject)) = cluster.zip(subject_of(group, event)) else { return Ok(None) };
     let pause = healer.turns.of(Work::CausePause(cluster.name().into()));
@@ -38,18 +39,20 @@ pub(super) async fn find_cause(
     let began = Instant::now();
     let (asked, ledger, scope) = (cluster.clone(), healer.ledger.clone(), Scope::Workload(subject.clone()));
     let alert = Some(alert_about(&ledger, &subject, event).await);
+    let after = due_since(incident, handling, event, now);
+    let sharing = Some(Sharing { reads: healer.shared_reads.clone(), after });
+    let limits = Limits { time: healer.cause_timeout, ..Limits::INCIDENT };
     // A task of its own has a whole stack, and a panic in one kind of fault stops no healing.
     let task = tokio::spawn(async move {
-        let (limits, rights) = (Limits::INCIDENT, &|_: &str| ReadRight::Logs);
-        Box::pin(ask(Question { cluster: &asked, ledger: Some(&ledger), scope, alert, now, limits, rights }))
-            .await
+        let (cluster, ledger, rights) = (&asked, Some(&ledger), &|_: &str| ReadRight::Logs);
+        Box::pin(ask(Question { cluster, ledger, sharing, scope, alert, now, limits, rights })).await
     });
     let mut report = match AbortOnDropHandle::new(task).await.map_err(|_| Unreadable)? {
         Ok(report) => report,
         // "Not found" and "forbidden" are answers.
         Err(error) if !error.is_unavailable() => return Ok(None),
         Err(_) => {
-            if began.elapsed() >= Limits::INCIDENT.time
+            if began.elapsed() >= limits.time
                 && let Ok(permit) = pause.try_acquire_owned()
             {
                 tokio::spawn(async move {
@@ -60,6 +63,7 @@ pub(super) async fn find_cause(
             return Err(Unreadable);
         }
     };
+    healer.evidence.offer(incident.id, report.log.as_ref());
     Box::pin(acquit_release(&cluster, &healer.ledger, event, &mut report)).await.map_err(|_| Unreadable)?;
     let cause = report.findings.into_iter().find_map(|finding| Cause::of(finding, &subject));
     // A callee that Petrel could not read would leave the blame to a harmless release. A failing
@@ -69,6 +73,15 @@ pub(super) async fn find_cause(
     let is_sure =
         !report.unread.iter().any(is_gap) || cause.as_ref().is_some_and(|cause| cause.word() == "service");
     if is_sure { Ok(cause) } else { Err(Unreadable) }
+}
+
+/// Returns since when the look is due. Earlier reads can lack what has made it necessary.
+fn due_since(incident: &Incident, handling: &Handling, event: &Event, now: Timestamp) -> Timestamp {
+    match &handling.diagnosis {
+        None => incident.times.detected.max(event.started),
+        Some(last) if last.is_outdated || last.alert != Some(event.fingerprint) => now,
+        Some(_) => next_look(incident, handling),
+    }
 }
 
 /// Returns the workload or the node that a diagnosis of an incident is about.

@@ -98,7 +98,7 @@ pub async fn look(
     }
     let event = handling.leading_event();
     let found = match event {
-        Some(event) => Box::pin(find::find_cause(healer, &incident.group, event, now)).await,
+        Some(event) => Box::pin(find::find_cause(healer, (incident, handling), event, now)).await,
         None => Ok(None),
     };
     let is_unread = found.is_err();

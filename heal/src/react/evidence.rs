@@ -8,55 +8,123 @@ use crate::intake::messages::{LogMessage, Messages, place_of};
 use crate::intake::patrol::LINES;
 use crate::rules::fill_query;
 use crate::turns::Work;
-use cluster::Cluster;
-use cluster::evidence::{gather, reasons};
+use crate::why::split_time;
+use cluster::evidence::{PodEvidence, gather, reasons};
+use cluster::{Cluster, owner};
+use diagnosis::Log;
+use engine::runner::stored_warnings;
 use jiff::{SignedDuration, Timestamp};
 use language::ast::{Part, Probe};
 use model::IncidentId;
 use model::event::Event;
 use model::incident::{Handling, Harm, Incident, IncidentEvidence, MetricEvidence};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// The pause of a task after it has collected the evidence of an incident.
 const PAUSE: Duration = Duration::from_millis(150);
 const TIMEOUT: Duration = Duration::from_secs(8);
+/// Further incidents get their evidence when Petrel handles them again.
+const MAX_WAITING: usize = 2_000;
 /// Maximum number of new log messages to show.
 const MESSAGES: usize = 3;
 /// The ages of an outage at which Petrel reads its chart again.
 const NEW_CHARTS: [SignedDuration; 2] = [SignedDuration::from_mins(2), SignedDuration::from_mins(10)];
 
-/// Starts a task that collects evidence.
-/// Does nothing if the incident has current evidence, or if too many incidents wait.
-pub fn collect(healer: &Healer, incident: &Incident, handling: &Handling, now: Timestamp) {
-    if !lacks_evidence(incident, handling, now) {
-        return;
-    }
-    let Some(event) = handling.leading_event().cloned() else { return };
-    let Ok(place) = healer.turns.of(Work::EvidenceQueue).try_acquire_owned() else { return };
-    let turns = healer.turns.of(Work::Evidence);
-    let (healer, id, turn) = (healer.clone(), incident.id, turns.clone().try_acquire_owned().ok());
-    let harm = incident.harm();
-    tokio::spawn(async move {
-        let _place = place;
-        let _turn = match turn {
-            Some(turn) => turn,
-            None => {
-                let Ok(turn) = turns.acquire_owned().await else { return };
-                // While this task waited, the incident may have ended,
-                // or another task may have collected its evidence.
-                if !is_wanted(&healer, id, now).await {
-                    return;
-                }
-                turn
-            }
-        };
-        // Store even an empty result, so that Petrel does not ask the cluster again.
-        let seen = gather_evidence(&healer, &event, harm, now).await;
-        if let Err(error) = healer.ledger.incidents().store_incident_evidence(id, seen).await {
-            tracing::warn!(incident.id = %id, %error, "cannot store the evidence of an incident");
+/// The incidents that wait for their evidence, each with the log that the look for its cause has
+/// read. That log saves all calls, and a healing cannot remove it meanwhile. Clones share the queue.
+#[derive(Clone, Default)]
+pub struct EvidenceQueue(Arc<Mutex<BTreeMap<IncidentId, Option<PodEvidence>>>>);
+
+impl EvidenceQueue {
+    /// Keeps the end of a log if the incident waits. `None` means that the workload has no log.
+    pub(crate) fn offer(&self, id: IncidentId, log: Option<&Log>) {
+        if let Some(known) = self.lock().get_mut(&id).filter(|known| known.is_none()) {
+            *known = Some(log.map_or_else(PodEvidence::default, |log| {
+                PodEvidence::of_log(&log.source.pod, log.text.lines().map(|line| split_time(line).1))
+            }));
         }
-        tokio::time::sleep(PAUSE).await;
+    }
+
+    /// Returns false if the incident waits already, or if the queue is full.
+    fn enter(&self, id: IncidentId) -> bool {
+        let mut waiting = self.lock();
+        let may_enter = waiting.len() < MAX_WAITING && !waiting.contains_key(&id);
+        waiting.extend(may_enter.then_some((id, None)));
+        may_enter
+    }
+
+    fn leave(&self, id: IncidentId) -> Option<PodEvidence> {
+        self.lock().remove(&id).flatten()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<IncidentId, Option<PodEvidence>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The evidence that an incident lacks.
+struct Wanted {
+    event: Event,
+    harm: Option<Harm>,
+    only_chart: bool,
+}
+
+impl Wanted {
+    fn of(incident: &Incident, handling: &Handling, now: Timestamp) -> Option<Wanted> {
+        let event = handling.leading_event().filter(|_| lacks_evidence(incident, handling, now))?;
+        Some(Wanted { event: event.clone(), harm: incident.harm(), only_chart: handling.seen.is_some() })
+    }
+}
+
+/// Starts a task that collects evidence, unless the incident has current evidence. A task that must
+/// wait for its turn also waits until the caller drops the result, after the look for the cause.
+pub fn collect(
+    healer: &Healer,
+    incident: &Incident,
+    handling: &Handling,
+    now: Timestamp,
+) -> Option<DropGuard> {
+    let wanted = Wanted::of(incident, handling, now)?;
+    let (healer, id, turns) = (healer.clone(), incident.id, healer.turns.of(Work::Evidence));
+    if let Ok(turn) = turns.clone().try_acquire_owned() {
+        tokio::spawn(async move {
+            Box::pin(store(&healer, id, &wanted, None, now)).await;
+            drop(turn);
+        });
+        return None;
+    }
+    if !healer.evidence.enter(id) {
+        return None;
+    }
+    let handled = CancellationToken::new();
+    let guard = handled.clone().drop_guard();
+    tokio::spawn(async move {
+        handled.cancelled().await;
+        let _turn = turns.acquire_owned().await;
+        Box::pin(store_later(&healer, id)).await;
     });
+    Some(guard)
+}
+
+/// Reads the incident again, because it may have ended or changed while it waited.
+async fn store_later(healer: &Healer, id: IncidentId) {
+    let (known, now) = (healer.evidence.leave(id), healer.now());
+    let stored = healer.ledger.incidents().incident(id).await.ok().flatten();
+    if let Some(wanted) = stored.and_then(|(incident, handling)| Wanted::of(&incident, &handling, now)) {
+        store(healer, id, &wanted, known, now).await;
+    }
+}
+
+async fn store(healer: &Healer, id: IncidentId, wanted: &Wanted, known: Option<PodEvidence>, now: Timestamp) {
+    // Store even an empty result, so that Petrel does not ask the cluster again.
+    let seen = Box::pin(gather_evidence(healer, wanted, known, now)).await;
+    if let Err(error) = healer.ledger.incidents().store_incident_evidence(id, seen).await {
+        tracing::warn!(incident.id = %id, %error, "cannot store the evidence of an incident");
+    }
+    tokio::time::sleep(PAUSE).await;
 }
 
 fn lacks_evidence(incident: &Incident, handling: &Handling, now: Timestamp) -> bool {
@@ -67,20 +135,19 @@ fn lacks_evidence(incident: &Incident, handling: &Handling, now: Timestamp) -> b
     incident.end.is_none() && handling.seen.as_ref().is_none_or(is_outdated)
 }
 
-async fn is_wanted(healer: &Healer, id: IncidentId, now: Timestamp) -> bool {
-    let found = healer.ledger.incidents().incident(id).await.ok().flatten();
-    found.is_some_and(|(incident, handling)| lacks_evidence(&incident, &handling, now))
-}
-
 async fn gather_evidence(
     healer: &Healer,
-    event: &Event,
-    harm: Option<Harm>,
+    Wanted { event, harm, only_chart }: &Wanted,
+    known: Option<PodEvidence>,
     now: Timestamp,
 ) -> IncidentEvidence {
-    let subject = &event.subject;
+    let (subject, harm) = (&event.subject, *harm);
     let cluster = subject.cluster.as_deref().and_then(|name| healer.clusters.get(name).ok());
     let Some(cluster) = cluster else { return IncidentEvidence::none(now) };
+    if *only_chart {
+        let metric = or_nothing(metric(healer, &cluster, event, harm, now)).await;
+        return IncidentEvidence { metric, ..IncidentEvidence::none(now) };
+    }
     let lines: Vec<String> =
         event.annotations.get(LINES).into_iter().flat_map(|lines| lines.lines().map(String::from)).collect();
     if let (Some(object), None) = (&subject.object, &subject.pod) {
@@ -104,8 +171,18 @@ async fn gather_evidence(
         (None, Some(pod)) => ("Pod", pod.as_str()),
         (None, None) => return IncidentEvidence::none(now),
     };
+    let found = async {
+        if let Some(known) = known
+            && let Some(about) = owner::object(Some(namespace), kind, name)
+            && let Some(reasons) =
+                stored_warnings(&healer.ledger, cluster.name(), &about, now - chart::PERIOD).await
+        {
+            return PodEvidence { reasons, ..known };
+        }
+        gather(&cluster, namespace, kind, name, subject.pod.as_deref()).await
+    };
     let (found, metric, new) = tokio::join!(
-        or_nothing(gather(&cluster, namespace, kind, name, subject.pod.as_deref())),
+        or_nothing(found),
         or_nothing(metric(healer, &cluster, event, harm, now)),
         or_nothing(new_messages(healer, place_of(cluster.name(), namespace, name), now))
     );

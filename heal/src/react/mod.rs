@@ -36,6 +36,7 @@ mod storm;
 mod trust;
 mod update;
 
+pub use evidence::EvidenceQueue;
 pub use notice::HealingNotice;
 pub(crate) use owners::Owners;
 pub use step::incident_of;

@@ -172,7 +172,7 @@ pub async fn handle(healer: &Healer, (incident, handling): (Incident, Handling))
     }
     let now = healer.now();
     // Collect evidence first, because a healing may remove it.
-    evidence::collect(healer, &incident, &handling, now);
+    let _handled = evidence::collect(healer, &incident, &handling, now);
     reconcile(healer, (incident, handling), now).await?;
     Ok(Handler::ThisReplica)
 }

@@ -1,20 +1,22 @@
 //! Decides what to read. Each round reads concurrently, and adds what the last one has made necessary.
 
+use super::batch::Batch;
 use super::report::{Obstacle, Report, Unread};
+use super::shared::Share;
 use super::signals::Meter;
 use super::source::{Found, Read, Source};
-use super::stored::Stored;
+use super::stored::{ROUTING, Stored};
 use super::{Question, ReadRight, scope_of_pod};
 use cluster::views::Workload;
 use cluster::{ClusterError, Missing, is_dns_label};
 use connect::metric::Prometheus;
-use diagnosis::{ChangeKind, Fault, ObjectRef, Scope, Snapshot, diagnose};
+use diagnosis::{ChangeKind, Fault, Log, ObjectRef, Scope, Snapshot, diagnose};
 use futures::future::join_all;
 use jiff::Timestamp;
 use model::{Kind, Kinds, WORKLOADS, kinds};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use text::mask::redact;
+use std::sync::Arc;
 use tokio::time::Instant;
 
 /// Bounds the length of a chain of calls, together with the time.
@@ -23,7 +25,6 @@ const MAX_NAMESPACES: usize = 6;
 /// Maximum number of calls in one round.
 const MAX_READS: usize = 200;
 const MAX_NODES: usize = 10;
-const ROUTING: [&str; 3] = ["Service", "Ingress", "NetworkPolicy"];
 /// What a question about a whole namespace reads, besides [`WORKLOADS`] and [`ROUTING`].
 const OF_NAMESPACE: Kinds = kinds![
     Pod,
@@ -43,7 +44,7 @@ pub struct Gathering<'a> {
     snapshot: Snapshot,
     done: BTreeSet<Read>,
     unread: BTreeSet<Unread>,
-    workloads: BTreeMap<ObjectRef, Workload>,
+    workloads: BTreeMap<ObjectRef, Arc<Workload>>,
     /// The namespaces whose workloads and Services the snapshot has, or will get in the next round.
     namespaces: BTreeSet<String>,
     /// The namespaces whose changes the snapshot has.
@@ -51,7 +52,9 @@ pub struct Gathering<'a> {
     /// The Services that the workloads name.
     called: BTreeSet<ObjectRef>,
     /// By namespace, from the inventory.
-    empty_services: BTreeMap<String, BTreeSet<ObjectRef>>,
+    empty_services: BTreeMap<String, Arc<Vec<ObjectRef>>>,
+    /// The first log of the workload in question.
+    log: Option<Log>,
     lacks_pod: bool,
     has_pending_pod: bool,
     has_pod_without_node: bool,
@@ -68,6 +71,8 @@ impl<'a> Gathering<'a> {
             source: Source {
                 cluster: question.cluster,
                 stored: None,
+                share: Share::new(question.sharing.clone(), question.cluster.name(), question.now),
+                listed: None,
                 until: Instant::now() + question.limits.time,
             },
             question,
@@ -79,6 +84,7 @@ impl<'a> Gathering<'a> {
             with_history: BTreeSet::new(),
             called: BTreeSet::new(),
             empty_services: BTreeMap::new(),
+            log: None,
             lacks_pod: false,
             has_pending_pod: false,
             has_pod_without_node: false,
@@ -104,7 +110,7 @@ impl<'a> Gathering<'a> {
                 return Err(not_found(format!("namespace {name}")));
             }
         }
-        self.add(all("Pod", &name), pods);
+        self.add_found(all("Pod", &name), pods);
         let reads = WORKLOADS.iter().chain(OF_NAMESPACE.iter()).map(|kind| all(kind.name(), &name)).collect();
         self.namespaces.insert(name);
         self.round(reads).await;
@@ -124,7 +130,7 @@ impl<'a> Gathering<'a> {
         match found {
             Some(found) if !is_service => Box::pin(self.read_workload(object, found)).await,
             found => {
-                self.add(Read::Object(object.clone()), Found::all(Vec::from_iter(found)));
+                self.add_found(Read::Object(object.clone()), Found::all(Vec::from_iter(found)));
                 self.is_evident = !is_service;
                 // Any workload of the namespace can be the one that a Service is meant for.
                 if is_service { Box::pin(self.read_namespace(object.namespace)).await } else { Ok(()) }
@@ -147,7 +153,7 @@ impl<'a> Gathering<'a> {
             (found, object) = (self.require(&owner).await?, owner);
             self.snapshot.scope = Scope::Workload(object.clone());
         }
-        self.add(Read::Object(object.clone()), Found::all(vec![found]));
+        self.add_found(Read::Object(object.clone()), Found::all(vec![found]));
         if object.namespace.is_empty() {
             self.is_evident = true;
             return Ok(());
@@ -157,9 +163,9 @@ impl<'a> Gathering<'a> {
         let lacks_pods = self.lacks_pod;
         let mut reads = vec![if lacks_pods { all("Event", namespace) } else { outlines("Event", namespace) }];
         reads.extend(lacks_pods.then(|| all("ResourceQuota", namespace)));
-        reads.extend(workload.map(parts).unwrap_or_default());
+        reads.extend(workload.map(|workload| parts(workload)).unwrap_or_default());
         if let Some(history) = self.history() {
-            let nodes = history.left_nodes(&object).await.unwrap_or_default();
+            let nodes = history.pods(namespace).await.unwrap_or_default().left_nodes(&object);
             self.snapshot
                 .left_nodes
                 .extend(nodes.into_iter().take(MAX_NODES).map(|node| (object.clone(), node)));
@@ -168,6 +174,7 @@ impl<'a> Gathering<'a> {
         self.round(reads).await;
         self.follow().await;
         self.read_logs().await;
+        self.log = self.snapshot.logs.first().cloned();
         self.is_evident = self.shows(is_own);
         if !self.is_evident {
             self.source.until = Instant::now() + self.question.limits.time;
@@ -185,7 +192,10 @@ impl<'a> Gathering<'a> {
         diagnose(&self.snapshot).first().is_some_and(|first| !first.unsure && is_such(&first.fault))
     }
 
-    async fn require(&self, object: &ObjectRef) -> Result<Value, ClusterError> {
+    async fn require(&mut self, object: &ObjectRef) -> Result<Value, ClusterError> {
+        if let Some(workload) = Box::pin(self.source.workload_from_list(object)).await {
+            return Ok(workload);
+        }
         let place =
             if object.namespace.is_empty() { String::new() } else { format!(" in {}", object.namespace) };
         let found = self.source.ask(&Read::Object(object.clone())).await?.objects.pop();
@@ -245,7 +255,7 @@ impl<'a> Gathering<'a> {
     }
 
     pub fn conclude(self) -> Report {
-        Report::of(&self.snapshot, self.unread)
+        Report { log: self.log, ..Report::of(&self.snapshot, self.unread) }
     }
 
     /// Reads what the snapshot refers to, until nothing is missing.
@@ -263,9 +273,9 @@ impl<'a> Gathering<'a> {
             self.called.extend(services);
             if self.has_pod_without_node {
                 reads.push(all("Node", ""));
-                if let Some(stored) = self.source.stored {
+                if let Some(stored) = &self.source.stored {
                     let troubled = stored.troubled_nodes().await.unwrap_or_default();
-                    reads.extend(troubled.into_iter().take(MAX_NODES).map(Read::Object));
+                    reads.extend(troubled.iter().take(MAX_NODES).cloned().map(Read::Object));
                 }
             }
             if self.has_unbound_claim {
@@ -296,7 +306,7 @@ impl<'a> Gathering<'a> {
             reads.extend(
                 WORKLOADS.iter().map(Kind::name).chain(ROUTING).map(|kind| outlines(kind, &namespace)),
             );
-            let needs_pods = match self.source.stored {
+            let needs_pods = match &self.source.stored {
                 Some(stored) => match self.empty_services.get(&namespace) {
                     Some(empty) => empty.iter().any(|service| self.matters(service, &relevant)),
                     None => {
@@ -365,7 +375,7 @@ impl<'a> Gathering<'a> {
         let has_read = !new.is_empty();
         for (read, answer) in new.into_iter().zip(answers) {
             match answer {
-                Ok(found) => self.add(read, found),
+                Ok(batch) => self.add(read, &batch),
                 Err(error) => _ = self.unread.insert(read.unread(obstacle(&error))),
             }
         }
@@ -379,41 +389,27 @@ impl<'a> Gathering<'a> {
         read.kind() != "Node" && self.done.iter().any(is_whole)
     }
 
-    fn add(&mut self, read: Read, found: Found) {
-        let (kind, is_empty) = (read.kind(), found.objects.is_empty());
-        for mut object in found.objects {
-            let name = object["metadata"]["name"].as_str().unwrap_or_default();
-            let id = ObjectRef::new(kind, read.namespace(), name);
-            // An outline must not replace the whole object.
-            if self.snapshot.contains(&id) {
-                continue;
-            }
-            match (kind, Kind::of_workload("", kind)) {
-                ("Pod", _) if object["status"]["phase"] == "Pending" => {
-                    self.has_pending_pod = true;
-                    self.has_pod_without_node |= object["spec"]["nodeName"].is_null();
-                }
-                ("PersistentVolumeClaim", _) => {
-                    self.has_unbound_claim |= object["status"]["phase"] == "Pending"
-                }
-                ("Event", _) => {
-                    object["message"] = redact(object["message"].as_str().unwrap_or_default()).into()
-                }
-                (_, Some(Kind::ReplicaSet) | None) => {}
-                (_, Some(kind)) => {
-                    let workload = Workload::of(kind, &object);
-                    self.lacks_pod |= !matches!(read, Read::Outlines { .. }) && lacks_pods(&workload);
-                    self.workloads.insert(id, workload);
-                }
-            }
-            self.snapshot.add_as(kind, &object);
+    fn add_found(&mut self, read: Read, found: Found) {
+        let batch = Batch::of(read.kind(), read.namespace(), found);
+        self.add(read, &batch);
+    }
+
+    fn add(&mut self, read: Read, batch: &Batch) {
+        self.has_pending_pod |= batch.has_pending_pod;
+        self.has_pod_without_node |= batch.has_pod_without_node;
+        self.has_unbound_claim |= batch.has_unbound_claim;
+        // An outline must not replace the whole object.
+        for (id, workload) in batch.workloads.iter().filter(|(id, _)| !self.snapshot.contains(id)) {
+            self.lacks_pod |= !matches!(read, Read::Outlines { .. }) && lacks_pods(workload);
+            self.workloads.insert(id.clone(), workload.clone());
         }
+        self.snapshot.include(&batch.objects);
         match &read {
-            Read::Object(object) if is_empty => self.snapshot.mark_absent(object.clone()),
-            Read::All { kind, namespace } | Read::Outlines { kind, namespace } if found.is_complete => {
+            Read::Object(object) if batch.is_empty => self.snapshot.mark_absent(object.clone()),
+            Read::All { kind, namespace } | Read::Outlines { kind, namespace } if batch.is_complete => {
                 self.snapshot.mark_listed(kind, namespace);
             }
-            _ if !found.is_complete && kind != "Node" => {
+            _ if !batch.is_complete && read.kind() != "Node" => {
                 _ = self.unread.insert(read.unread(Obstacle::TooMany));
             }
             _ => {}
@@ -449,13 +445,9 @@ impl<'a> Gathering<'a> {
         {
             match history.changes(namespace, self.began()).await {
                 Ok(changes) => {
-                    for change in changes {
-                        if change.kind == ChangeKind::Deletion
-                            && change.object.kind == Kind::Service
-                            && let Some(selector) = history.last_selector(&change.object).await
-                        {
-                            self.snapshot.deleted_services.insert(change.object.clone(), selector);
-                        }
+                    for (change, selector) in changes {
+                        let deleted = selector.map(|selector| (change.object.clone(), selector));
+                        self.snapshot.deleted_services.extend(deleted);
                         self.snapshot.changes.push(change);
                     }
                 }
@@ -466,8 +458,8 @@ impl<'a> Gathering<'a> {
 
     /// The history stays true while the inventory is behind.
     fn history(&self) -> Option<Stored<'a>> {
-        let Question { ledger, cluster, now, .. } = self.question;
-        Some(Stored { ledger: ledger?, cluster: cluster.name(), now })
+        let Question { ledger, cluster, .. } = self.question;
+        Some(Stored { ledger: ledger?, cluster: cluster.name(), share: self.source.share.clone() })
     }
 
     fn began(&self) -> Timestamp {

@@ -5,15 +5,21 @@
 //! | `gather` | decides what to read, in a few concurrent rounds |
 //! | `source` | reads objects and logs, within a time limit |
 //! | `stored` | answers from the inventory what it can, and knows the recent changes |
+//! | `shared` | lets the looks of a storm use each other's reads |
+//! | `list` | serves many workloads of a namespace with one call |
+//! | `batch` | parses the answer to a read once |
 //! | `edits` | tells an edit from a new label or annotation |
 //! | `signals` | reads requests and throttling from Prometheus |
 //! | `report` | the findings, and what Petrel could not read |
 //! | `rollback` | asks the action `rollback` where it would go |
 
+mod batch;
 pub(crate) mod edits;
 mod gather;
+mod list;
 mod report;
 mod rollback;
+mod shared;
 pub(crate) mod signals;
 mod source;
 mod stored;
@@ -21,7 +27,9 @@ mod stored;
 pub use gather::Gathering;
 pub use report::{Obstacle, Report, Unread};
 pub use rollback::choose_rollbacks;
+pub use shared::{SharedReads, Sharing};
 pub use source::hide_secrets;
+pub(crate) use source::split_time;
 
 use cluster::views::{Pod, View};
 use cluster::{Cluster, ClusterError};
@@ -35,6 +43,8 @@ pub struct Question<'a> {
     pub cluster: &'a Cluster,
     /// The inventory knows the recent changes, and saves most calls while it is current.
     pub ledger: Option<&'a Ledger>,
+    /// `None` for people, whose accounts can have other rights than Petrel's.
+    pub sharing: Option<Sharing>,
     pub scope: Scope,
     pub alert: Option<Alert>,
     pub now: Timestamp,

@@ -1,6 +1,6 @@
 //! The answer to a question.
 
-use diagnosis::{Evidence, Finding, Fix, ObjectRef, Scope, Snapshot, diagnose};
+use diagnosis::{Evidence, Finding, Fix, Log, ObjectRef, Scope, Snapshot, diagnose};
 use jiff::Timestamp;
 use model::Kind;
 use serde::Serialize;
@@ -18,6 +18,8 @@ pub struct Report {
     /// The namespaces that the answer can name, and those whose logs it can quote.
     pub namespaces: BTreeSet<String>,
     pub logs_of: BTreeSet<String>,
+    /// The most useful log of the workload in question, without secrets.
+    pub log: Option<Log>,
 }
 
 /// Something that can hide a fault.
@@ -61,6 +63,7 @@ impl Report {
             now: snapshot.now,
             namespaces: namespaces.filter(|name| !name.is_empty()).collect(),
             logs_of: snapshot.logs.iter().map(|log| log.source.namespace.clone()).collect(),
+            log: None,
             findings,
             workloads,
             unread,

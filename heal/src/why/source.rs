@@ -1,14 +1,24 @@
 //! Reads objects and logs. No read outlasts the time limit of its round.
 
+use super::batch::Batch;
+use super::list::List;
 use super::report::{Obstacle, Unread};
+use super::shared::{Key, Share};
 use super::stored::Stored;
+use cluster::objects::Selector;
 use cluster::{Cluster, ClusterError, is_dns_label, is_dns_subdomain};
 use diagnosis::{KINDS, Log, LogSource, ObjectRef};
+use model::{Kind, WORKLOADS};
 use serde_json::Value;
+use std::convert::Infallible;
+use std::sync::Arc;
 use text::mask::redact;
 use tokio::time::{Instant, timeout_at};
 
 const MAX_LISTED: u32 = 3_000;
+/// Petrel lists a namespace when it has had one look for this many pods. The calls of a look cost
+/// about as much as their share of the lists.
+const PODS_PER_LOOK: usize = 25;
 const LOG_LINES: u32 = 200;
 const LOG_BYTES: u32 = 256 << 10;
 
@@ -77,18 +87,65 @@ pub(super) struct Source<'a> {
     pub cluster: &'a Cluster,
     /// `None` unless the inventory is current.
     pub stored: Option<Stored<'a>>,
+    pub share: Share,
+    /// The namespace whose pods and revisions come from shared lists.
+    pub listed: Option<String>,
     pub until: Instant,
 }
 
 impl Source<'_> {
     /// Reads from the inventory what it has, and the rest from the API server.
-    pub async fn read(&self, read: &Read) -> Result<Found, ClusterError> {
+    pub async fn read(&self, read: &Read) -> Result<Arc<Batch>, ClusterError> {
         if let Some(stored) = &self.stored
-            && let Ok(Some(found)) = timeout_at(self.until, Box::pin(stored.read(read))).await
+            && let Ok(Some(batch)) = timeout_at(self.until, Box::pin(stored.read(read))).await
         {
-            return Ok(found);
+            return Ok(batch);
         }
-        self.ask(read).await
+        if let Some(objects) = self.selected_from_list(read).await {
+            return Ok(Arc::new(Batch::of(read.kind(), read.namespace(), Found::all(objects))));
+        }
+        let ask = async { self.ask(read).await.map(|found| Batch::of(read.kind(), read.namespace(), found)) };
+        self.in_time(self.until, self.share.get(Key::Asked(read.clone()), Box::pin(ask))).await
+    }
+
+    /// Returns a workload from a shared list, if its namespace has many incidents, and if the watcher
+    /// has seen no other release of it. Its pods and revisions then come from lists too.
+    pub async fn workload_from_list(&mut self, id: &ObjectRef) -> Option<Value> {
+        let kind = Kind::named(&id.kind).filter(|kind| WORKLOADS.contains(*kind))?;
+        let (stored, looks) = (self.stored.as_ref()?, self.share.count_look(&id.namespace));
+        let is_worth_it = self.share.has(Key::List(kind.name(), id.namespace.clone()))
+            || looks > 0 && looks * PODS_PER_LOOK >= stored.pods(&id.namespace).await.ok()?.count;
+        if !is_worth_it {
+            return None;
+        }
+        let list = self.list(kind, &id.namespace).await?;
+        let workload = list.named(&id.name)?;
+        if !stored.has_same_release(id, &workload).await {
+            return None;
+        }
+        // Older pods and revisions could lack those of this release.
+        self.share.not_before(list.began);
+        self.listed = Some(id.namespace.clone());
+        Some(workload)
+    }
+
+    async fn selected_from_list(&self, read: &Read) -> Option<Vec<Value>> {
+        let Read::Selected { kind, namespace, labels } = read else { return None };
+        let selector = Selector::parse(labels).filter(|_| self.listed.as_ref() == Some(namespace))?;
+        self.list(Kind::named(kind)?, namespace).await?.selected(&selector)
+    }
+
+    /// Returns `None` if the list fails. Leaves time for the calls that it should have saved.
+    async fn list(&self, kind: Kind, namespace: &str) -> Option<Arc<List>> {
+        let until = self.half_time();
+        // A list that is too large or too slow would be so for the next look too.
+        let read = async {
+            let list = self.in_time(until, List::read(self.cluster, kind, namespace, self.share.now)).await;
+            Ok::<_, Infallible>(list.ok().map(Arc::new))
+        };
+        let shared = self.share.get(Key::List(kind.name(), namespace.into()), Box::pin(read));
+        let list = timeout_at(until, shared).await.ok()?.ok()?;
+        Option::clone(&list)
     }
 
     /// An object or a kind that does not exist is an empty answer.
@@ -112,7 +169,7 @@ impl Source<'_> {
                 Read::Selected { labels, .. } => list(Some(labels.as_str()), None).await,
             }
         };
-        match self.in_time(call).await {
+        match self.in_time(self.until, call).await {
             Ok(objects) => Ok(Found { is_complete: objects.len() < MAX_LISTED as usize, objects }),
             Err(ClusterError::NotFound { .. }) => Ok(Found::all(Vec::new())),
             Err(error) => Err(error),
@@ -123,9 +180,8 @@ impl Source<'_> {
     /// because a node that is down does not answer.
     pub async fn log(&self, source: LogSource) -> Result<Option<Log>, ClusterError> {
         let LogSource { namespace, pod, container, previous } = &source;
-        let until = self.until - self.until.saturating_duration_since(Instant::now()) / 2;
         let call = self.cluster.timed_logs(namespace, pod, container, *previous, LOG_LINES, LOG_BYTES);
-        match (Source { until, stored: None, ..*self }).in_time(call).await {
+        match self.in_time(self.half_time(), call).await {
             // The cut can leave a part of a secret, which no pattern would recognise.
             Ok(text) => {
                 let text = hide_secrets(text.rsplit_once('\n').map_or(text.as_str(), |(whole, _)| whole));
@@ -136,12 +192,17 @@ impl Source<'_> {
         }
     }
 
+    fn half_time(&self) -> Instant {
+        self.until - self.until.saturating_duration_since(Instant::now()) / 2
+    }
+
     /// Boxes the call, because joined calls would overflow the stack of a debug build.
     fn in_time<T>(
         &self,
+        until: Instant,
         call: impl Future<Output = Result<T, ClusterError>>,
     ) -> impl Future<Output = Result<T, ClusterError>> {
-        let (call, cluster) = (timeout_at(self.until, Box::pin(call)), self.cluster.name().to_string());
+        let (call, cluster) = (timeout_at(until, Box::pin(call)), self.cluster.name().to_string());
         async {
             call.await.unwrap_or(Err(ClusterError::Unreachable { cluster, why: "no answer in time".into() }))
         }
@@ -151,11 +212,7 @@ impl Source<'_> {
 /// Hides the secrets of a log. A timestamp before each line would separate a secret from its name
 /// in the line before (G12).
 pub fn hide_secrets(log: &str) -> String {
-    fn split(line: &str) -> (&str, &str) {
-        let is_timed = |at: &usize| line[..*at].parse::<jiff::Timestamp>().is_ok();
-        line.split_at(line.find(' ').filter(is_timed).map_or(0, |at| at + 1))
-    }
-    let (times, lines): (Vec<&str>, Vec<&str>) = log.split('\n').map(split).unzip();
+    let (times, lines): (Vec<&str>, Vec<&str>) = log.split('\n').map(split_time).unzip();
     let hidden = redact(&lines.join("\n"));
     match hidden.split('\n').count() == times.len() {
         true => {
@@ -164,6 +221,12 @@ pub fn hide_secrets(log: &str) -> String {
         }
         false => hidden,
     }
+}
+
+/// Splits a line of a log after its timestamp, if it has one.
+pub(crate) fn split_time(line: &str) -> (&str, &str) {
+    let is_timed = |at: &usize| line[..*at].parse::<jiff::Timestamp>().is_ok();
+    line.split_at(line.find(' ').filter(is_timed).map_or(0, |at| at + 1))
 }
 
 #[cfg(test)]

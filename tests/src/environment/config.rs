@@ -33,7 +33,7 @@ impl ReplicaConfig {
 
     fn text(&self, concurrency: usize, people: &str) -> String {
         let ReplicaConfig { database_url, connections, extra_sections, chat_sections, .. } = self;
-        let extra_sections = without_pack(extra_sections);
+        let extra_sections = with_heal_settings(extra_sections);
         let kubeconfig = self.kubeconfig.display();
         let lease = if self.has_short_leases { r#"lease = "2s""# } else { "" };
         // A real control plane answers slowly while other tests use the CPU.
@@ -81,13 +81,12 @@ stable_for = "0s"
 }
 
 /// Switches the shipped healing rules off, unless the sections say `pack = true`. Their proposals
-/// would add requests to every test that breaks a workload.
-fn without_pack(sections: &str) -> String {
-    match sections.split_once("[heal]\n") {
-        _ if sections.contains("pack = true") => sections.into(),
-        Some((before, after)) => format!("{before}[heal]\npack = false\n{after}"),
-        None => format!("{sections}\n[heal]\npack = false\n"),
-    }
+/// would add requests to every test that breaks a workload. Gives the look for a cause more time,
+/// because one that fails on a busy machine would make a fix wait for approval.
+fn with_heal_settings(sections: &str) -> String {
+    let pack = if sections.contains("pack = true") { "" } else { "pack = false\n" };
+    let (before, after) = sections.split_once("[heal]\n").unwrap_or((sections, ""));
+    format!("{before}\n[heal]\ncause_timeout_s = 10\n{pack}{after}")
 }
 
 /// Returns the sections that let a person use the API and the console.

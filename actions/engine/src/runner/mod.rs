@@ -43,4 +43,5 @@ mod worker;
 
 pub use access::handover::is_known_only_elsewhere;
 pub use records::history::denial;
+pub use verify::stored_warnings::stored_warnings;
 pub use worker::{Runner, RunnerConfig};

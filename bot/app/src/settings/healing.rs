@@ -115,4 +115,6 @@ pub struct Heal {
     pub pack: Pack,
     /// Short names for rooms in rules, such as `"#oncall"`.
     pub rooms: BTreeMap<String, RoomId>,
+    /// Replaces the time for each round of the look for an incident's cause.
+    pub cause_timeout: Option<std::time::Duration>,
 }

@@ -86,6 +86,7 @@ impl WhyArgs {
         let question = Question {
             cluster,
             ledger: None,
+            sharing: None,
             scope: scope.clone(),
             alert: None,
             now: cluster.now(),

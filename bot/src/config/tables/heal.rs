@@ -45,13 +45,18 @@ pub(crate) struct RawHeal {
     disabled: Vec<String>,
     #[serde(default)]
     rooms: BTreeMap<String, RoomId>,
+    cause_timeout_s: Option<u64>,
 }
 
 impl RawHeal {
     pub(crate) fn resolve(self, base: &Path) -> Result<Heal, String> {
         let pack = Pack::except(&self.disabled).map_err(|why| format!("[heal] disabled: {why}"))?;
         let pack = if self.pack == Some(false) { Pack::default() } else { pack };
-        Ok(Heal { rules: self.rules.map(|rules| base.join(rules)), pack, rooms: self.rooms })
+        if self.cause_timeout_s.is_some_and(|seconds| !(1..=10).contains(&seconds)) {
+            return Err("[heal] cause_timeout_s must be from 1 to 10".into());
+        }
+        let cause_timeout = self.cause_timeout_s.map(std::time::Duration::from_secs);
+        Ok(Heal { rules: self.rules.map(|rules| base.join(rules)), pack, rooms: self.rooms, cause_timeout })
     }
 }
 

@@ -9,7 +9,7 @@ use model::{ClusterEvent, EventSearch, ObjectRef, kinds};
 const MAX_EVENTS: u32 = 30;
 
 /// Like [`cluster::evidence::warnings`]. Returns `None` if the stored events are not current.
-pub(crate) async fn stored_warnings(
+pub async fn stored_warnings(
     ledger: &Ledger,
     cluster: &str,
     about: &ObjectRef,

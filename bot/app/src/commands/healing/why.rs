@@ -100,6 +100,7 @@ async fn diagnose(
     let question = Question {
         cluster: &client,
         ledger,
+        sharing: None,
         scope,
         alert,
         now: *now,

@@ -1,0 +1,48 @@
+//! The answer to one read, in the form that snapshots take it.
+
+use super::source::Found;
+use cluster::views::Workload;
+use diagnosis::{ObjectRef, Parsed};
+use model::Kind;
+use std::sync::Arc;
+use text::mask::redact;
+
+#[derive(Default)]
+pub(super) struct Batch {
+    pub objects: Parsed,
+    pub workloads: Vec<(ObjectRef, Arc<Workload>)>,
+    pub is_empty: bool,
+    /// False if there can be more objects.
+    pub is_complete: bool,
+    pub has_pending_pod: bool,
+    pub has_pod_without_node: bool,
+    pub has_unbound_claim: bool,
+}
+
+impl Batch {
+    pub fn of(kind: &str, namespace: &str, found: Found) -> Batch {
+        let Found { objects, is_complete } = found;
+        let mut batch = Batch { is_empty: objects.is_empty(), is_complete, ..Batch::default() };
+        for mut object in objects {
+            let is_pending = object["status"]["phase"] == "Pending";
+            match (kind, Kind::of_workload("", kind)) {
+                ("Pod", _) => {
+                    batch.has_pending_pod |= is_pending;
+                    batch.has_pod_without_node |= is_pending && object["spec"]["nodeName"].is_null();
+                }
+                ("PersistentVolumeClaim", _) => batch.has_unbound_claim |= is_pending,
+                ("Event", _) => {
+                    object["message"] = redact(object["message"].as_str().unwrap_or_default()).into()
+                }
+                (_, Some(Kind::ReplicaSet) | None) => {}
+                (_, Some(known)) => {
+                    let name = object["metadata"]["name"].as_str().unwrap_or_default();
+                    let id = ObjectRef::new(kind, namespace, name);
+                    batch.workloads.push((id, Arc::new(Workload::of(known, &object))));
+                }
+            }
+            batch.objects.add_as(kind, &object);
+        }
+        batch
+    }
+}
