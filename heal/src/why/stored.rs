@@ -203,7 +203,8 @@ impl Stored<'_> {
     /// before a problem `began`.
     pub async fn changes(&self, namespace: &str, began: Timestamp) -> Result<Vec<KnownChange>> {
         let since = began.checked_sub(LATELY).ok();
-        let from = since.and_then(|at| Timestamp::from_second(at.as_second().div_euclid(PERIOD) * PERIOD).ok());
+        let from =
+            since.and_then(|at| Timestamp::from_second(at.as_second().div_euclid(PERIOD) * PERIOD).ok());
         let read = Box::pin(self.read_changes(namespace, from));
         let all = self.share.get(Key::Changes(namespace.into(), from), read).await?;
         Ok(all.iter().filter(|(change, _)| Some(change.at) >= since).cloned().collect())
