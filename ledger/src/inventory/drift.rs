@@ -54,10 +54,8 @@ impl Inventory<'_> {
                  cross join lateral (
                      select uid from known_object o
                      where (o.cluster, o.kind, o.namespace) = (k.cluster, k.kind, k.namespace)
-                       -- Only the index of names has this order. That of owners would read the whole namespace.
-                       and o.name between k.name and k.name
-                       and (o.gone_at is null) is true and ($3::uuid is null or o.uid = $3)
-                     order by o.name limit 1) o
+                       and o.name = k.name and o.gone_at is null and ($3::uuid is null or o.uid = $3)
+                     limit 1) o
                  cross join lateral (
                      select * from object_version v
                      where (v.cluster, v.kind, v.namespace, v.name) = (k.cluster, k.kind, k.namespace, k.name)

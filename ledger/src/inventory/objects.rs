@@ -35,6 +35,10 @@ pub struct InventoryFilter {
     pub label: Option<LabelFilter>,
     /// The topmost owner, as in [`KnownObject::owner`].
     pub owner: Option<String>,
+    /// Leaves out the objects of these owners, each as `cluster/namespace/Kind/name`.
+    pub except_owners: Vec<String>,
+    /// Selects the pods on these nodes.
+    pub nodes: Vec<String>,
     /// Also selects objects that were deleted after this time.
     pub gone_since: Option<Timestamp>,
     /// Maximum number of objects to return. A search by `text` returns the most similar names
@@ -80,7 +84,7 @@ pub struct WatchedCluster {
 }
 
 row! {
-    struct ObjectRow {
+    pub(super) struct ObjectRow {
         cluster: String,
         kind: String,
         namespace: Option<String>,
@@ -97,7 +101,7 @@ row! {
 }
 
 impl ObjectRow {
-    fn object(self, ledger: &Ledger) -> Option<KnownObject> {
+    pub(super) fn object(self, ledger: &Ledger) -> Option<KnownObject> {
         Some(KnownObject {
             cluster: self.cluster,
             kind: self.kind,
@@ -217,8 +221,8 @@ impl Inventory<'_> {
 
     /// Lists the objects that a filter selects.
     pub async fn list(self, filter: &InventoryFilter) -> Result<Vec<KnownObject>> {
-        let mut query = QueryBuilder::<Postgres>::new("select o from known_object o");
-        filter.push_conditions(&mut query);
+        let mut query = QueryBuilder::<Postgres>::new("select o from ");
+        filter.push_objects(&mut query);
         filter.push_order(&mut query);
         query.push(" limit ").push(filter.limit);
         let query = query.build_query_scalar();
@@ -233,14 +237,16 @@ impl Inventory<'_> {
         filter: &InventoryFilter,
         text: &str,
     ) -> Result<Vec<(KnownObject, Value)>> {
-        let mut query = QueryBuilder::<Postgres>::new(
-            "select o, coalesce(config, 'null') from known_object o left join lateral (
+        let mut query = QueryBuilder::<Postgres>::new("select o, coalesce(config, 'null') from ");
+        filter.push_objects(&mut query);
+        query.push(
+            " left join lateral (
                  select v.config::text from object_version v
-                 where (v.cluster, v.kind, v.namespace, v.name) = (o.cluster, o.kind, o.namespace, o.name)
+                 where (v.cluster, v.kind, v.namespace, v.name)
+                     = (found.cluster, found.kind, found.namespace, found.name)
                  order by v.number desc limit 1) newest on true",
         );
-        filter.push_conditions(&mut query);
-        query.push(" and position(").push_bind(text).push(" in coalesce(config, '')) > 0");
+        query.push(" where position(").push_bind(text).push(" in coalesce(config, '')) > 0");
         filter.push_order(&mut query);
         query.push(" limit ").push(filter.limit);
         let query = query.build_query_as();
@@ -250,14 +256,6 @@ impl Inventory<'_> {
             Some((row.object(&self)?, self.parse_or_ignore("version", &config)?))
         };
         Ok(rows.into_iter().filter_map(read).collect())
-    }
-
-    /// Returns the objects of a cluster that have these uids.
-    pub(super) async fn with_uids(self, cluster: &str, uids: &[Uuid]) -> Result<Vec<KnownObject>> {
-        let query = sqlx::query_scalar("select o from known_object o where cluster = $1 and uid = any ($2)");
-        let query = query.bind(cluster).bind(uids);
-        let rows: Vec<ObjectRow> = query.fetch_all(&self.pool).await.map_err(sql("read the inventory"))?;
-        Ok(rows.into_iter().filter_map(|row| row.object(&self)).collect())
     }
 
     /// Lists the pods and workloads that name the volume claims of these clusters, even if they do
@@ -270,7 +268,7 @@ impl Inventory<'_> {
                    coalesce(owner, kind || '/' || name) as "owner!", null::timestamptz as until
                from known_object
                cross join jsonb_path_query(details, '$.claims[*] ? (@.type() == "string")') as claim
-               where cluster = any ($1) and gone_at is null
+               where cluster = any ($1) and gone_at is null and details ? 'claims'
                union all
                -- The owners of deleted pods.
                select cluster, namespace, claim, owner, until from claim_user where cluster = any ($1)"#,
@@ -291,6 +289,31 @@ impl Inventory<'_> {
 }
 
 impl InventoryFilter {
+    /// Appends the table `found`. It has each selected object as `o`, and the columns of its name.
+    fn push_objects(&self, query: &mut QueryBuilder<Postgres>) {
+        // `is true` leaves Postgres only the index of owners.
+        let (probed_kinds, checked_kinds) = match self.owner {
+            Some(_) => (&[][..], self.kinds.as_slice()),
+            None => (self.kinds.as_slice(), &[][..]),
+        };
+        // With `= any`, a plan without statistics reads all kinds. So probe the index for each value.
+        let mut probed = vec![("cluster", self.clusters.as_slice()), ("kind", probed_kinds)];
+        probed.retain(|(_, values)| !values.is_empty());
+        for (column, values) in probed.iter().copied() {
+            query.push("(select distinct unnest(").push_bind(values);
+            query.push(format!(") as value) wanted_{column} cross join "));
+        }
+        query.push("lateral (select o, cluster, kind, namespace, name from known_object o");
+        self.push_conditions(query);
+        for (column, _) in probed {
+            query.push(format!(" and {column} = wanted_{column}.value"));
+        }
+        if !checked_kinds.is_empty() {
+            query.push(" and (kind = any(").push_bind(checked_kinds).push(")) is true");
+        }
+        query.push(" offset 0) found");
+    }
+
     fn push_conditions(&self, query: &mut QueryBuilder<Postgres>) {
         match self.gone_since {
             Some(since) => {
@@ -298,11 +321,15 @@ impl InventoryFilter {
             }
             None => query.push(" where gone_at is null"),
         };
-        push_one_of(query, "cluster", &self.clusters);
-        push_one_of(query, "kind", &self.kinds);
+        push_one_of(query, "details ->> 'node'", &self.nodes);
         push_equals(query, "namespace", self.namespace.as_deref());
         push_equals(query, "name", self.name.as_deref());
         push_equals(query, "owner", self.owner.as_deref());
+        if !self.except_owners.is_empty() {
+            // Unlike `<> all`, a subquery gets a hash table.
+            query.push(" and concat(cluster, '/', namespace, '/', owner) not in (select unnest(");
+            query.push_bind(&self.except_owners).push("))");
+        }
         for word in self.search_words() {
             self.push_contains_word(query, &word);
         }
@@ -372,7 +399,11 @@ async fn mark_gone(tx: &mut DbConnection, cluster: &str, uids: &[Uuid], now: Tim
         r#"/* inventory.gone */ with gone as (
                -- Objects that are marked already keep their time.
                update known_object set gone_at = $3
-               where cluster = $1 and uid = any ($2) and gone_at is null
+               -- With `uid = any`, a plan without statistics reads the whole cluster. Only the watcher moves rows.
+               where ctid = any (array(
+                   select (select ctid from known_object where cluster = $1 and uid = deleted.uid)
+                   from unnest($2::uuid[]) as deleted (uid)))
+                 and gone_at is null
                returning kind, namespace, name, owner, details
            )
            insert into claim_user (cluster, namespace, claim, owner, until)

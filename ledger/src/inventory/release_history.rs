@@ -65,8 +65,10 @@ impl Inventory<'_> {
         let db_error = sql("store the releases of workloads");
         let mut tx = self.begin().await.map_err(db_error)?;
         let query = sqlx::query!(
-            r#"select uid, doc::text as "doc!" from release_history
-               where cluster = $1 and uid = any ($2) order by uid for update"#,
+            r#"select h.uid as "uid!", h.doc::text as "doc!"
+               from (select unnest($2::uuid[]) as uid order by 1) as wanted
+               cross join lateral (
+                   select uid, doc from release_history where cluster = $1 and uid = wanted.uid for update) h"#,
             cluster,
             workloads
         );
@@ -85,7 +87,9 @@ impl Inventory<'_> {
         let query = sqlx::query!(
             "insert into release_history (cluster, uid, doc)
              select o.cluster, o.uid, changed.doc::json from unnest($2::uuid[], $3::text[]) as changed (uid, doc)
-             join known_object o on o.cluster = $1 and o.uid = changed.uid
+             -- Without statistics, a join would read the whole cluster.
+             cross join lateral (
+                 select cluster, uid from known_object where cluster = $1 and uid = changed.uid offset 0) o
              on conflict (cluster, uid) do update set doc = excluded.doc",
             cluster,
             &uids,

@@ -37,7 +37,8 @@ pub(super) async fn watch_releases(
          select distinct on (o.namespace, o.kind, o.name)
              o.cluster, o.namespace, o.kind, o.name, $4::timestamptz, $4::timestamptz, released.occasion, $4::timestamptz
          from unnest($2::uuid[], $3::text[]) as released (uid, occasion)
-         join known_object o on o.cluster = $1 and o.uid = released.uid and o.namespace is not null
+         cross join lateral (select cluster, namespace, kind, name from known_object
+             where cluster = $1 and uid = released.uid and namespace is not null offset 0) o
          on conflict (cluster, namespace, kind, name) where due_at is not null
          do update set changed_at = excluded.changed_at, due_at = excluded.due_at,
              occasion = case workload_watch.occasion when 'release' then 'release' else excluded.occasion end",
@@ -58,9 +59,10 @@ impl Inventory<'_> {
             "/* watch.readers */ insert into workload_watch (cluster, namespace, kind, name, began, changed_at, occasion, due_at)
              select distinct o.cluster, o.namespace, o.kind, o.name, $4::timestamptz, $4::timestamptz, 'configuration', $4::timestamptz
              from unnest($2::text[], $3::text[]) as map (namespace, name)
-             join known_object o on o.cluster = $1 and o.namespace = map.namespace and o.gone_at is null
-                 and o.kind in ('Deployment', 'StatefulSet', 'DaemonSet', 'Rollout')
-                 and o.details -> 'config_maps' ? map.name
+             cross join unnest(array['Deployment', 'StatefulSet', 'DaemonSet', 'Rollout']) as reader (kind)
+             cross join lateral (select cluster, namespace, kind, name from known_object
+                 where cluster = $1 and kind = reader.kind and namespace = map.namespace and gone_at is null
+                   and details -> 'config_maps' ? map.name offset 0) o
              on conflict (cluster, namespace, kind, name) where due_at is not null
              do update set changed_at = excluded.changed_at, due_at = excluded.due_at
                  where workload_watch.began > excluded.began - interval '10 minutes'",

@@ -67,6 +67,20 @@ pub struct RequestFilter {
     pub whole_plans: bool,
 }
 
+impl RequestFilter {
+    /// Returns the column whose index a list must follow, unless another field has a better one. A
+    /// generic plan would hope for early hits among all requests, and read them all for a rare value.
+    fn leading_column(&self) -> Option<&'static str> {
+        let is_broad = self.states.is_empty()
+            && self.targets.is_empty()
+            && self.ids.is_none()
+            && self.text.is_none()
+            && self.break_glass_since.is_none();
+        let column = self.person.as_ref().map(|_| "person").or(self.cluster.as_ref().map(|_| "cluster"));
+        column.filter(|_| is_broad)
+    }
+}
+
 /// A request with everything that its card and page show.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequestView {
@@ -333,12 +347,12 @@ impl Requests<'_> {
         let row = if filter.whole_plans { WHOLE_ROW } else { LISTED_ROW };
         let mut query =
             QueryBuilder::<Postgres>::new(format!("select {row}, created_at from request r where true"));
-        if let [state] = filter.states.as_slice()
-            && state.is_final()
-            && filter.targets.is_empty()
-        {
-            // A generic plan can use the partial index `request_result` only for a literal.
-            query.push(" and state = '").push(state.as_str()).push("'");
+        let is_rare = |state: &RequestState| state.is_final() && *state != RequestState::Succeeded;
+        if !filter.states.is_empty() && filter.states.iter().all(is_rare) && filter.targets.is_empty() {
+            // A generic plan can use the partial index `request_result` only for literals.
+            let states = RequestState::ALL.into_iter().filter(|state| filter.states.contains(state));
+            let states = Vec::from_iter(states.map(RequestState::as_str)).join("', '");
+            query.push(" and state in ('").push(states).push("')");
         } else if !filter.states.is_empty() {
             let states: Vec<&str> = filter.states.iter().map(|state| state.as_str()).collect();
             query.push(" and state = any(").push_bind(states).push(")");
@@ -377,12 +391,14 @@ impl Requests<'_> {
         }
         query.push(")");
         let person = filter.person.as_ref().map(|person| &person.0);
+        let leading = filter.leading_column();
         let equal =
             [("cluster", filter.cluster.as_ref()), ("person", person), ("action", filter.action.as_ref())];
         for (column, value) in equal {
-            if let Some(value) = value {
-                query.push(" and ").push(column).push(" = ").push_bind(value);
-            }
+            let Some(value) = value else { continue };
+            // With `=`, Postgres would drop the column from the order.
+            let [open, close] = if leading == Some(column) { [" = any(array[", "])"] } else { [" = ", ""] };
+            query.push(" and ").push(column).push(open).push_bind(value).push(close);
         }
         if let Some(before) = before {
             query.push(" and created_at < ").push_bind(before);
@@ -400,7 +416,8 @@ impl Requests<'_> {
         if filter.only_temporary {
             query.push(" and is_temporary");
         }
-        query.push(" order by created_at desc limit ").push(filter.limit);
+        let leading = leading.map(|column| format!("{column}, ")).unwrap_or_default();
+        query.push(" order by ").push(leading).push("created_at desc limit ").push(filter.limit);
         let query = query.build_query_as();
         query.fetch_all(&self.pool).await.map_err(sql("list requests"))
     }

@@ -7,7 +7,7 @@ use crate::{NodeState, PodRules, RequestId};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// Petrel's name in `managedFields`.
@@ -121,6 +121,46 @@ pub struct ObjectDetails {
     /// The settings of an HPA.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scaling: Option<Autoscaling>,
+    /// Set for all workloads except Jobs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub template: Option<Box<TemplateFacts>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub service: Option<Box<ServiceFacts>>,
+}
+
+/// What inspections check in a workload and its pod template.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TemplateFacts {
+    /// The labels of new pods.
+    pub labels: BTreeMap<String, String>,
+    /// The containers whose image has no fixed version, each with its image.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unversioned: Vec<(String, String)>,
+    /// The containers that have a port, but no readiness probe.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unprobed: Vec<String>,
+    /// The settings that let the pods take over their node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub node_access: Vec<String>,
+    /// True if the object is so large that Petrel may have missed a part of it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_shortened: bool,
+    /// The requests and limits that the pod has as a whole.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pod_size: Option<ContainerSize>,
+    /// When a Job of a CronJob last succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_success: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ServiceFacts {
+    /// Empty if the Service selects no pods.
+    pub selector: BTreeMap<String, String>,
+    /// The field `clusterIPs`.
+    pub addresses: Vec<String>,
 }
 
 /// Pods with the same [`ObjectDetails::shape`] that have not ended.
@@ -129,6 +169,29 @@ pub struct AlikePods {
     pub example: KnownObject,
     /// The node of each pod. The name is empty for a pod that waits for a node.
     pub nodes: Vec<String>,
+}
+
+/// The [`KnownObject::owner`] of a pod that comes and goes with its node begins with one of these.
+pub const NODE_OWNERS: [&str; 2] = ["DaemonSet/", "Node/"];
+
+/// Describes some pods that wait for a node, to find the running pods that their rules can be about.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodFocus {
+    /// Their owners, as in [`KnownObject::owner`].
+    pub owners: BTreeSet<String>,
+    /// The values of their labels. The anti-affinity of a running pod can select them.
+    pub label_values: BTreeSet<String>,
+    /// For each of their rules about other pods, labels that all those pods have.
+    pub neighbours: BTreeSet<BTreeMap<String, String>>,
+}
+
+/// The pods of a cluster that have not ended.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct GroupedPods {
+    pub alike: Vec<AlikePods>,
+    /// The pods that matter to a [`PodFocus`] only because they take room: their requests, and the
+    /// node of each pod with these requests.
+    pub others: Vec<(BTreeMap<String, f64>, Vec<String>)>,
 }
 
 impl KnownObject {

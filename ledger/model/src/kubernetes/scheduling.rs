@@ -133,6 +133,11 @@ pub struct PodRules {
 }
 
 impl PodRules {
+    /// Returns the terms of all rules about other pods.
+    pub fn terms(&self) -> impl Iterator<Item = &PodTerm> {
+        self.near.iter().chain(&self.apart).chain(self.spread.iter().map(|rule| &rule.pods))
+    }
+
     pub fn is_empty(&self) -> bool {
         *self == PodRules::default()
     }
