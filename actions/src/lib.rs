@@ -7,6 +7,7 @@ pub mod catalogue;
 pub mod git;
 pub mod health;
 pub mod inspection;
+mod known;
 pub mod listed;
 pub mod manual_undo;
 pub mod nodes;

@@ -2,7 +2,7 @@
 
 use super::facts::{ClusterFacts, InspectedWorkload};
 use super::finding::{Advice, Inspected, InspectionFinding, advice};
-use super::workload::is_of_users;
+use super::workload::workloads;
 use cluster::views::View;
 use cluster::views::rbac::{ClusterRole, Subject};
 use std::collections::BTreeSet;
@@ -74,10 +74,11 @@ pub(super) fn privileges(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let allowing =
         spaces.filter(|space| space.label("pod-security.kubernetes.io/enforce") == Some("privileged"));
     let allowed: BTreeSet<&str> = allowing.map(View::name).collect();
-    let finding = |InspectedWorkload { workload, node_access }: &InspectedWorkload| {
-        let is_checked = is_of_users(workload) && !allowed.contains(workload.namespace().unwrap_or_default());
-        let faults = node_access.as_ref().map_or("too large to check".into(), |faults| faults.join(", "));
-        (is_checked && !faults.is_empty()).then(|| PRIVILEGED.at(Inspected::workload(workload), faults))
+    let finding = |InspectedWorkload { object, template, .. }: &InspectedWorkload| {
+        let faults =
+            if template.may_be_shortened { "too large to check".into() } else { template.node_access.join(", ") };
+        let is_checked = !allowed.contains(object.namespace.as_deref().unwrap_or_default());
+        (is_checked && !faults.is_empty()).then(|| PRIVILEGED.at(Inspected::known(object), faults))
     };
-    facts.workloads.iter().filter_map(finding).collect()
+    workloads(facts).filter_map(finding).collect()
 }

@@ -43,12 +43,12 @@ pub(super) fn quotas(facts: &ClusterFacts) -> Vec<InspectionFinding> {
 
 pub(super) fn addresses(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let mut pods: BTreeMap<&str, usize> = BTreeMap::new();
-    let with_address = facts.pods.all().filter(|pods| !pods.example.details.uses_host_network);
+    let with_address = facts.pods.iter().filter(|pods| !pods.example.details.uses_host_network);
     for node in with_address.flat_map(|pods| &pods.nodes) {
         *pods.entry(node).or_default() += 1;
     }
-    let services = facts.services.all().filter_map(|service| service.spec.as_ref()?.cluster_ips.as_ref());
-    let services: Vec<IpAddr> = services.flatten().filter_map(|address| address.parse().ok()).collect();
+    let services = facts.services.iter().flat_map(|service| &service.addresses);
+    let services: Vec<IpAddr> = services.filter_map(|address| address.parse().ok()).collect();
     let mut found = Vec::new();
     let mut judge = |object: Inspected, range: IpNet, used: usize| {
         let size = 2_f64.powi(i32::from(range.max_prefix_len() - range.prefix_len()));

@@ -3,7 +3,6 @@
 use super::facts::{ClusterFacts, ENDPOINTS, ETCD_SPACE, OLD_APIS};
 use super::finding::{Advice, Inspected, InspectionFinding, advice};
 use cluster::objects::text;
-use cluster::views::View;
 use jiff::SignedDuration;
 use model::KnownObject;
 use serde_json::Value;
@@ -61,9 +60,9 @@ pub(super) fn etcd(facts: &ClusterFacts) -> Vec<InspectionFinding> {
         pod.namespace.as_deref() == Some("kube-system")
             && pod.labels.get("component").is_some_and(|name| name == "etcd")
     };
-    let members: Vec<&KnownObject> = facts.pods.all().map(|pods| &pods.example).filter(is_etcd).collect();
+    let members: Vec<&KnownObject> = facts.example_pods().filter(is_etcd).collect();
     let down = members.iter().filter(|pod| pod.details.is_unready);
-    let down = down.map(|pod| Inspected::new("Pod", pod.namespace.as_deref(), &pod.name));
+    let down = down.map(|pod| Inspected::known(pod));
     let mut found: Vec<InspectionFinding> =
         down.map(|pod| ETCD_DOWN.at(pod, "the pod is not ready")).collect();
     for object in facts.others(ETCD_SPACE) {
@@ -76,9 +75,9 @@ pub(super) fn etcd(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     }
     // Count CronJobs with `etcd` in their name as backups. Petrel's runbook creates
     // `etcd-snapshot`, and other tools use similar names.
-    let workloads = facts.workloads.iter().map(|one| &one.workload);
-    let saved = workloads.filter(|job| job.name().contains("etcd") && !job.name().contains("defrag"));
-    let newest = saved.filter_map(|job| job.status.last_success).max();
+    let is_backup = |name: &str| name.contains("etcd") && !name.contains("defrag");
+    let saved = facts.workloads.iter().filter(|job| is_backup(&job.object.name));
+    let newest = saved.filter_map(|job| job.template.last_success).max();
     if let Some(member) =
         members.first().filter(|_| newest.is_none_or(|at| facts.now.duration_since(at) > BACKUP))
     {

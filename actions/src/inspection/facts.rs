@@ -1,18 +1,18 @@
 //! Reads the objects and metrics that the inspection checks need.
 
 use super::period;
-use crate::nodes::alike_pods;
-use cluster::objects::node_access;
-use cluster::views::core::{LimitRange, Namespace, ResourceQuota, Service};
+use crate::{known, nodes::alike_pods};
+use cluster::objects::{Requirement, Selector};
+use cluster::views::core::{LimitRange, Namespace, ResourceQuota};
 use cluster::views::networking::ServiceCIDR;
 use cluster::views::rbac::{ClusterRole, ClusterRoleBinding};
-use cluster::views::{Budget, Hpa, Node, View, Workload, typed};
-use cluster::{Cluster, ClusterError, ListMemory, RbacResource, Right, Verb, may, may_be_shortened};
+use cluster::views::{Budget, Hpa, Node, typed};
+use cluster::{Cluster, ClusterError, ListMemory, RbacResource, Right, Verb, may};
 use connect::outside::CallError;
 use futures::future::join_all;
 use jiff::Timestamp;
 use ledger::{Drift, DriftFilter, Ledger};
-use model::{AlikePods, Kind, ObjectVersion};
+use model::{AlikePods, Kind, KnownObject, ObjectVersion, ServiceFacts, TemplateFacts};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -72,11 +72,12 @@ pub(super) struct ClusterFacts {
     pub version: String,
     pub nodes: Vec<Node>,
     pub namespaces: Vec<Namespace>,
-    pub pods: ByNamespace<AlikePods>,
-    pub services: ByNamespace<Service>,
-    pub budgets: ByNamespace<Budget>,
+    /// Sorted by namespace and name.
+    pub pods: Vec<AlikePods>,
+    pub services: Vec<InspectedService>,
+    pub budgets: Vec<Budget>,
     pub quotas: Vec<ResourceQuota>,
-    pub limit_ranges: ByNamespace<LimitRange>,
+    pub limit_ranges: Vec<LimitRange>,
     pub workloads: Vec<InspectedWorkload>,
     pub hpas: Vec<Hpa>,
     pub roles: Vec<ClusterRole>,
@@ -87,54 +88,90 @@ pub(super) struct ClusterFacts {
 }
 
 pub(super) struct InspectedWorkload {
-    pub workload: Workload,
-    /// The settings that let its pods take over their node. `None` if it is too large to check.
-    pub node_access: Option<Vec<String>>,
+    pub kind: Kind,
+    pub object: KnownObject,
+    pub template: TemplateFacts,
+}
+
+impl InspectedWorkload {
+    pub fn namespace(&self) -> Option<&str> {
+        self.object.namespace.as_deref()
+    }
+
+    /// Returns the text by which its pods name it, such as `Deployment/checkout`.
+    pub fn as_owner(&self) -> String {
+        format!("{}/{}", self.object.kind, self.object.name)
+    }
+
+    /// Returns the pods that it should have. A CronJob has pods only while it runs.
+    pub fn replicas(&self) -> u32 {
+        self.object.details.desired.unwrap_or(0)
+    }
+}
+
+pub(super) struct InspectedService {
+    pub object: KnownObject,
+    /// `None` if it selects no pods.
+    pub selector: Option<Selector>,
+    pub addresses: Vec<String>,
 }
 
 /// The facts of one kind.
 pub(super) enum FactsOfKind {
     Objects(Vec<Value>),
+    /// See [`inventory_kind`].
+    Known(Vec<KnownObject>),
     Pods(Vec<AlikePods>),
+}
+
+/// Returns the kind if checks need only what the inventory has of its objects. Pods come in groups.
+pub(super) fn inventory_kind(kind: &str) -> Option<Kind> {
+    Kind::of_workload("", kind).or((kind == "Service").then_some(Kind::Service))
 }
 
 impl ClusterFacts {
     pub fn add(&mut self, kind: &'static str, facts: FactsOfKind) {
         match facts {
             FactsOfKind::Objects(objects) => self.add_objects(kind, objects),
-            FactsOfKind::Pods(mut all) => {
-                all.sort_by(|a, b| a.example.name.cmp(&b.example.name));
-                for pods in all {
-                    self.pods
-                        .0
-                        .entry(pods.example.namespace.clone().unwrap_or_default())
-                        .or_default()
-                        .push(pods);
-                }
+            FactsOfKind::Known(objects) => objects.into_iter().for_each(|object| self.add_known(object)),
+            FactsOfKind::Pods(all) => {
+                self.pods = all;
+                self.pods.sort_by_cached_key(|pods| (pods.example.namespace.clone(), pods.example.name.clone()));
             }
+        }
+    }
+
+    fn add_known(&mut self, mut object: KnownObject) {
+        if let Some(service) = object.details.service.take() {
+            let ServiceFacts { selector, addresses } = *service;
+            let rules = Vec::from_iter(selector.into_iter().map(|(key, value)| Requirement::In(key, vec![value])));
+            let selector = (!rules.is_empty()).then_some(Selector(rules));
+            self.services.push(InspectedService { object, selector, addresses });
+        } else if let Some((kind, template)) = Kind::named(&object.kind).zip(object.details.template.take()) {
+            self.workloads.push(InspectedWorkload { kind, object, template: *template });
         }
     }
 
     fn add_objects(&mut self, kind: &'static str, objects: Vec<Value>) {
         for object in objects {
-            match (kind, Kind::of_workload("", kind)) {
-                (_, Some(kind)) => self.workloads.push(InspectedWorkload {
-                    workload: Workload::of(kind, &object),
-                    node_access: (!may_be_shortened(&object)).then(|| node_access(&object)),
-                }),
-                ("Node", _) => self.nodes.push((&object).into()),
-                ("Namespace", _) => self.namespaces.push(typed(&object)),
-                ("Service", _) => self.services.add(typed(&object)),
-                ("PodDisruptionBudget", _) => self.budgets.add((&object).into()),
-                ("ResourceQuota", _) => self.quotas.push(typed(&object)),
-                ("LimitRange", _) => self.limit_ranges.add(typed(&object)),
-                ("HorizontalPodAutoscaler", _) => self.hpas.push((&object).into()),
-                ("ClusterRole", _) => self.roles.push(typed(&object)),
-                ("ClusterRoleBinding", _) => self.bindings.push(typed(&object)),
-                ("ServiceCIDR", _) => self.service_ranges.push(typed(&object)),
+            match kind {
+                "Node" => self.nodes.push((&object).into()),
+                "Namespace" => self.namespaces.push(typed(&object)),
+                "PodDisruptionBudget" => self.budgets.push((&object).into()),
+                "ResourceQuota" => self.quotas.push(typed(&object)),
+                "LimitRange" => self.limit_ranges.push(typed(&object)),
+                "HorizontalPodAutoscaler" => self.hpas.push((&object).into()),
+                "ClusterRole" => self.roles.push(typed(&object)),
+                "ClusterRoleBinding" => self.bindings.push(typed(&object)),
+                "ServiceCIDR" => self.service_ranges.push(typed(&object)),
                 _ => self.others.entry(kind).or_default().push(object),
             }
         }
+    }
+
+    /// Returns one pod of each shape.
+    pub fn example_pods(&self) -> impl Iterator<Item = &KnownObject> {
+        self.pods.iter().map(|pods| &pods.example)
     }
 
     pub fn others(&self, kind: &str) -> impl Iterator<Item = &Value> + use<'_> {
@@ -142,32 +179,7 @@ impl ClusterFacts {
     }
 }
 
-pub(super) struct ByNamespace<T>(BTreeMap<String, Vec<T>>);
-
-impl<T> Default for ByNamespace<T> {
-    fn default() -> Self {
-        ByNamespace(BTreeMap::new())
-    }
-}
-
-impl<T: View> ByNamespace<T> {
-    fn add(&mut self, object: T) {
-        self.0.entry(object.namespace().unwrap_or_default().into()).or_default().push(object);
-    }
-}
-
-impl<T> ByNamespace<T> {
-    pub fn all(&self) -> impl Iterator<Item = &T> {
-        self.0.values().flatten()
-    }
-
-    /// Returns the objects in the same namespace as `object`.
-    pub fn beside(&self, object: &impl View) -> &[T] {
-        self.0.get(object.namespace().unwrap_or_default()).map_or(&[], Vec::as_slice)
-    }
-}
-
-/// Reads all objects of a kind. Pods come from the inventory, if that is current.
+/// Reads all objects of a kind. Pods, workloads and Services come from the inventory, if that is current.
 pub(super) async fn read(
     cluster: &Cluster,
     ledger: Option<&Ledger>,
@@ -176,12 +188,15 @@ pub(super) async fn read(
     memory: &ListMemory<'static>,
 ) -> Result<FactsOfKind, String> {
     let reading = async {
-        match kind {
-            "Pod" => {
-                alike_pods(cluster, ledger).await.map(FactsOfKind::Pods).map_err(|error| error.to_string())
-            }
-            _ => read_objects(cluster, ledger, kind, now, memory).await.map(FactsOfKind::Objects),
-        }
+        let facts = match (kind, inventory_kind(kind)) {
+            ("Pod", _) => alike_pods(cluster, ledger).await.map(FactsOfKind::Pods),
+            (_, Some(kind)) => match known::objects(cluster, ledger, kind).await {
+                Err(ClusterError::NotFound { .. }) => Ok(FactsOfKind::Known(Vec::new())),
+                listed => listed.map(FactsOfKind::Known),
+            },
+            _ => return read_objects(cluster, ledger, kind, now, memory).await.map(FactsOfKind::Objects),
+        };
+        facts.map_err(|error| error.to_string())
     };
     tokio::time::timeout(LIST_TIMEOUT, reading).await.unwrap_or_else(|_| {
         Err(format!("reading all objects of kind {kind} takes longer than {} s", LIST_TIMEOUT.as_secs()))

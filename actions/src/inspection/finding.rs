@@ -1,6 +1,7 @@
 //! Findings of inspections, with advice for each kind of finding.
 
-use cluster::views::{ObjectMeta, OfKind, View, Workload, typed};
+use cluster::views::{ObjectMeta, OfKind, typed};
+use model::KnownObject;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::borrow::Cow;
@@ -66,8 +67,8 @@ impl Inspected {
         Inspected::new(T::KIND, object.namespace(), object.name())
     }
 
-    pub fn workload(workload: &Workload) -> Inspected {
-        Inspected::new(workload.kind.name(), workload.namespace(), workload.name())
+    pub fn known(object: &KnownObject) -> Inspected {
+        Inspected::new(&object.kind, object.namespace.as_deref(), &object.name)
     }
 
     /// Returns the object of a fact that has no view.

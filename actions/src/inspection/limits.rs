@@ -1,12 +1,11 @@
 //! Finds containers that have no requests or no memory limit, also after admission.
 
-use super::facts::ClusterFacts;
-use super::finding::{Advice, Inspected, InspectionFinding, advice};
-use super::workload::workloads;
-use crate::admission::limit_range::rules;
-use crate::size::pod_size;
-use cluster::views::{Bound, View, Workload};
-use model::{ContainerSize, Resource, action_name};
+use super::facts::{ClusterFacts, InspectedWorkload};
+use super::finding::{Advice, InspectionFinding, advice};
+use super::workload::{with_faults, workloads};
+use crate::admission::limit_range::{rules, with_defaults};
+use cluster::views::{Bound, View};
+use model::{ContainerSize, Resource, SizeRule, action_name};
 use std::collections::HashMap;
 
 const WANTED: [(Resource, Bound); 3] =
@@ -25,19 +24,19 @@ static NO_LIMITS: Advice = advice(
 pub(super) fn limits(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     // The unbounded containers in the pods of each workload that has pods.
     let mut running: HashMap<_, Vec<&ContainerSize>> = HashMap::new();
-    for pod in facts.pods.all().map(|pods| &pods.example) {
+    for pod in facts.example_pods() {
         let owner = (pod.namespace.as_deref(), pod.owner.clone().unwrap_or_default());
         running.entry(owner).or_default().extend(&pod.details.unbounded);
     }
-    let finding = |workload: &Workload| {
-        let (pod, owner) = (&workload.pod_spec, format!("{}/{}", workload.kind.name(), workload.name()));
-        let running = running.get(&(workload.namespace(), owner));
+    let mut defaults: HashMap<_, Vec<SizeRule>> = HashMap::new();
+    for range in &facts.limit_ranges {
+        defaults.entry(range.namespace()).or_default().extend(rules(range));
+    }
+    let finding = |workload: &InspectedWorkload| {
+        let running = running.get(&(workload.object.namespace.as_deref(), workload.as_owner()));
         let fault = |container: &ContainerSize| {
             let missing = WANTED.into_iter().filter(|&(resource, bound)| {
-                // A limit of the whole pod is also its request.
-                let of_pod = [bound, Bound::Limit]
-                    .iter()
-                    .any(|one| one.within(&pod.resources, resource.name()).is_some());
+                let of_pod = workload.template.pod_size.as_ref().is_some_and(|pod| !lacks(pod, resource, bound));
                 // Only pods show what a webhook or a VerticalPodAutoscaler adds.
                 let pods_lack = running.is_none_or(|all| {
                     all.iter().any(|one| one.name == container.name && lacks(one, resource, bound))
@@ -48,9 +47,9 @@ pub(super) fn limits(facts: &ClusterFacts) -> Vec<InspectionFinding> {
                 missing.map(|(of, bound)| format!("{} {}", of.name(), bound.name())).collect();
             (!missing.is_empty()).then(|| format!("{}: no {}", container.name, missing.join(", ")))
         };
-        let size = pod_size(pod, facts.limit_ranges.beside(workload).iter().flat_map(rules).collect());
-        let faults: Vec<String> = size.containers.iter().filter_map(fault).collect();
-        (!faults.is_empty()).then(|| NO_LIMITS.at(Inspected::workload(workload), faults.join("; ")))
+        let rules = defaults.get(&workload.namespace()).map_or(&[][..], Vec::as_slice);
+        let containers = workload.object.details.containers.iter();
+        with_faults(&NO_LIMITS, workload, containers.filter_map(|one| fault(&with_defaults(one.clone(), rules))))
     };
     workloads(facts).filter_map(finding).collect()
 }

@@ -8,6 +8,7 @@ mod control_plane;
 mod drift;
 mod facts;
 mod finding;
+mod labelled;
 mod limits;
 mod node;
 mod period;

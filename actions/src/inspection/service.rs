@@ -1,11 +1,11 @@
 //! Finds Services without a ready pod, unless their workloads want no pods.
 
-use super::facts::ClusterFacts;
+use super::facts::{ClusterFacts, InspectedService, InspectedWorkload};
 use super::finding::{Advice, Inspected, InspectionFinding, advice};
+use super::labelled::Labelled;
 use cluster::objects::{Requirement, Selector};
-use cluster::views::core::Service;
-use cluster::views::{ObjectMeta, ROLLOUT_HASH_LABEL, View, Workload};
-use model::{Kind, KnownObject};
+use cluster::views::ROLLOUT_HASH_LABEL;
+use model::KnownObject;
 use std::collections::HashMap;
 
 /// Labels that controllers add to the pods of a template.
@@ -22,55 +22,42 @@ static NO_POD: Advice = advice(
     "",
 );
 
-/// A workload with the labels of its pods.
-type Template<'a> = (&'a Workload, &'a ObjectMeta);
-
 pub(super) fn services(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let templates = templates(facts);
-    let finding = |service: &Service| {
-        let selector = Selector::of_service(service)?;
-        let pods = facts.pods.beside(service).iter().map(|pods| &pods.example);
-        let pods: Vec<&KnownObject> = pods.filter(|pod| selector.matches_map(&pod.labels)).collect();
+    let all_pods = Labelled::new(facts.example_pods().map(|pod| (pod.namespace.as_deref(), &pod.labels, pod)));
+    let finding = |InspectedService { object, selector, .. }: &InspectedService| {
+        let (namespace, selector) = (object.namespace.as_deref(), selector.as_ref()?);
+        let pods = all_pods.select(namespace, selector);
         let why = if pods.is_empty() { "no pod matches its selector" } else { "none of its pods is ready" };
-        let beside = templates.get(&service.namespace()).map_or(&[][..], Vec::as_slice);
-        let is_down = pods.iter().all(|pod| pod.details.is_unready) && !is_resting(selector, &pods, beside);
-        is_down.then(|| NO_POD.at(Inspected::of(service), why))
+        let is_down = pods.iter().all(|pod| pod.details.is_unready)
+            && !is_resting(namespace, selector.clone(), &pods, &templates);
+        is_down.then(|| NO_POD.at(Inspected::known(object), why))
     };
-    facts.services.all().filter_map(finding).collect()
+    facts.services.iter().filter_map(finding).collect()
 }
 
-/// Returns the templates of each namespace. A Rollout can have that of another workload.
-fn templates(facts: &ClusterFacts) -> HashMap<Option<&str>, Vec<Template<'_>>> {
-    let all = || facts.workloads.iter().map(|one| &one.workload);
+/// Returns the workloads by the labels of their pods. A Rollout can have the template of another workload.
+fn templates(facts: &ClusterFacts) -> Labelled<'_, &InspectedWorkload> {
     let by_name: HashMap<_, _> =
-        all().map(|one| ((one.namespace(), one.kind.name(), one.name()), one)).collect();
-    let mut templates: HashMap<_, Vec<_>> = HashMap::new();
-    for workload in all() {
-        let holder = workload.argo.template_holder.as_ref();
-        let holder =
-            holder.and_then(|one| by_name.get(&(workload.namespace(), one.kind.as_str(), one.name.as_str())));
-        let labels = &holder.copied().unwrap_or(workload).pod_metadata;
-        templates.entry(workload.namespace()).or_default().push((workload, labels));
-    }
-    templates
+        facts.workloads.iter().map(|one| ((one.namespace(), one.as_owner()), one)).collect();
+    Labelled::new(facts.workloads.iter().map(|workload| {
+        let holder = workload.object.details.template_holder.clone();
+        let holder = holder.and_then(|holder| by_name.get(&(workload.namespace(), holder)).copied());
+        (workload.namespace(), &holder.unwrap_or(workload).template.labels, workload)
+    }))
 }
 
 /// Returns true if a Service selects only workloads that want no pods, and their last `pods`.
-fn is_resting(mut selector: Selector, pods: &[&KnownObject], templates: &[Template<'_>]) -> bool {
+fn is_resting(
+    namespace: Option<&str>,
+    mut selector: Selector,
+    pods: &[&KnownObject],
+    templates: &Labelled<'_, &InspectedWorkload>,
+) -> bool {
     selector.0.retain(|one| !matches!(one, Requirement::In(key, _) if ADDED_LABELS.contains(&key.as_str())));
-    let has_pod = |workload: &Workload, pod: &KnownObject| {
-        pod.owner.as_deref().and_then(|owner| owner.split_once('/'))
-            == Some((workload.kind.name(), workload.name()))
-    };
-    let selected: Vec<&Workload> = templates
-        .iter()
-        .filter(|(_, labels)| selector.selects(labels))
-        .map(|(workload, _)| *workload)
-        .collect();
-    // A CronJob has pods only while it runs.
-    let wants_none = |workload: &&Workload| workload.kind == Kind::CronJob || workload.replicas() == 0;
+    let selected = templates.select(namespace, &selector);
     !selector.0.is_empty()
         && !selected.is_empty()
-        && selected.iter().all(wants_none)
-        && pods.iter().all(|pod| selected.iter().any(|workload| has_pod(workload, pod)))
+        && selected.iter().all(|workload| workload.replicas() == 0)
+        && pods.iter().all(|pod| selected.iter().any(|workload| pod.owner == Some(workload.as_owner())))
 }

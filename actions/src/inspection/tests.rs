@@ -17,6 +17,10 @@ fn found(check: &str, objects: &[(&'static str, Value)]) -> Vec<String> {
         object["metadata"]["uid"] = json!(uuid::Uuid::nil());
         match *kind {
             "Pod" => crate::nodes::add_pod(&mut pods, &object),
+            _ if facts::inventory_kind(kind).is_some() => {
+                let known = crate::watcher::inventory_entry("", kind, &object).unwrap();
+                facts.add(kind, facts::FactsOfKind::Known(vec![known]));
+            }
             _ => facts.add(kind, facts::FactsOfKind::Objects(vec![object])),
         }
     }

@@ -1,12 +1,11 @@
 //! Checks workloads, and their Services, disruption budgets and autoscalers.
 
-use super::facts::ClusterFacts;
+use super::facts::{ClusterFacts, InspectedWorkload};
 use super::finding::{Advice, Inspected, InspectionFinding, advice};
+use super::labelled::Labelled;
 use cluster::objects::Selector;
-use cluster::views::core::Container;
-use cluster::views::{Budget, View, Workload};
+use cluster::views::{Budget, View};
 use model::{Kind, KnownObject, action_name};
-use std::collections::BTreeMap;
 
 /// Namespaces that the Kubernetes distribution manages. People can change little there.
 const SYSTEM: [&str; 3] = ["kube-system", "kube-public", "kube-node-lease"];
@@ -68,55 +67,58 @@ static CANNOT_SCALE: Advice = advice(
     "",
 );
 
-/// Returns true for a workload outside of the system namespaces.
-pub(super) fn is_of_users(workload: &Workload) -> bool {
-    !SYSTEM.contains(&workload.namespace().unwrap_or_default())
+/// Returns the workloads outside of the system namespaces.
+pub(super) fn workloads(facts: &ClusterFacts) -> impl Iterator<Item = &InspectedWorkload> {
+    facts.workloads.iter().filter(|workload| !SYSTEM.contains(&workload.namespace().unwrap_or_default()))
 }
 
-pub(super) fn workloads(facts: &ClusterFacts) -> impl Iterator<Item = &Workload> {
-    facts.workloads.iter().map(|one| &one.workload).filter(|workload| is_of_users(workload))
+/// Returns for each workload whether one of the selectors matches its pods. Each has its namespace.
+fn are_selected<'a>(
+    workloads: &[&InspectedWorkload],
+    selectors: impl Iterator<Item = (Option<&'a str>, &'a Selector)>,
+) -> Vec<bool> {
+    let numbered = workloads.iter().enumerate();
+    let templates = Labelled::new(numbered.map(|(at, one)| (one.namespace(), &one.template.labels, at)));
+    let mut selected = vec![false; workloads.len()];
+    for (namespace, selector) in selectors {
+        templates.select(namespace, selector).into_iter().for_each(|at| selected[at] = true);
+    }
+    selected
 }
 
 /// Returns the workloads that receive requests from a Service.
-fn served(facts: &ClusterFacts) -> impl Iterator<Item = &Workload> {
-    let mut by_namespace: BTreeMap<_, Vec<Selector>> = BTreeMap::new();
-    for service in facts.services.all() {
-        by_namespace.entry(service.namespace()).or_default().extend(Selector::of_service(service));
-    }
-    workloads(facts).filter(move |workload| {
-        let mut selectors = by_namespace.get(&workload.namespace()).into_iter().flatten();
-        workload.kind != Kind::CronJob && selectors.any(|one| one.selects(&workload.pod_metadata))
-    })
+fn served(facts: &ClusterFacts) -> Vec<&InspectedWorkload> {
+    let all = Vec::from_iter(workloads(facts).filter(|workload| workload.kind != Kind::CronJob));
+    let services = facts.services.iter();
+    let selectors = services.filter_map(|one| Some((one.object.namespace.as_deref(), one.selector.as_ref()?)));
+    let are_served = are_selected(&all, selectors);
+    all.into_iter().zip(are_served).filter_map(|(workload, is_served)| is_served.then_some(workload)).collect()
 }
 
-/// Returns one finding per workload with a faulty container. `fault` returns a container's problem.
-fn containers<'a>(
-    workloads: impl Iterator<Item = &'a Workload>,
+/// Returns a finding with the faults of a workload's containers, if there are any.
+pub(super) fn with_faults(
     advice: &'static Advice,
-    fault: impl Fn(&Container) -> Option<String>,
-) -> Vec<InspectionFinding> {
-    let finding = |workload: &Workload| {
-        let fault = |one: &Container| Some(format!("{}: {}", one.name, fault(one)?));
-        let faults: Vec<String> = workload.pod_spec.containers.iter().filter_map(fault).collect();
-        (!faults.is_empty()).then(|| advice.at(Inspected::workload(workload), faults.join("; ")))
-    };
-    workloads.filter_map(finding).collect()
+    workload: &InspectedWorkload,
+    faults: impl Iterator<Item = String>,
+) -> Option<InspectionFinding> {
+    let faults = Vec::from_iter(faults);
+    (!faults.is_empty()).then(|| advice.at(Inspected::known(&workload.object), faults.join("; ")))
 }
 
 pub(super) fn probes(facts: &ClusterFacts) -> Vec<InspectionFinding> {
-    containers(served(facts), &NO_PROBE, |container| {
-        // A container without ports, such as a log shipper, receives no requests.
-        let has_port = container.ports.as_ref().is_some_and(|ports| !ports.is_empty());
-        (has_port && container.readiness_probe.is_none()).then(|| "no readiness probe".into())
-    })
+    let finding = |workload: &InspectedWorkload| {
+        let faults = workload.template.unprobed.iter().map(|name| format!("{name}: no readiness probe"));
+        with_faults(&NO_PROBE, workload, faults)
+    };
+    served(facts).into_iter().filter_map(finding).collect()
 }
 
 pub(super) fn replicas(facts: &ClusterFacts) -> Vec<InspectionFinding> {
-    let mut found = Vec::new();
-    for workload in served(facts).filter(|workload| workload.kind.has_replicas()) {
-        let mut selectors = facts.budgets.beside(workload).iter().filter_map(|one| one.selector.as_ref());
-        let has_budget = selectors.any(|selector| selector.selects(&workload.pod_metadata));
-        let object = Inspected::workload(workload);
+    let (mut found, mut served) = (Vec::new(), served(facts));
+    served.retain(|workload| workload.kind.has_replicas());
+    let selectors = facts.budgets.iter().filter_map(|one| Some((one.namespace(), one.selector.as_ref()?)));
+    for (workload, has_budget) in served.iter().zip(are_selected(&served, selectors)) {
+        let object = Inspected::known(&workload.object);
         match workload.replicas() {
             0 => {}
             1 => found.push(SINGLE_POD.at(object, "1 pod")),
@@ -124,7 +126,7 @@ pub(super) fn replicas(facts: &ClusterFacts) -> Vec<InspectionFinding> {
             _ => {}
         }
     }
-    for budget @ &Budget { expected, healthy, allowed, .. } in facts.budgets.all() {
+    for budget @ &Budget { expected, healthy, allowed, .. } in &facts.budgets {
         // Check only budgets whose pods are all ready. Otherwise zero disruptions are normal.
         if expected > 0 && healthy >= expected && allowed == 0 {
             let detail = format!("none of the {expected} pods may be evicted");
@@ -135,18 +137,15 @@ pub(super) fn replicas(facts: &ClusterFacts) -> Vec<InspectionFinding> {
 }
 
 pub(super) fn images(facts: &ClusterFacts) -> Vec<InspectionFinding> {
-    let mut found = containers(workloads(facts), &NO_VERSION, |container| {
-        Some(container.image.clone().unwrap_or_default()).filter(|image| !has_version(image))
-    });
-    for pod in facts.pods.all().map(|pods| &pods.example) {
+    let finding = |workload: &InspectedWorkload| {
+        let faults = workload.template.unversioned.iter().map(|(name, image)| format!("{name}: {image}"));
+        with_faults(&NO_VERSION, workload, faults)
+    };
+    let mut found = Vec::from_iter(workloads(facts).filter_map(finding));
+    for pod in facts.example_pods() {
         found.extend(pod.details.pull_error.as_ref().map(|why| CANNOT_PULL.at(workload_of(pod), why)));
     }
     found
-}
-
-fn has_version(image: &str) -> bool {
-    let tag = image.rsplit('/').next().and_then(|name| name.split_once(':'));
-    image.contains('@') || tag.is_some_and(|(_, tag)| tag != "latest")
 }
 
 /// Findings name workloads, because pod names change with each rollout.

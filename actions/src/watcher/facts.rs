@@ -1,15 +1,16 @@
 //! Extracts the fields of an object that the inventory stores. Does no I/O.
 
 use super::object::LONGEST_NAME;
+use super::template::template_facts;
 use crate::admission::{limit_range, quota};
 use crate::size::{autoscaling, pod_size};
 use crate::volumes::released_at;
-use cluster::views::core::{Container, PersistentVolume, PersistentVolumeClaim, PodSpec};
+use cluster::views::core::{Container, PersistentVolume, PersistentVolumeClaim, PodSpec, Service};
 use cluster::views::{Amounts, Budget, Hpa, Node, Pod, View, Workload, requests, typed, units};
 use cluster::views::{pod_rules, volume_rules};
 use cluster::{claims, gitops::Owner, owner};
 use jiff::Timestamp;
-use model::{ContainerSize, Kind, KnownObject, ObjectDetails, WORKLOADS};
+use model::{ContainerSize, Kind, KnownObject, ObjectDetails, ServiceFacts};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +68,8 @@ fn other_entry(cluster: &str, kind: &str, object: &Value) -> Option<KnownObject>
     let mut details = managed_by(manager);
     if let Some(workload) = workload {
         (details.ready, details.desired) = counts(&workload);
-        if WORKLOADS.contains(kind) {
+        if workload.kind != Kind::Job {
+            details.template = Some(Box::new(template_facts(&workload, object)));
             let size = pod_size(&workload.pod_spec, Vec::new());
             (details.containers, details.init_containers) = (size.containers, size.init_containers);
             details.scopes = quota::scopes(&workload.pod_spec);
@@ -260,6 +262,11 @@ fn add_state(kind: &str, object: &Value, details: &mut ObjectDetails) {
         "ResourceQuota" => {
             let quota::QuotaUsage { selector, hard, used, .. } = quota::QuotaUsage::of(&typed(object));
             (details.capacity, details.requests, details.scope_selector) = (hard, used, selector.to_string());
+        }
+        "Service" => {
+            let spec = typed::<Service>(object).spec.unwrap_or_default();
+            let (selector, addresses) = (spec.selector.unwrap_or_default(), spec.cluster_ips.unwrap_or_default());
+            details.service = Some(Box::new(ServiceFacts { selector, addresses }));
         }
         "LimitRange" => details.size_rules = limit_range::rules(&typed(object)),
         _ => {}

@@ -19,6 +19,7 @@ mod problem;
 mod pruned;
 mod releases;
 mod scale_up;
+mod template;
 mod tracker;
 
 pub use cluster::objects::configuration::{TOO_LARGE_FIELD, comparable_configuration};

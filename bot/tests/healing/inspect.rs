@@ -6,7 +6,8 @@ use ledger::testing::eventually;
 use model::incident::Incident;
 use serde_json::json;
 
-fn deploy(env: &Environment, image: &str) {
+/// Returns when the inventory has the Deployment.
+async fn deploy(env: &Environment, image: &str) {
     let labels = json!({"app": "site"});
     let pod =
         json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "web", "image": image}]}});
@@ -14,6 +15,10 @@ fn deploy(env: &Environment, image: &str) {
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "site", "namespace": "shop"},
         "spec": {"replicas": 1, "selector": {"matchLabels": labels}, "template": pod},
     }));
+    let (kinds, image) = (vec!["Deployment".into()], Some(image.into()));
+    let filter = ledger::InventoryFilter { kinds, image, limit: 1, ..Default::default() };
+    let is_known = async || !env.app.ledger.inventory().list(&filter).await.unwrap().is_empty();
+    eventually("the Deployment in the inventory", is_known).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -21,7 +26,7 @@ async fn an_inspection_says_what_is_new_and_what_is_solved() {
     let env = Environment::new("inspect_compare").await;
     let line = "inspect prod-eu --only images";
     assert!(env.said("ann", line).await.contains("0 findings, 0 new, 0 solved"));
-    deploy(&env, "registry.shop.example/site:latest");
+    deploy(&env, "registry.shop.example/site:latest").await;
     let found = env.said("ann", line).await;
     assert!(found.contains("1 finding, 1 new, 0 solved"), "{found}");
     assert!(
@@ -29,7 +34,7 @@ async fn an_inspection_says_what_is_new_and_what_is_solved() {
         "{found}"
     );
     assert!(env.said("ann", "inspect").await.contains("prod-eu: "), "the room has a default cluster");
-    deploy(&env, "registry.shop.example/site:1.2");
+    deploy(&env, "registry.shop.example/site:1.2").await;
     assert!(env.said("ann", line).await.contains("0 findings, 0 new, 1 solved"));
     assert!(env.said("ann", "inspect --only imags").await.contains("There is no check `imags`"));
 }
@@ -141,7 +146,7 @@ async fn a_manual_inspection_posts_the_news_of_scheduled_checks() {
     let config = format!("{ROOM}[heal]\nrules = {:?}\n", folder.path());
     let env = Environment::with("inspect_manual", &config).await;
     env.app.healer.rules.reload().unwrap();
-    deploy(&env, "registry.shop.example/site:latest");
+    deploy(&env, "registry.shop.example/site:latest").await;
     env.said("ann", "inspect").await;
     let news = env.titled("ops", "ann", "inspection results").await;
     assert!(news.text.as_deref().is_some_and(|text| text.starts_with("1 new, 0 solved")), "{news:?}");
@@ -166,11 +171,11 @@ async fn a_scheduled_inspection_tells_the_room_only_what_has_changed() {
     assert_eq!(title, "promql(\"up\") == 1");
     assert!(text.contains("could not be checked"), "there is no Prometheus: {text}");
 
-    deploy(&env, "registry.shop.example/site:latest");
+    deploy(&env, "registry.shop.example/site:latest").await;
     let second = news(1, "1 new, 0 solved").await;
     let titles = |card: &Card| card.fields.iter().map(|field| field.label.clone()).collect::<Vec<_>>();
     assert_eq!(titles(&second), ["Images without a fixed version"]);
-    deploy(&env, "registry.shop.example/site:1.2");
+    deploy(&env, "registry.shop.example/site:1.2").await;
     let third = news(2, "0 new, 1 solved").await;
     assert_eq!(titles(&third), ["Solved"]);
     assert_eq!(env.cards("ops", "ann").await.len(), 3, "it also ran between the changes");
