@@ -75,8 +75,11 @@ pub(super) fn privileges(facts: &ClusterFacts) -> Vec<InspectionFinding> {
         spaces.filter(|space| space.label("pod-security.kubernetes.io/enforce") == Some("privileged"));
     let allowed: BTreeSet<&str> = allowing.map(View::name).collect();
     let finding = |InspectedWorkload { object, template, .. }: &InspectedWorkload| {
-        let faults =
-            if template.may_be_shortened { "too large to check".into() } else { template.node_access.join(", ") };
+        let faults = if template.may_be_shortened {
+            "too large to check".into()
+        } else {
+            template.node_access.join(", ")
+        };
         let is_checked = !allowed.contains(object.namespace.as_deref().unwrap_or_default());
         (is_checked && !faults.is_empty()).then(|| PRIVILEGED.at(Inspected::known(object), faults))
     };

@@ -136,7 +136,8 @@ impl ClusterFacts {
             FactsOfKind::Known(objects) => objects.into_iter().for_each(|object| self.add_known(object)),
             FactsOfKind::Pods(all) => {
                 self.pods = all;
-                self.pods.sort_by_cached_key(|pods| (pods.example.namespace.clone(), pods.example.name.clone()));
+                self.pods
+                    .sort_by_cached_key(|pods| (pods.example.namespace.clone(), pods.example.name.clone()));
             }
         }
     }
@@ -144,7 +145,8 @@ impl ClusterFacts {
     fn add_known(&mut self, mut object: KnownObject) {
         if let Some(service) = object.details.service.take() {
             let ServiceFacts { selector, addresses } = *service;
-            let rules = Vec::from_iter(selector.into_iter().map(|(key, value)| Requirement::In(key, vec![value])));
+            let rules =
+                Vec::from_iter(selector.into_iter().map(|(key, value)| Requirement::In(key, vec![value])));
             let selector = (!rules.is_empty()).then_some(Selector(rules));
             self.services.push(InspectedService { object, selector, addresses });
         } else if let Some((kind, template)) = Kind::named(&object.kind).zip(object.details.template.take()) {

@@ -36,7 +36,8 @@ pub(super) fn limits(facts: &ClusterFacts) -> Vec<InspectionFinding> {
         let running = running.get(&(workload.object.namespace.as_deref(), workload.as_owner()));
         let fault = |container: &ContainerSize| {
             let missing = WANTED.into_iter().filter(|&(resource, bound)| {
-                let of_pod = workload.template.pod_size.as_ref().is_some_and(|pod| !lacks(pod, resource, bound));
+                let of_pod =
+                    workload.template.pod_size.as_ref().is_some_and(|pod| !lacks(pod, resource, bound));
                 // Only pods show what a webhook or a VerticalPodAutoscaler adds.
                 let pods_lack = running.is_none_or(|all| {
                     all.iter().any(|one| one.name == container.name && lacks(one, resource, bound))
@@ -49,7 +50,11 @@ pub(super) fn limits(facts: &ClusterFacts) -> Vec<InspectionFinding> {
         };
         let rules = defaults.get(&workload.namespace()).map_or(&[][..], Vec::as_slice);
         let containers = workload.object.details.containers.iter();
-        with_faults(&NO_LIMITS, workload, containers.filter_map(|one| fault(&with_defaults(one.clone(), rules))))
+        with_faults(
+            &NO_LIMITS,
+            workload,
+            containers.filter_map(|one| fault(&with_defaults(one.clone(), rules))),
+        )
     };
     workloads(facts).filter_map(finding).collect()
 }

@@ -24,7 +24,8 @@ static NO_POD: Advice = advice(
 
 pub(super) fn services(facts: &ClusterFacts) -> Vec<InspectionFinding> {
     let templates = templates(facts);
-    let all_pods = Labelled::new(facts.example_pods().map(|pod| (pod.namespace.as_deref(), &pod.labels, pod)));
+    let all_pods =
+        Labelled::new(facts.example_pods().map(|pod| (pod.namespace.as_deref(), &pod.labels, pod)));
     let finding = |InspectedService { object, selector, .. }: &InspectedService| {
         let (namespace, selector) = (object.namespace.as_deref(), selector.as_ref()?);
         let pods = all_pods.select(namespace, selector);

@@ -90,9 +90,13 @@ fn are_selected<'a>(
 fn served(facts: &ClusterFacts) -> Vec<&InspectedWorkload> {
     let all = Vec::from_iter(workloads(facts).filter(|workload| workload.kind != Kind::CronJob));
     let services = facts.services.iter();
-    let selectors = services.filter_map(|one| Some((one.object.namespace.as_deref(), one.selector.as_ref()?)));
+    let selectors =
+        services.filter_map(|one| Some((one.object.namespace.as_deref(), one.selector.as_ref()?)));
     let are_served = are_selected(&all, selectors);
-    all.into_iter().zip(are_served).filter_map(|(workload, is_served)| is_served.then_some(workload)).collect()
+    all.into_iter()
+        .zip(are_served)
+        .filter_map(|(workload, is_served)| is_served.then_some(workload))
+        .collect()
 }
 
 /// Returns a finding with the faults of a workload's containers, if there are any.

@@ -3,6 +3,7 @@
 use super::Layout;
 use super::read::add_pod;
 use crate::watcher::inventory_entry;
+use model::GroupedPods;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 
@@ -51,5 +52,5 @@ pub fn layout(objects: impl IntoIterator<Item = Value>) -> Layout {
             kind => others.push(inventory_entry("prod", kind, &object).unwrap()),
         }
     }
-    Layout::new(others, pods.into_values().collect())
+    Layout::new(others, GroupedPods { alike: pods.into_values().collect(), others: Vec::new() })
 }

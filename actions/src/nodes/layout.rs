@@ -4,7 +4,7 @@ use cluster::views::core::PodSpec;
 use cluster::views::{ObjectMeta, ROLLOUT_HASH_LABEL, View, Workload, pod_rules, requests};
 use forecast::capacity::nodes::Size;
 use jiff::Timestamp;
-use model::{AlikePods, Kind, KnownObject, LabelRule, NodeState, PodRules};
+use model::{GroupedPods, Kind, KnownObject, LabelRule, NODE_OWNERS, NodeState, PodRules};
 use std::collections::{BTreeMap, HashMap};
 
 pub(super) const KARPENTER_LABEL: &str = "karpenter.sh/nodepool";
@@ -81,18 +81,19 @@ pub(super) struct PodGroup {
 
 impl Layout {
     /// `objects` are the nodes and the PersistentVolumes.
-    pub fn new(objects: Vec<KnownObject>, mut pods: Vec<AlikePods>) -> Layout {
+    pub fn new(objects: Vec<KnownObject>, pods: GroupedPods) -> Layout {
+        let GroupedPods { alike: mut pods, others } = pods;
         let (nodes, volumes): (Vec<_>, Vec<_>) = objects.into_iter().partition(|one| one.kind == Kind::Node);
         let mut nodes: Vec<ClusterNode> = nodes.into_iter().map(ClusterNode::from).collect();
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
         let places: HashMap<&str, usize> =
             nodes.iter().enumerate().map(|(place, node)| (node.name.as_str(), place)).collect();
-        let group = |pods: AlikePods| {
+        let group = |(shape, names): (PodShape, Vec<String>)| {
             let mut nodes: Vec<usize> =
-                pods.nodes.iter().filter_map(|name| places.get(name.as_str()).copied()).collect();
+                names.iter().filter_map(|name| places.get(name.as_str()).copied()).collect();
             nodes.sort_unstable();
-            let pending = pods.nodes.iter().filter(|name| name.is_empty()).count() as u32;
-            PodGroup { shape: pods.example.into(), nodes, pending }
+            let pending = names.iter().filter(|name| name.is_empty()).count() as u32;
+            PodGroup { shape, nodes, pending }
         };
         // A fixed order makes each answer repeatable.
         pods.sort_by(|a, b| a.scheduled_shape().cmp(b.scheduled_shape()));
@@ -103,7 +104,10 @@ impl Layout {
             }
             is_alike
         });
-        let mut groups: Vec<PodGroup> = pods.into_iter().map(group).collect();
+        let alike = pods.into_iter().map(|pods| (PodShape::from(pods.example), pods.nodes));
+        let others =
+            others.into_iter().map(|(requests, nodes)| (PodShape { requests, ..PodShape::default() }, nodes));
+        let mut groups: Vec<PodGroup> = alike.chain(others).map(group).collect();
         for PodGroup { shape, nodes: places, .. } in &groups {
             let size = shape.size();
             for place in places {
@@ -212,8 +216,7 @@ impl PodShape {
         let metadata = ObjectMeta { labels: own_labels, namespace: own_namespace, ..ObjectMeta::default() };
         let rules = pod_rules(&metadata, like);
         // The API server writes the revision of a pod into its selectors, for `matchLabelKeys`.
-        let terms = rules.near.iter().chain(&rules.apart).chain(rules.spread.iter().map(|one| &one.pods));
-        for rule in terms.flat_map(|term| &term.labels) {
+        for rule in rules.terms().flat_map(|term| &term.labels) {
             if let [value] = rule.values.as_slice()
                 && REVISION_LABELS.contains(&rule.key.as_str())
                 && rule.holds(Some(value.as_str()))
@@ -255,7 +258,7 @@ impl PodShape {
 
     /// Returns true for the pods of DaemonSets and for static pods. They come and go with their node.
     pub(super) fn is_of_node(&self) -> bool {
-        self.owner.starts_with("DaemonSet/") || self.owner.starts_with("Node/")
+        NODE_OWNERS.iter().any(|kind| self.owner.starts_with(kind))
     }
 }
 

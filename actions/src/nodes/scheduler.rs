@@ -151,8 +151,7 @@ impl<'a> Rules<'a> {
         let mut of_repelling: HashMap<&'a PodTerm, usize> = HashMap::new();
         for (kind, shape) in shapes.iter().copied().enumerate() {
             let rules = &shape.rules;
-            for term in rules.near.iter().chain(&rules.apart).chain(rules.spread.iter().map(|one| &one.pods))
-            {
+            for term in rules.terms() {
                 of_selected.entry(term).or_insert_with(|| {
                     let counter = self.add_counter(&mut keys, &term.topology);
                     selected(term).into_iter().for_each(|other| self.kinds[other].feeds.push(counter));

@@ -265,7 +265,8 @@ fn add_state(kind: &str, object: &Value, details: &mut ObjectDetails) {
         }
         "Service" => {
             let spec = typed::<Service>(object).spec.unwrap_or_default();
-            let (selector, addresses) = (spec.selector.unwrap_or_default(), spec.cluster_ips.unwrap_or_default());
+            let (selector, addresses) =
+                (spec.selector.unwrap_or_default(), spec.cluster_ips.unwrap_or_default());
             details.service = Some(Box::new(ServiceFacts { selector, addresses }));
         }
         "LimitRange" => details.size_rules = limit_range::rules(&typed(object)),

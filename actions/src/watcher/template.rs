@@ -19,7 +19,8 @@ pub(super) fn template_facts(workload: &Workload, object: &Value) -> TemplateFac
     let lacks_probe = |container: &&Container| {
         container.ports.as_ref().is_some_and(|ports| !ports.is_empty()) && container.readiness_probe.is_none()
     };
-    let as_container = |resources| container_size(&Container { resources: Some(resources), ..Container::default() });
+    let as_container =
+        |resources| container_size(&Container { resources: Some(resources), ..Container::default() });
     TemplateFacts {
         labels: workload.pod_metadata.labels.clone().unwrap_or_default(),
         unversioned: pod.containers.iter().filter_map(unversioned).collect(),

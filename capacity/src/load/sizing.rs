@@ -223,9 +223,12 @@ pub async fn sizings(
         ..InventoryFilter::default()
     };
     let prefix = namespace.map(|namespace| format!("{namespace}/")).unwrap_or_default();
-    let objects = ledger.inventory().list(&filter).await?;
-    let lasting = Lasting::read(Some(ledger), cluster, namespace).await?;
-    Ok(sizings_of(objects, &ledger.inventory().load_summaries(cluster, &prefix).await?, &lasting))
+    let (objects, summaries, lasting) = futures::try_join!(
+        ledger.inventory().list(&filter),
+        ledger.inventory().load_summaries(cluster, &prefix),
+        Lasting::read(Some(ledger), cluster, namespace),
+    )?;
+    Ok(sizings_of(objects, &summaries, &lasting))
 }
 
 /// `objects` are the workloads, their HPAs, and the LimitRanges and quotas of their namespaces.

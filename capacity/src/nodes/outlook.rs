@@ -143,10 +143,11 @@ pub async fn removable(
     ledger: Option<&Ledger>,
     now: Timestamp,
 ) -> Result<Vec<String>, ClusterError> {
-    let layout = Layout::read(cluster, ledger).await?;
-    if layout.nodes.iter().all(|node| node.workloads > 0 || node.is_of_control_plane()) {
+    let nodes = Layout::read_nodes(cluster, ledger).await?;
+    if nodes.iter().all(|node| node.workloads > 0 || node.is_of_control_plane()) {
         return Ok(Vec::new());
     }
+    let layout = Layout::read(cluster, ledger).await?;
     let forecast = NodeForecast::read(cluster, ledger, &layout, REMOVABLE_FOR, now).await?;
     Ok(forecast.pools.iter().flat_map(PoolOutlook::removable).collect())
 }

@@ -121,7 +121,7 @@ impl Query for NodesList {
             let labels = matches.get_one::<String>("selector").map(|text| selector::parse(text));
             let labels = labels.transpose().map_err(QueryError::Invalid)?;
             let now = cluster.now();
-            let mut all = Layout::read(cluster, ledger).await?.nodes;
+            let mut all = Layout::read_nodes(cluster, ledger).await?;
             all.retain(|node| labels.as_ref().is_none_or(|labels| labels.matches_map(&node.labels)));
             let mut nodes: Vec<NodeRow> = all.iter().map(|node| NodeRow::of(node, now)).collect();
             let labelled = nodes.len();

@@ -24,7 +24,7 @@ pub(super) enum Room {
 
 impl Room {
     pub async fn for_pods(cluster: &Cluster, ledger: Option<&Ledger>, shape: PodShape, wanted: u32) -> Room {
-        let layout = match layout(cluster, ledger).await {
+        let layout = match in_time(Layout::read_for(cluster, ledger, &[&shape])).await {
             Ok(layout) => layout,
             Err(why) => return Room::Unknown(why),
         };
@@ -48,7 +48,7 @@ pub async fn warn_of_stranded_pods(
     nodes: &[String],
     blast: &mut BlastRadius,
 ) {
-    let layout = match layout(cluster, ledger).await {
+    let layout = match in_time(Layout::read(cluster, ledger)).await {
         Ok(layout) => layout,
         Err(why) => {
             return blast.notes.push(Note::OtherNodesUnknown { why: why.to_string() });
@@ -63,8 +63,8 @@ pub async fn warn_of_stranded_pods(
     }
 }
 
-async fn layout(cluster: &Cluster, ledger: Option<&Ledger>) -> Result<Layout, String> {
-    match timeout(PATIENCE, Layout::read(cluster, ledger)).await {
+async fn in_time(reading: impl Future<Output = Result<Layout, ClusterError>>) -> Result<Layout, String> {
+    match timeout(PATIENCE, reading).await {
         Ok(Ok(layout)) => Ok(layout),
         Ok(Err(ClusterError::Forbidden { message })) => Err(format!("cannot read nodes and pods: {message}")),
         Ok(Err(error)) => Err(format!("cannot read nodes and pods: {error}")),

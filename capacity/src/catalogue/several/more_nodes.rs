@@ -87,7 +87,8 @@ impl MoreNodes {
             return Err(PlanError::Invalid(format!("this would add {total} pods; check --load")));
         }
         let mut found = MoreNodes::default();
-        let layout = match Layout::read(context.cluster, context.ledger).await {
+        let shapes: Vec<&PodShape> = extra.iter().map(|(shape, _)| shape).collect();
+        let layout = match Layout::read_for(context.cluster, context.ledger, &shapes).await {
             Err(ClusterError::Forbidden { .. }) => {
                 found.warnings.push(NodeWarning::Unreadable);
                 return Ok(found);

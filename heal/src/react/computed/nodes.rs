@@ -8,7 +8,7 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 pub(super) async fn add(healer: &Healer, at: &StepTarget) -> Result<ComputedStep, PlanError> {
-    let layout = Layout::read(&at.cluster, Some(&healer.ledger)).await?;
+    let layout = Layout::read_for(&at.cluster, Some(&healer.ledger), &[]).await?;
     let namespace = at.target.namespace.as_deref().unwrap_or_default();
     let shortage = layout.pending(namespace, &format!("{}/{}", at.target.kind, at.target.name));
     if shortage.waiting == 0 {

@@ -41,7 +41,7 @@ async fn room(healer: &Healer, at: &StepTarget, workload: &Workload, wanted: u32
     // The template lacks defaults and injected sidecars.
     let like = pods.iter().find(|pod| pod.is_running()).map_or(&workload.pod_spec, |pod| &pod.spec);
     let shape = PodShape::of(workload, like);
-    let layout = Layout::read(&at.cluster, Some(&healer.ledger)).await?;
+    let layout = Layout::read_for(&at.cluster, Some(&healer.ledger), &[&shape]).await?;
     let free = layout.room_for(&shape, wanted);
     if free == wanted {
         return Ok(free);

@@ -110,7 +110,7 @@ pub async fn objects(
     notes: &mut Vec<InventoryNote>,
 ) -> Result<Vec<KnownObject>, LedgerError> {
     let (objects, is_complete) = app.search_objects(&caller.who, filter, caller.now).await?;
-    if !is_complete {
+    if !is_complete && !matches!(notes.first(), Some(InventoryNote::TooManyObjects)) {
         notes.insert(0, InventoryNote::TooManyObjects);
     }
     Ok(objects)

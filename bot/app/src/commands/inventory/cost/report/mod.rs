@@ -7,7 +7,7 @@ use crate::commands::inventory::volumes::Volume;
 use crate::fleet::{Cents, FleetRow};
 use crate::shown::Shown;
 use connect::metric::{amount, digits};
-use model::{Kind, KnownObject, Prices, Resources};
+use model::{Kind, KnownObject, NODE_OWNERS, Prices, Resources};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 const MAX_ROWS: usize = 50;
@@ -144,7 +144,7 @@ pub(super) fn is_running(object: &KnownObject) -> bool {
 
 /// Returns true for the pods of DaemonSets and for static pods.
 fn runs_on_every_node(pod: &KnownObject) -> bool {
-    pod.owner.as_ref().is_some_and(|owner| owner.starts_with("DaemonSet/") || owner.starts_with("Node/"))
+    pod.owner.as_ref().is_some_and(|owner| NODE_OWNERS.iter().any(|kind| owner.starts_with(kind)))
 }
 
 /// Returns `cluster/namespace/kind/name`. The key of a Namespace has an empty namespace.
@@ -159,7 +159,7 @@ fn amount_of(amounts: &BTreeMap<String, f64>, name: &str) -> f64 {
 }
 
 /// Counts GPUs of all vendors, such as `nvidia.com/gpu`.
-fn count_gpus(amounts: &BTreeMap<String, f64>) -> f64 {
+pub(super) fn count_gpus(amounts: &BTreeMap<String, f64>) -> f64 {
     amounts.iter().filter(|(name, _)| name.ends_with("/gpu")).map(|(_, count)| count).sum()
 }
 
@@ -171,10 +171,10 @@ pub(super) struct Costs<'a> {
     /// The only namespace of the report, if the person has named one.
     pub namespace: Option<&'a str>,
     pub workloads: &'a [FleetRow],
-    /// The running pods, also those of `workloads`.
+    /// The running pods. Those of `workloads` matter only on nodes with GPUs.
     pub pods: Vec<&'a KnownObject>,
     pub disks: Vec<Volume<'a>>,
-    /// The nodes whose pods are all in `pods`.
+    /// The nodes of which the reader may see all pods.
     pub nodes: Vec<&'a KnownObject>,
     /// The empty nodes that the forecast does not need.
     pub removable: Vec<&'a KnownObject>,
