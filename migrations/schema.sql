@@ -45,6 +45,28 @@ begin
     return null;
 end $$;
 
+CREATE TABLE attempt (
+    id uuid NOT NULL,
+    incident uuid NOT NULL,
+    rule text NOT NULL,
+    cluster text,
+    doc json NOT NULL,
+    at timestamptz NOT NULL,
+    ended_at timestamptz,
+    result text,
+    signature text DEFAULT ''::text NOT NULL,
+    CONSTRAINT attempt_check CHECK (((result IS NULL) = (ended_at IS NULL))),
+    CONSTRAINT attempt_times CHECK (/* each time is in the years 1 to 9999 */)
+);
+
+CREATE FUNCTION counted_attempts(of_cluster text, rules text[], since timestamptz, moment timestamptz) RETURNS SETOF attempt
+    LANGUAGE sql STABLE
+    AS $$
+    select * from attempt
+    where at > since and at < moment + interval '1 minute'
+      and (cluster is not distinct from of_cluster or rule = any (rules))
+$$;
+
 CREATE FUNCTION end_watches() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path TO 'public', 'pg_temp'
@@ -309,12 +331,28 @@ begin
     return old;
 end $$;
 
+CREATE FUNCTION last_recovery(gap_seconds double precision) RETURNS SETOF timestamptz
+    LANGUAGE sql STABLE
+    AS $$
+    select case when at < now() - make_interval(secs => gap_seconds) then now() else recovered_at end from heartbeat
+$$;
+
 CREATE FUNCTION link_offer_guard() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path TO 'public', 'pg_temp'
     AS $$
 begin
     raise exception 'the code for % was used', old.person using errcode = 'integrity_constraint_violation';
+end $$;
+
+CREATE FUNCTION lock_limits(of_cluster text, of_group text, of_rule text, breaker_revision bigint, rules text[], since timestamptz, moment timestamptz, attempts bigint) RETURNS boolean
+    LANGUAGE plpgsql
+    SET search_path TO 'public', 'pg_temp'
+    AS $$
+begin
+    perform pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce(of_cluster, '')));
+    return (select revision from breaker where rule = of_rule and group_key = of_group) is not distinct from breaker_revision
+        and (attempts is null or attempts = (select count(*) from counted_attempts(of_cluster, rules, since, moment)));
 end $$;
 
 CREATE FUNCTION next_runs(at timestamptz, most integer, keys text[], is_full boolean) RETURNS TABLE(request request, run run)
@@ -773,6 +811,27 @@ begin
     return new;
 end $$;
 
+CREATE FUNCTION storm_counts(of_cluster text, moment timestamptz, opened_since timestamptz, began_since timestamptz, enough bigint, many bigint) RETURNS TABLE(opened bigint, arrivals bigint, unhealthy bigint)
+    LANGUAGE sql STABLE
+    AS $$
+    select
+        (select count(*) from (select from incident
+            where cluster = of_cluster and opened_at between opened_since and moment + interval '1 minute'
+              and began_at >= began_since
+            limit enough) i),
+        (select count(*) from (select from alert
+            where cluster = of_cluster and began_at between moment - interval '1 minute' and moment + interval '1 minute'
+            limit enough) a),
+        (select count(*) from (select from (
+                select distinct incident from alert
+                where cluster = of_cluster and is_active and (source like 'kubernetes/%' or source like 'verdicts/%')
+                order by incident desc) h
+            where (select i.began_at >= began_since and starts_with(i.group_key, '{"workload"')
+                   from incident i where i.id = h.incident)
+            limit many) w)
+    offset 0
+$$;
+
 CREATE FUNCTION temporary_change_guard() RETURNS trigger
     LANGUAGE plpgsql
     SET search_path TO 'public', 'pg_temp'
@@ -874,20 +933,6 @@ CREATE TABLE answer (
     CONSTRAINT answer_choice_check CHECK ((choice = ANY (ARRAY['approve'::text, 'deny'::text, 'retry'::text, 'skip'::text, 'undo'::text]))),
     CONSTRAINT answer_groups_check CHECK (((array_ndims(groups) = 1) AND (array_lower(groups, 1) = 1) AND (array_position(groups, NULL::text) IS NULL))),
     CONSTRAINT answer_times CHECK (/* each time is in the years 1 to 9999 */)
-);
-
-CREATE TABLE attempt (
-    id uuid NOT NULL,
-    incident uuid NOT NULL,
-    rule text NOT NULL,
-    cluster text,
-    doc json NOT NULL,
-    at timestamptz NOT NULL,
-    ended_at timestamptz,
-    result text,
-    signature text DEFAULT ''::text NOT NULL,
-    CONSTRAINT attempt_check CHECK (((result IS NULL) = (ended_at IS NULL))),
-    CONSTRAINT attempt_times CHECK (/* each time is in the years 1 to 9999 */)
 );
 
 CREATE TABLE audit_position (
@@ -1833,6 +1878,8 @@ CREATE INDEX attempt_rule ON attempt USING btree (rule, at);
 CREATE INDEX attempt_time ON attempt USING btree (at);
 
 CREATE INDEX breaker_blocked ON breaker USING btree (blocked_at) WHERE (blocked_at IS NOT NULL);
+
+CREATE INDEX breaker_group ON breaker USING btree (group_key);
 
 CREATE INDEX chart_at ON chart USING btree (at);
 
