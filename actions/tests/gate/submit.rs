@@ -7,8 +7,8 @@ use crate::runner::course::compute::block_queue;
 use crate::runner::environment::broken_webhook;
 use actions::runbook::{Runbook, Statement};
 use engine::gate::{Explanation, Rejection, SubmitOutcome};
-use ledger::RequestOrigin;
-use model::{Ask, Decision, Refusal, RequestId, RequestState, Target, Verdict};
+use ledger::{RequestOrigin, WaitingIncident};
+use model::{Ask, Decision, IncidentId, Refusal, RequestId, RequestState, Target, Verdict};
 use serde_json::json;
 use std::sync::{
     Arc,
@@ -250,6 +250,20 @@ async fn a_repeated_key_returns_the_request_without_a_new_plan() {
         matches!(other, SubmitOutcome::Rejected(Rejection::Refused(_))),
         "the key belongs to another command: {other:?}"
     );
+}
+
+#[tokio::test]
+async fn a_rule_that_repeats_its_request_gets_the_first_with_or_without_a_new_plan() {
+    let env = Environment::new("known_to_rule", RULES).await;
+    let the_ask = ask("console:joe", "restart", "checkout", json!({}));
+    let first = env.request(the_ask.clone()).await;
+    let waiting =
+        WaitingIncident { incident: IncidentId::new(), request: first.id, rooms: Vec::new(), due_at: env.now };
+    let origin = RequestOrigin::Rule(waiting);
+    let known = SubmitOutcome::Request { request: Box::new(env.stored(first.id).await), is_new: false };
+    assert_eq!(env.gate.submit(the_ask.clone(), &origin, env.now).await.unwrap(), known);
+    env.practice.clone().stop().await;
+    assert_eq!(env.gate.submit(the_ask, &origin, env.now).await.unwrap(), known);
 }
 
 #[tokio::test]
