@@ -257,8 +257,12 @@ async fn a_rule_that_repeats_its_request_gets_the_first_with_or_without_a_new_pl
     let env = Environment::new("known_to_rule", RULES).await;
     let the_ask = ask("console:joe", "restart", "checkout", json!({}));
     let first = env.request(the_ask.clone()).await;
-    let waiting =
-        WaitingIncident { incident: IncidentId::new(), request: first.id, rooms: Vec::new(), due_at: env.now };
+    let waiting = WaitingIncident {
+        incident: IncidentId::new(),
+        request: first.id,
+        rooms: Vec::new(),
+        due_at: env.now,
+    };
     let origin = RequestOrigin::Rule(waiting);
     let known = SubmitOutcome::Request { request: Box::new(env.stored(first.id).await), is_new: false };
     assert_eq!(env.gate.submit(the_ask.clone(), &origin, env.now).await.unwrap(), known);
