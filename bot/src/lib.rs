@@ -4,5 +4,6 @@
 pub mod cli;
 pub mod config;
 pub mod database;
+mod memory;
 pub mod serve;
 pub mod telemetry;

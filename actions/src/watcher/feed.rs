@@ -74,6 +74,7 @@ impl Feed {
             stored.get(uid).is_none_or(|known| now.duration_since(known.stored_at) >= PAUSE)
         };
         let due: Vec<(Uuid, ClusterEvent)> = self.waiting.extract_if(is_due).collect();
+        self.waiting.shrink_to(2 * self.waiting.len());
         self.stored.extend(
             due.iter().map(|(uid, event)| (*uid, StoredEvent { count: event.times, stored_at: now })),
         );

@@ -123,7 +123,7 @@ impl Inventory {
     /// Returns the changes that must be stored now.
     pub fn take(&mut self) -> SeenObjects {
         self.pending_bytes = 0;
-        let seen = self.pending.drain().map(|(_, object)| object).collect();
+        let seen = std::mem::take(&mut self.pending).into_values().collect();
         SeenObjects { seen, gone: std::mem::take(&mut self.gone) }
     }
 }

@@ -157,6 +157,7 @@ fn run_in_runtime(command: Command) -> Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .thread_stack_size(STACK_BYTES)
+        .on_thread_park(crate::memory::release_if_due)
         .enable_all()
         .build()?;
     let outcome = runtime.block_on(run(command));

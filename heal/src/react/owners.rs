@@ -141,7 +141,7 @@ impl Owners {
         let key = ListKey { cluster: name.into(), namespace: subject.namespace.clone(), kind };
         {
             let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-            cache.retain(|_, list| list.read_at.elapsed() < FRESH);
+            drop_old_lists(&mut cache);
             let timeouts = cache.iter().filter(|(other, list)| other.cluster == name && list.has_timed_out);
             let is_slow = timeouts.count() >= MAX_TIMEOUTS;
             let is_usable = |list: &&CachedList| {
@@ -170,8 +170,18 @@ impl Owners {
         };
         let list = CachedList { read_at: Instant::now(), objects: objects.clone(), has_timed_out };
         self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(key, list);
+        // After a storm, no further event may come and drop its lists.
+        let cache = self.cache.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep(FRESH).await;
+            drop_old_lists(&mut cache.lock().unwrap_or_else(PoisonError::into_inner));
+        });
         objects
     }
+}
+
+fn drop_old_lists(cache: &mut HashMap<ListKey, CachedList>) {
+    cache.retain(|_, list| list.read_at.elapsed() < FRESH);
 }
 
 fn adopt(subject: &mut Subject, workload: Option<&(String, String)>) {

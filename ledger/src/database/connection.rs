@@ -58,6 +58,11 @@ impl DbConnection {
         self.state
     }
 
+    /// Frees the buffers, which keep the size of the largest message so far.
+    pub(super) fn shrink_buffers(&mut self) {
+        self.raw.shrink_buffers();
+    }
+
     /// Waits until the server has ended all earlier statements.
     pub(super) async fn settle(&mut self) -> sqlx::Result<()> {
         self.state.finish(&self.server, self.raw.ping()).await

@@ -206,13 +206,14 @@ impl Pool {
     }
 }
 
-/// Closes the idle connections beyond [`KEPT`], until the pool is dropped.
+/// Closes the idle connections beyond [`KEPT`], and shrinks the others, until the pool is dropped.
 async fn close_surplus(pool: Weak<Shared>) {
     loop {
         sleep(SURPLUS_IDLE / 2).await;
         let Some(pool) = pool.upgrade().map(Pool) else { return };
         let surplus: Vec<Member> = {
             let mut idle = pool.idle();
+            idle.iter_mut().for_each(|member| member.connection.shrink_buffers());
             let beyond = idle.len().saturating_sub(KEPT);
             idle.extract_if(..beyond, |member| member.used_at.elapsed() >= SURPLUS_IDLE).collect()
         };
