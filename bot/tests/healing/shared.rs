@@ -5,7 +5,8 @@ use crate::environment::{self, Environment, POLICY, ROOM, Shop, report};
 use actions::policy::Scope;
 use app::cards::{draw, incident};
 use app::chat::{outbox, platform::ConsoleRooms};
-use heal::react::reconciler::reconcile;
+use heal::react::reconciler::{handle, reconcile};
+use heal::why::{Limits, Question, ReadRight, SharedReads, Sharing, ask};
 use ledger::testing::eventually;
 use ledger::{RequestFilter, VersionFilter};
 use model::incident::{Group, Handling, Incident};
@@ -303,8 +304,9 @@ async fn the_limit_of_a_namespace_counts_automatic_fixes_and_no_proposals() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_proposal_is_withdrawn_if_a_repeated_look_finds_a_symptom() {
-    let rules = folder_with_rule(r#"on alert "Errors" { then [ scale(workload, replicas: +1) ] }"#);
+async fn a_fix_needs_approval_after_a_failed_look_and_is_withdrawn_if_the_next_finds_a_symptom() {
+    // The policy allows a restart.
+    let rules = folder_with_rule(r#"on alert "Errors" { then [ restart(workload) ] }"#);
     let shop = Shop::start().await;
     let config = shop.config() + &heal_config(rules.path());
     let env =
@@ -330,6 +332,8 @@ async fn a_proposal_is_withdrawn_if_a_repeated_look_finds_a_symptom() {
     fire(&env, [labels("Errors", "shop", "orders")]).await;
     reconcile_until(&env, &["orders: "]).await;
     assert!(open_incidents(&env).await[0].1.is_cause_unread());
+    let reason = requests(&env, RequestState::Awaiting).await.remove(0).ask.approval_reason;
+    assert!(reason.as_deref().is_some_and(|why| why.contains("could not look for the cause")), "{reason:?}");
     env.faults().clear();
     reconcile_until(&env, &[]).await;
     let withdrawn = requests(&env, RequestState::Cancelled).await;
@@ -349,4 +353,88 @@ async fn a_config_map_that_somebody_has_repaired_loses_its_proposal() {
         advance(&env, 11);
         assert_eq!(proposals(&env).await, Vec::<String>::new());
     }
+}
+
+/// Creates workloads, and waits until the inventory has their releases.
+async fn release(env: &Environment, names: &[String], image: &str) {
+    let pod = json!({"containers": [{"name": "app", "image": image}]});
+    names.iter().for_each(|name| env.apply(deployment("shop", name, &pod)));
+    env.settled().await;
+    for name in names {
+        let target = Target::new("prod-eu", Some("shop"), "Deployment", name);
+        let (ledger, workload) = (&env.app.ledger, env.object("apps/v1", "Deployment", name));
+        let uid = workload["metadata"]["uid"].as_str().unwrap();
+        let digest = actions::watcher::release_digest(ledger.keys(), uid, &workload["spec"]["template"]);
+        eventually("the release", async || {
+            ledger.inventory().release_history(&target).await.unwrap().runs(&digest)
+        })
+        .await;
+    }
+}
+
+async fn have_crashed(env: &Environment, count: usize) {
+    let cluster = env.app.clusters.get("prod-eu").unwrap();
+    eventually("the crashes", async || {
+        let pods = cluster.list("v1", "Pod", Some("shop"), None, None, 999).await.unwrap();
+        pods.iter().filter(|pod| pod.to_string().contains("CrashLoopBackOff")).count() == count
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_crashing_workloads_get_their_cause_and_evidence_for_at_most_two_calls_each() {
+    let env = without_workers("shared_calls", "[heal]\n").await;
+    let names = Vec::from_iter((0..80).map(|number| format!("app-{number}")));
+    release(&env, &names, "shop/app:crash").await;
+    have_crashed(&env, names.len()).await;
+    fire(&env, names.iter().map(|name| labels("KubePodCrashLooping", "shop", name))).await;
+    let (open, before) = (open_incidents(&env).await, env.faults().calls());
+    assert_eq!(open.len(), names.len());
+    let mut tasks = tokio::task::JoinSet::new();
+    for incident in open {
+        let healer = env.app.healer.clone();
+        tasks.spawn(async move { Box::pin(handle(&healer, incident)).await.unwrap() });
+    }
+    tasks.join_all().await;
+    let has_evidence = |(_, handling): &(Incident, Handling)| handling.seen.is_some();
+    eventually("the evidence", async || open_incidents(&env).await.iter().all(has_evidence)).await;
+    let calls = env.faults().calls() - before;
+    assert!(calls <= 2 * names.len() as u64, "{calls} calls");
+    for (_, handling) in open_incidents(&env).await {
+        let (cause, seen) = (handling.cause().unwrap(), handling.seen.as_ref().unwrap());
+        assert!(matches!(cause.finding.fault, diagnosis::Fault::Crash { .. }), "{cause:?}");
+        let is_own = |pod: &str| pod.starts_with(&format!("{}-", cause.subject.name));
+        assert!(seen.pod.as_deref().is_some_and(is_own) && !seen.log.is_empty(), "{seen:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_look_does_not_use_a_list_from_before_the_last_release_of_its_workload() {
+    let env = without_workers("shared_stale", "[heal]\n").await;
+    let names = Vec::from_iter((0..4).map(|number| format!("app-{number}")));
+    release(&env, &names, IMAGE).await;
+    advance(&env, 3);
+    let (cluster, now) = (&env.app.clusters.get("prod-eu").unwrap(), env.app.now());
+    let sharing = Sharing { reads: SharedReads::default(), after: now - Duration::from_secs(1) };
+    // All looks have the same time, so that only the release can outdate the lists.
+    let look = async |name: &str| {
+        let question = Question {
+            cluster,
+            ledger: Some(&env.app.ledger),
+            sharing: Some(sharing.clone()),
+            scope: diagnosis::Scope::Workload(diagnosis::ObjectRef::new("Deployment", "shop", name)),
+            alert: None,
+            now,
+            limits: Limits::PERSON,
+            rights: &|_: &str| ReadRight::Logs,
+        };
+        Box::pin(ask(question)).await.unwrap().findings
+    };
+    for name in &names {
+        assert!(look(name).await.is_empty());
+    }
+    release(&env, &names[..1], "shop/app:crash").await;
+    have_crashed(&env, 1).await;
+    let findings = look(&names[0]).await;
+    assert!(findings.first().is_some_and(|one| one.change.is_some()), "{findings:?}");
 }
