@@ -299,15 +299,21 @@ impl Cluster {
         self.tell_practice("exec", answers).await
     }
 
+    /// Returns how many calls the practice cluster has got from all its clients.
+    pub async fn calls(&self) -> Result<u64> {
+        let answer = http::client().get(self.practice_url("calls").await?).send().await?;
+        Ok(answer.error_for_status()?.json().await?)
+    }
+
     async fn tell_practice(&self, what: &str, body: Value) -> Result<()> {
-        let config = Config::from_custom_kubeconfig(
-            Kubeconfig::read_from(&self.kubeconfig)?,
-            &KubeConfigOptions::default(),
-        )
-        .await?;
-        let url = format!("{}practice/{what}", config.cluster_url);
-        http::client().post(url).json(&body).send().await?.error_for_status()?;
+        http::client().post(self.practice_url(what).await?).json(&body).send().await?.error_for_status()?;
         Ok(())
+    }
+
+    async fn practice_url(&self, what: &str) -> Result<String> {
+        let kubeconfig = Kubeconfig::read_from(&self.kubeconfig)?;
+        let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+        Ok(format!("{}practice/{what}", config.cluster_url))
     }
 
     /// Returns host and port of the practice cluster's metrics, or `None` for a real cluster.

@@ -1,8 +1,9 @@
-//! Measures the cards, requests and times of a storm: `./dev bench storm [WORKLOADS] [CAUSE]`.
+//! Measures the calls, cards, requests, times and memory of a storm: `./dev bench storm [WORKLOADS] [CAUSE]`.
 //!
-//! The workloads are in ten namespaces. With the cause `configuration`, each namespace gets a bad
-//! ConfigMap. With `releases`, each workload gets a bad release. A workload of another namespace gets
-//! a bad release right after the flood. Runs the real programs, with the shipped rules.
+//! The workloads are in ten namespaces. With the cause `unknown`, all crash, and no edit explains it.
+//! With `configuration`, each namespace gets a bad ConfigMap. With `releases`, each workload gets a
+//! bad release. In these two, a workload of another namespace gets a bad release right after the
+//! flood. Runs the real programs, with the shipped rules.
 
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
@@ -25,10 +26,17 @@ const PATIENCE: Duration = Duration::from_mins(15);
 const POLL: Duration = Duration::from_millis(250);
 /// Kubernetes has times in whole seconds, so an effect must follow its cause by more.
 const LATER: Duration = Duration::from_secs(2);
+/// Memory counts as returned below this multiple of the memory before the storm.
+const CALM: f64 = 1.2;
+const CALM_WITHIN: Duration = Duration::from_mins(5);
 
 const PODS: &str = "select count(*) from known_object where kind = 'Pod' and namespace like 'storm-%'";
+const WATCHED: &str = "select count(*) from watched_cluster";
 const MAP_VERSIONS: &str =
     "select count(*) from object_version where kind = 'ConfigMap' and name = 'settings'";
+/// A look that the cluster has not answered does not count.
+const LOOKED_AT: &str = "select count(distinct group_key) from incident where namespace like 'storm-%'
+    and (handling -> 'diagnosis')::text not like '%is_unread%'";
 const UNRELATED: &str = "select count(*) from request where name = 'unrelated'";
 /// A request also changes its target, which for `restore` is no workload.
 const PROPOSED: &str = "select coalesce(sum(cardinality(changes) - (action = 'restore')::int), 0)::bigint
@@ -45,13 +53,56 @@ pub async fn measure(words: &[String]) -> Result<()> {
     let size = words.first().map_or(Ok(WORKLOADS), |word| word.parse()).context("the number of workloads")?;
     ensure!((2 * NAMESPACES..=200 * NAMESPACES).contains(&size), "a storm has 20 to 2,000 workloads");
     let only = words.get(1).map(String::as_str);
-    ensure!(matches!(only, None | Some("configuration" | "releases")), "choose configuration or releases");
+    let causes = ["unknown", "configuration", "releases"];
+    ensure!(only.is_none_or(|only| causes.contains(&only)), "choose one of {}", causes.join(", "));
+    let is_chosen = |cause: &str| only.is_none_or(|only| only == cause);
     figure::head();
-    if only != Some("releases") {
-        bad_config_maps(&Storm::start(size).await?).await?;
+    if is_chosen("unknown") {
+        crashes(&Storm::start(size, false).await?).await?;
     }
-    if only != Some("configuration") {
-        bad_releases(&Storm::start(size).await?).await?;
+    if is_chosen("configuration") {
+        bad_config_maps(&Storm::start(size, true).await?).await?;
+    }
+    if is_chosen("releases") {
+        bad_releases(&Storm::start(size, true).await?).await?;
+    }
+    Ok(())
+}
+
+/// No rule has a proposal, so this measures only the looks.
+async fn crashes(storm: &Storm) -> Result<()> {
+    let pid = storm.env.replicas[0].process.pid().context("a pid")?;
+    let memory = || anyhow::Ok((figure::memory(pid)?, figure::own_memory(pid)?));
+    // A new ConfigMap is no edit, and so no cause.
+    storm.configure("crash").await?;
+    storm.until(MAP_VERSIONS, NAMESPACES).await?.context("the ConfigMaps are not in the inventory")?;
+    let (before, calls, cpu) = (memory()?, storm.env.cluster.calls().await?, figure::cpu_time(pid)?);
+    let (began, machine) = (Instant::now(), Machine::begin());
+    let own_calls = storm.replace_pods().await?;
+    let alerted = Instant::now();
+    storm.send(storm.flood("warning")).await?;
+    let looked = storm.until(LOOKED_AT, storm.size).await?;
+    let (calls, cpu) = (storm.env.cluster.calls().await? - calls - own_calls, figure::cpu_time(pid)? - cpu);
+    let each = |total: f64| total / storm.size as f64;
+    row(&format!("{} workloads crash: first fault until all are looked at", storm.size), seconds(began, looked), "");
+    row("  from the last fault and its alerts", seconds(alerted, looked), "<= 5 s");
+    row("  API calls per workload", format!("{:.2}", each(calls as f64)), "<= 2");
+    row("  Petrel's CPU time per workload", format!("{:.1} ms", each(cpu.as_secs_f64() * 1000.0)), "");
+    machine.end().row();
+    let (ended, mut after) = (Instant::now(), memory()?);
+    let right_after = after;
+    while after.0 > CALM * before.0 && ended.elapsed() < CALM_WITHIN {
+        tokio::time::sleep(POLL).await;
+        after = memory()?;
+    }
+    let waited = format!("{} s later, with open incidents", ended.elapsed().as_secs());
+    for (when, (all, own), target) in [
+        ("before", before, String::new()),
+        ("after the looks", right_after, String::new()),
+        (waited.as_str(), after, format!("<= {:.0} MB", CALM * before.0)),
+    ] {
+        row(&format!("  resident memory: {when}"), format!("{all:.0} MB"), &target);
+        row("    without the pages of files", format!("{own:.0} MB"), "");
     }
     Ok(())
 }
@@ -61,14 +112,7 @@ async fn bad_config_maps(storm: &Storm) -> Result<()> {
     storm.until(MAP_VERSIONS, 2 * NAMESPACES).await?.context("the edits are not in the inventory")?;
     tokio::time::sleep(LATER).await;
     let (began, machine) = (Instant::now(), Machine::begin());
-    // Pods read their ConfigMap when they start.
-    let client = connect(&storm.env.cluster.kubeconfig).await?;
-    for number in 0..NAMESPACES {
-        let pods: Api<Pod> = Api::namespaced(client.clone(), &namespace(number));
-        for pod in pods.list(&ListParams::default()).await? {
-            pods.delete(&pod.name_any(), &DeleteParams::default().grace_period(0)).await?;
-        }
-    }
+    storm.replace_pods().await?;
     let title = format!("{} workloads, {NAMESPACES} bad ConfigMaps", storm.size);
     storm.report(&title, "warning", began, NAMESPACES).await?;
     let waiting = "select id::text from request where state = 'awaiting' and namespace like 'storm-%'";
@@ -99,7 +143,7 @@ struct Storm {
 
 impl Storm {
     /// Starts a cluster with healthy workloads, and a replica that knows them.
-    async fn start(size: usize) -> Result<Storm> {
+    async fn start(size: usize, has_config_maps: bool) -> Result<Storm> {
         let config = hook::CONFIG
             .replace("clusters = [\"test\"]", "clusters = [\"test\"]\nper_minute = 1000000")
             .replace("[heal]\n", "[heal]\npack = true\n");
@@ -112,12 +156,16 @@ impl Storm {
                 json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace(number)}});
             storm.env.cluster.apply(&object, false).await?;
         }
-        storm.configure("good").await?;
+        if has_config_maps {
+            storm.configure("good").await?;
+        }
         storm.release(GOOD).await?;
         storm.env.cluster.deployment("unrelated", 1).await?;
         storm.env.start().await?;
         storm.until(PODS, size).await?.context("the pods are not in the inventory")?;
-        storm.until(MAP_VERSIONS, NAMESPACES).await?.context("the ConfigMaps are not in the inventory")?;
+        let maps = if has_config_maps { NAMESPACES } else { 0 };
+        storm.until(MAP_VERSIONS, maps).await?.context("the ConfigMaps are not in the inventory")?;
+        storm.until(WATCHED, 1).await?.context("the inventory is not complete")?;
         tokio::time::sleep(LATER).await;
         Ok(storm)
     }
@@ -137,8 +185,35 @@ impl Storm {
             workload["metadata"]["namespace"] = namespace(number).into();
             let container = &mut workload["spec"]["template"]["spec"]["containers"][0];
             container["image"] = image.into();
-            container["envFrom"] = json!([{"configMapRef": {"name": "settings"}}]);
+            container["envFrom"] = json!([{"configMapRef": {"name": "settings", "optional": true}}]);
             self.env.cluster.apply(&workload, false).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes all pods, because pods read their ConfigMap when they start. Returns the number of calls.
+    async fn replace_pods(&self) -> Result<u64> {
+        let (client, mut calls) = (connect(&self.env.cluster.kubeconfig).await?, 0);
+        for number in 0..NAMESPACES {
+            let pods: Api<Pod> = Api::namespaced(client.clone(), &namespace(number));
+            calls += 1;
+            for pod in pods.list(&ListParams::default()).await? {
+                pods.delete(&pod.name_any(), &DeleteParams::default().grace_period(0)).await?;
+                calls += 1;
+            }
+        }
+        Ok(calls)
+    }
+
+    fn flood(&self, severity: &str) -> Vec<Value> {
+        (0..self.size).map(|number| crash_alert(&namespace(number), &format!("w{number}"), severity)).collect()
+    }
+
+    async fn send(&self, alerts: Vec<Value>) -> Result<()> {
+        let hook = Hook::new(&self.env.replicas[0].base);
+        for message in alerts.chunks(500) {
+            let (status, answer) = hook.tell(message).await?;
+            ensure!(status.is_success(), "{status}: {answer}");
         }
         Ok(())
     }
@@ -148,19 +223,9 @@ impl Storm {
         let change = json!({"spec": {"template": {"spec": {"containers": [{"name": "app", "image": BAD}]}}}});
         self.env.cluster.patch_as_someone_else("apps/v1", "Deployment", "unrelated", change).await?;
         let released = Instant::now();
-        let crashes = |namespace: &str, name: &str, severity: &str| {
-            let labels = json!({"alertname": "KubePodCrashLooping", "namespace": namespace,
-                "deployment": name, "severity": severity});
-            alert(labels, Timestamp::now(), None)
-        };
-        let flood = (0..self.size).map(|number| crashes(&namespace(number), &format!("w{number}"), severity));
-        let alerts: Vec<Value> =
-            flood.chain([crashes(&self.env.cluster.namespace, "unrelated", "critical")]).collect();
-        let hook = Hook::new(&self.env.replicas[0].base);
-        for message in alerts.chunks(500) {
-            let (status, answer) = hook.tell(message).await?;
-            ensure!(status.is_success(), "{status}: {answer}");
-        }
+        let mut alerts = self.flood(severity);
+        alerts.push(crash_alert(&self.env.cluster.namespace, "unrelated", "critical"));
+        self.send(alerts).await?;
         let (unrelated, proposed) =
             tokio::try_join!(self.until(UNRELATED, 1), self.until(PROPOSED, self.size))?;
         tokio::time::sleep(LATER).await;
@@ -193,6 +258,12 @@ impl Storm {
         }
         Ok(None)
     }
+}
+
+fn crash_alert(namespace: &str, name: &str, severity: &str) -> Value {
+    let labels = json!({"alertname": "KubePodCrashLooping", "namespace": namespace,
+        "deployment": name, "severity": severity});
+    alert(labels, Timestamp::now(), None)
 }
 
 fn namespace(number: usize) -> String {

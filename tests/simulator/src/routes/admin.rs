@@ -1,6 +1,6 @@
 //! The admin API of a practice cluster, for tests that run the cluster in a separate process. It
-//! has the paths `/practice/faults`, `/practice/exec`, `/practice/audit`, and `/practice/metrics`
-//! for Prometheus. It needs no token, because it is only on loopback.
+//! has the paths `/practice/faults`, `/practice/exec`, `/practice/audit`, `/practice/calls`, and
+//! `/practice/metrics` for Prometheus. It needs no token, because it is only on loopback.
 
 use super::Answer;
 use crate::cluster::Cluster;
@@ -46,6 +46,7 @@ pub(crate) fn answer(
             });
             Ok(Answer::Json(200, json!({"ok": true})))
         }
+        ("GET", Some("calls")) => Ok(Answer::Json(200, json!(cluster.faults.calls()))),
         ("GET", Some("audit")) => {
             let entries = cluster.lock().trail.entries();
             Ok(Answer::Json(200, json!(entries)))
