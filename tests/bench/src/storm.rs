@@ -84,7 +84,11 @@ async fn crashes(storm: &Storm) -> Result<()> {
     let looked = storm.until(LOOKED_AT, storm.size).await?;
     let (calls, cpu) = (storm.env.cluster.calls().await? - calls - own_calls, figure::cpu_time(pid)? - cpu);
     let each = |total: f64| total / storm.size as f64;
-    row(&format!("{} workloads crash: first fault until all are looked at", storm.size), seconds(began, looked), "");
+    row(
+        &format!("{} workloads crash: first fault until all are looked at", storm.size),
+        seconds(began, looked),
+        "",
+    );
     row("  from the last fault and its alerts", seconds(alerted, looked), "<= 5 s");
     row("  API calls per workload", format!("{:.2}", each(calls as f64)), "<= 2");
     row("  Petrel's CPU time per workload", format!("{:.1} ms", each(cpu.as_secs_f64() * 1000.0)), "");
@@ -206,7 +210,9 @@ impl Storm {
     }
 
     fn flood(&self, severity: &str) -> Vec<Value> {
-        (0..self.size).map(|number| crash_alert(&namespace(number), &format!("w{number}"), severity)).collect()
+        (0..self.size)
+            .map(|number| crash_alert(&namespace(number), &format!("w{number}"), severity))
+            .collect()
     }
 
     async fn send(&self, alerts: Vec<Value>) -> Result<()> {
