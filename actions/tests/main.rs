@@ -8,6 +8,7 @@ mod environment;
 mod gate;
 mod host;
 mod inspection;
+mod layout;
 mod metric;
 mod policy;
 mod query;

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 const DAY: i64 = 24 * 3600;
 
-fn seen(kind: &str, name: &str, uid: u128, doc: Value, second: i64) -> SeenObject {
+pub fn seen(kind: &str, name: &str, uid: u128, doc: Value, second: i64) -> SeenObject {
     let object = KnownObject {
         cluster: "prod-eu".into(),
         kind: kind.into(),
@@ -39,7 +39,7 @@ fn seen(kind: &str, name: &str, uid: u128, doc: Value, second: i64) -> SeenObjec
     SeenObject { object, digest: second, configurations }
 }
 
-async fn store(ledger: &Ledger, seen: Vec<SeenObject>, gone: &[u128], second: i64) {
+pub async fn store(ledger: &Ledger, seen: Vec<SeenObject>, gone: &[u128], second: i64) {
     let gone = gone.iter().map(|uid| Uuid::from_u128(*uid)).collect();
     let lease = ledger.replicas().take_lease("watcher", "first", LEASE).await.unwrap().unwrap();
     ledger
@@ -49,7 +49,7 @@ async fn store(ledger: &Ledger, seen: Vec<SeenObject>, gone: &[u128], second: i6
         .unwrap();
 }
 
-fn deployment(image: &str, replicas: u32) -> Value {
+pub fn deployment(image: &str, replicas: u32) -> Value {
     json!({"spec": {"replicas": replicas, "template": {"spec": {"containers": [{"name": "app", "image": image}]}}}})
 }
 

@@ -11,6 +11,7 @@ mod changes;
 mod forged;
 mod incidents;
 mod people;
+mod plans;
 mod pooler;
 mod private;
 mod queries;
