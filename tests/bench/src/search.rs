@@ -1,4 +1,4 @@
-//! Measures a search without a hit among a million requests: `./dev bench search`.
+//! Measures searches and filters without a hit among a million requests: `./dev bench search`.
 //!
 //! SQL copies one request with other words. The copies have no valid signatures, which does not
 //! matter to a search that finds none of them. An argument sets the number of requests.
@@ -24,18 +24,31 @@ pub async fn measure(requests: Option<&String>) -> Result<()> {
     let console = Console::sign_in(&env.replicas[0].base, &token("ann")).await?;
     figure::head();
     for path in ["/search?q=zebra", "/search?q=restart+zebra", "/requests?state=all&text=zebra"] {
-        let mut ms = Vec::new();
-        for _ in 0..TIMES {
-            let asked = Instant::now();
-            let page = console.page(path).await?;
-            ms.push(asked.elapsed().as_secs_f64() * 1000.0);
-            ensure!(!page.contains("deploy/cart"), "{path} has a hit");
-        }
-        ms.sort_by(f64::total_cmp);
-        let median = format!("{:.1} ms", percentile(&ms, 0.5));
+        let median = median(path, async |_| console.page(path).await).await?;
         row(&format!("{path} among {requests} requests: median"), median, "<= 50 ms");
     }
+    for line in [
+        "requests --state failed",
+        "requests --state failed --state rolled_back",
+        "requests --all --by bob",
+    ] {
+        let ask = async |time| ann.ask(&format!("{line} {time}"), line).await.map(|answer| answer.to_string());
+        row(&format!("{line} among {requests}: median"), median(line, ask).await?, "<= 20 ms");
+    }
     Ok(())
+}
+
+/// Returns the median time of a search. `search` gets the number of the attempt.
+async fn median(what: &str, search: impl AsyncFn(usize) -> Result<String>) -> Result<String> {
+    let mut ms = Vec::new();
+    for time in 0..TIMES {
+        let asked = Instant::now();
+        let answer = search(time).await?;
+        ms.push(asked.elapsed().as_secs_f64() * 1000.0);
+        ensure!(!answer.contains("deploy/cart"), "{what} has a hit");
+    }
+    ms.sort_by(f64::total_cmp);
+    Ok(format!("{:.1} ms", percentile(&ms, 0.5)))
 }
 
 async fn copy_request(env: &Environment, copies: i64) -> Result<()> {

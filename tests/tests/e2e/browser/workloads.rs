@@ -2,7 +2,10 @@
 
 use super::driver::{Browser, DESKTOP};
 use super::{start_in_room, url};
+use ledger::InventoryFilter;
+use model::ObjectDetails;
 use serde_json::json;
+use standins::wait;
 use std::fs;
 use tests::environment::Environment;
 use tests::hook;
@@ -133,8 +136,14 @@ async fn cancel_one_of_two_maintenances(ann: &Browser, env: &Environment) {
     assert!(left.contains("disks") && !left.contains("kernel"), "{left}");
 }
 
-/// Runs the check of replicas, and opens its findings.
-async fn inspect(ann: &Browser, env: &Environment) {
+/// Runs the check of replicas when the inventory has a change of `checkout`, and opens its findings.
+async fn inspect(ann: &Browser, env: &Environment, has_change: fn(&ObjectDetails) -> bool) {
+    let (namespace, name) = (Some(env.cluster.namespace.clone()), Some("checkout".into()));
+    let filter = InventoryFilter { namespace, name, limit: 10, ..InventoryFilter::default() };
+    wait::until("the change in the inventory", || async {
+        env.ledger.inventory().list(&filter).await.ok()?.into_iter().find(|one| has_change(&one.details))
+    })
+    .await;
     let key = uuid::Uuid::new_v4().to_string();
     env.api("ann").ask_until_accepted(&key, "inspect test --only replicas").await;
     ann.open(&url(env, "/inspections/test")).await;
@@ -145,7 +154,7 @@ async fn accept_a_finding_and_take_it_back(ann: &Browser, env: &Environment) {
     let service =
         json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "checkout"}, "spec": spec});
     env.cluster.create(service).await.expect("a Service");
-    inspect(ann, env).await;
+    inspect(ann, env, |details| details.service.is_some()).await;
     ann.click("a[aria-label='Accept checkout']").await;
     ann.type_into("main [name=why]", "it moves soon").await;
     ann.click_on("Send").await;
@@ -165,7 +174,7 @@ async fn open_findings_after(ann: &Browser, answer: &str, env: &Environment) {
 async fn assert_a_single_pod_solves_nothing(ann: &Browser, env: &Environment) {
     let one = json!({"spec": {"replicas": 1}});
     env.cluster.patch_as_someone_else("apps/v1", "Deployment", "checkout", one).await.expect("a change");
-    inspect(ann, env).await;
+    inspect(ann, env, |details| details.template.is_some() && details.desired == Some(1)).await;
     ann.wait_for_text("section[aria-label='Services with a single pod']", "checkout").await;
     let solved =
         "return document.querySelector('[aria-label=Solved]')?.textContent.includes('checkout') ?? false";
