@@ -21,7 +21,8 @@ async fn inventory_of(name: &str, cluster: &Cluster, objects: Vec<Value>) -> Led
         SeenObject { object, digest: 0, configurations: Vec::new() }
     };
     let batch = SeenObjects { seen: objects.into_iter().map(seen).collect(), gone: Vec::new() };
-    let lease = ledger.replicas().take_lease("watcher", "test", Duration::from_secs(30)).await.unwrap().unwrap();
+    let lease =
+        ledger.replicas().take_lease("watcher", "test", Duration::from_secs(30)).await.unwrap().unwrap();
     ledger.inventory().store_inventory(&lease, cluster.name(), &batch, cluster.now()).await.unwrap();
     ledger.inventory().mark_inventory_current(cluster.name(), &[], cluster.now()).await.unwrap();
     ledger
@@ -66,7 +67,8 @@ async fn the_pods_that_a_rule_is_about_keep_their_shape() {
     ]);
     let ledger = inventory_of("layout_rules", cluster, objects).await;
     let whole = Layout::read(cluster, Some(&ledger)).await.unwrap();
-    let one_of = json!({"matchExpressions": [{"key": "app", "operator": "In", "values": ["app-0", "app-2"]}]});
+    let one_of =
+        json!({"matchExpressions": [{"key": "app", "operator": "In", "values": ["app-0", "app-2"]}]});
     // The nodes have 3, 0, 2 and 2 free cores.
     for (name, more, room) in [
         ("web", json!({}), 7),
@@ -80,7 +82,8 @@ async fn the_pods_that_a_rule_is_about_keep_their_shape() {
         let focused = Layout::read_for(cluster, Some(&ledger), &[&shape]).await.unwrap();
         assert_eq!([&focused, &whole].map(|layout| layout.room_for(&shape, 99)), [room; 2], "{name}: {more}");
     }
-    let sums = |node: &ClusterNode| (node.workloads, (node.requested.cpu * 1000.0).round(), node.overhead.cpu);
+    let sums =
+        |node: &ClusterNode| (node.workloads, (node.requested.cpu * 1000.0).round(), node.overhead.cpu);
     let nodes = Layout::read_nodes(cluster, Some(&ledger)).await.unwrap();
     assert_eq!(Vec::from_iter(nodes.iter().map(sums)), Vec::from_iter(whole.nodes.iter().map(sums)));
 }
@@ -90,6 +93,7 @@ async fn other_workloads_of_one_size_are_one_row() {
     let environment = Environment::empty().await;
     let ledger = inventory_of("layout_rows", &environment.cluster, busy_nodes()).await;
     let focus = PodFocus { owners: ["StatefulSet/app-7".to_string()].into(), ..PodFocus::default() };
-    let pods = ledger.inventory().grouped_pods(environment.cluster.name(), Some(&focus)).await.unwrap().unwrap();
+    let pods =
+        ledger.inventory().grouped_pods(environment.cluster.name(), Some(&focus)).await.unwrap().unwrap();
     assert_eq!((pods.alike.len(), pods.others.len(), pods.others[0].1.len()), (1, 1, 99));
 }

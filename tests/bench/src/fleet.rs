@@ -61,7 +61,8 @@ async fn until_filled(env: &Environment) -> Result<()> {
 /// Returns the blocks of the inventory's tables that Postgres touches for the first inventory of a
 /// cluster with this many Deployments, each with one pod.
 async fn first_blocks(deployments: u32) -> Result<i64> {
-    let config = PracticeConfig { name: "fleet".into(), nodes: deployments / 50, ..PracticeConfig::default() };
+    let config =
+        PracticeConfig { name: "fleet".into(), nodes: deployments / 50, ..PracticeConfig::default() };
     let practice = Practice::start(config).await?;
     for number in 0..deployments {
         let mut deployment = tests::cluster::deployment(&format!("app-{number}"), 1);

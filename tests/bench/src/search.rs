@@ -27,12 +27,11 @@ pub async fn measure(requests: Option<&String>) -> Result<()> {
         let median = median(path, async |_| console.page(path).await).await?;
         row(&format!("{path} among {requests} requests: median"), median, "<= 50 ms");
     }
-    for line in [
-        "requests --state failed",
-        "requests --state failed --state rolled_back",
-        "requests --all --by bob",
-    ] {
-        let ask = async |time| ann.ask(&format!("{line} {time}"), line).await.map(|answer| answer.to_string());
+    for line in
+        ["requests --state failed", "requests --state failed --state rolled_back", "requests --all --by bob"]
+    {
+        let ask =
+            async |time| ann.ask(&format!("{line} {time}"), line).await.map(|answer| answer.to_string());
         row(&format!("{line} among {requests}: median"), median(line, ask).await?, "<= 20 ms");
     }
     Ok(())
