@@ -1963,13 +1963,13 @@ CREATE INDEX investigation_incident ON investigation USING btree (incident, aske
 
 CREATE UNIQUE INDEX investigation_open ON investigation USING btree (incident, actor) WHERE (due_at IS NOT NULL);
 
-CREATE INDEX known_object_existing ON known_object USING btree (cluster, kind) WHERE (gone_at IS NULL);
+CREATE INDEX known_object_existing ON known_object USING btree (cluster, kind, namespace, name) WHERE ((gone_at IS NULL) AND (kind IS NOT NULL));
 
 CREATE INDEX known_object_gone ON known_object USING btree (gone_at) WHERE (gone_at IS NOT NULL);
 
-CREATE INDEX known_object_name ON known_object USING btree (cluster, kind, namespace, name);
+CREATE INDEX known_object_name ON known_object USING btree (cluster, kind, namespace, name) WHERE (kind IS NOT NULL);
 
-CREATE INDEX known_object_owner ON known_object USING btree (cluster, namespace, owner);
+CREATE INDEX known_object_owner ON known_object USING btree (cluster, namespace, owner) WHERE (owner IS NOT NULL);
 
 CREATE INDEX load_day_old ON load_day USING btree (day);
 
