@@ -1,10 +1,7 @@
-//! Measures the speed of the log engine. Run it with `./dev bench patrol`.
+//! Measures the speed of the log engine.
 //! If mtail and ripgrep are installed, they search the same log with the same expressions.
 
-#![allow(clippy::disallowed_methods, reason = "the agent compares with the times of files")]
-
-mod workload;
-
+use super::workload::{RULES, free_text, message, pattern, word};
 use jiff::Timestamp;
 use patrol::{
     engine::{AfterInput, CompiledRules, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk},
@@ -17,7 +14,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use workload::{RULES, free_text, message, pattern, word};
+use tests::figure::row;
 
 const LINES: usize = 2_000_000;
 /// mtail gets fewer lines, because it would need minutes for all of them.
@@ -25,15 +22,10 @@ const LINES_OF_MTAIL: usize = 50_000;
 /// The target rate on two cores, in lines per second.
 const RATE: u64 = 1_360_000;
 
-fn main() -> io::Result<()> {
-    println!("{:<70} {:>14} {:>14}", "figure", "measured", "target");
+pub fn measure() -> io::Result<()> {
     json();
     free();
     plain()
-}
-
-fn row(figure: &str, measured: String, target: &str) {
-    println!("{figure:<70} {measured:>14} {target:>14}");
 }
 
 fn rules(count: usize) -> Arc<CompiledRules> {

@@ -1,7 +1,7 @@
 //! Measures the memory and the delay of log patrol, and the time of an inspection: `./dev bench
 //! patrol`, which also measures the engine. With the argument `test`, measures only `patrol test`.
 
-#[path = "../../../heal/patrol/benches/workload.rs"]
+mod engine;
 mod workload;
 
 use super::fleet;
@@ -28,6 +28,7 @@ pub async fn measure(only: Option<&String>) -> Result<()> {
     if only.is_some_and(|only| only == "test") {
         return Ok(());
     }
+    engine::measure()?;
     let machine = Machine::begin();
     for (rules, target) in [(RULES, "<= 20 MB"), (RULES / 10, "<= 12 MB")] {
         memory(rules, target).await?;
