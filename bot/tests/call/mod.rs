@@ -83,7 +83,7 @@ async fn report_about(app: &App, deployment: &str, status: &str, began: Timestam
     });
     environment::report(app, json!([alert]), now).await;
     let lease = SignedDuration::from_secs(30);
-    for incident in app.ledger.incidents().claim_incidents(10, &[], None, lease, now).await.unwrap() {
+    for incident in app.ledger.incidents().claim_incidents(10, &[], None, lease, now).await.unwrap().claimed {
         reconciler::reconcile(&app.healer, incident, now).await.unwrap();
     }
 }

@@ -245,6 +245,7 @@ async fn a_rule_notifies_people_and_waits_before_it_requests_the_action() {
             .claim_incidents(10, &[], None, SignedDuration::from_secs(1), now)
             .await
             .unwrap()
+            .claimed
         {
             reconciler::reconcile(&env.app.healer, stored, now).await.unwrap();
         }
@@ -280,7 +281,7 @@ async fn a_replica_without_a_new_cluster_leaves_its_incident_to_another_one() {
     EventAssigner::default().next_batch(&env.app.healer, || now).await.unwrap();
     let lease = SignedDuration::from_secs(1);
     for (replica, now) in [(&old, now), (&env.app, now + lease * 2)] {
-        for stored in ledger.incidents().claim_incidents(10, &[], None, lease, now).await.unwrap() {
+        for stored in ledger.incidents().claim_incidents(10, &[], None, lease, now).await.unwrap().claimed {
             reconciler::handle(&replica.healer, stored).await.unwrap();
         }
     }

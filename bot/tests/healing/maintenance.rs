@@ -143,7 +143,8 @@ async fn no_command_of_a_condition_runs_during_maintenance_or_after_a_takeover()
         .incidents()
         .claim_incidents(10, &[], None, SignedDuration::ZERO, sim.now)
         .await
-        .unwrap();
+        .unwrap()
+        .claimed;
     assert!(due.is_empty(), "the reconciler waits before it tries the rules again");
 
     sim.intervene(&actor("bob"), Intervention::HandBack).await;

@@ -144,7 +144,7 @@ impl Simulation {
     async fn reconcile(&self) {
         let lease = SignedDuration::from_secs(30);
         for incident in
-            self.app.ledger.incidents().claim_incidents(10, &[], None, lease, self.now).await.unwrap()
+            self.app.ledger.incidents().claim_incidents(10, &[], None, lease, self.now).await.unwrap().claimed
         {
             reconciler::reconcile(&self.app.healer, incident, self.now).await.unwrap();
         }

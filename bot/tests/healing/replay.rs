@@ -74,6 +74,7 @@ async fn replay_shows_what_changed_rules_would_have_done_in_past_incidents() {
         .claim_incidents(10, &[], None, SignedDuration::from_secs(30), now)
         .await
         .unwrap()
+        .claimed
     {
         reconciler::reconcile(&app.healer, stored, now).await.unwrap();
     }

@@ -12,7 +12,8 @@ use serde_json::json;
 /// Handles the incidents that are due. Returns their number.
 async fn look(sim: &Simulation) -> usize {
     let lease = SignedDuration::from_secs(30);
-    let due = sim.app.ledger.incidents().claim_incidents(10, &[], None, lease, sim.now).await.unwrap();
+    let due =
+        sim.app.ledger.incidents().claim_incidents(10, &[], None, lease, sim.now).await.unwrap().claimed;
     for incident in &due {
         reconciler::reconcile(&sim.app.healer, incident.clone(), sim.now).await.unwrap();
     }

@@ -111,5 +111,5 @@ pub async fn after_unknown_result(healer: &Healer, id: IncidentId, now: Timestam
         let change = HealingChange { waits_for, ..HealingChange::new(incident, handling, now) };
         (Some(after_healing(change, &healer.rooms, Some(RequestState::Unknown))), ())
     };
-    healer.ledger.incidents().change_incident(id, &HistoryWindow::default(), now, decide).await.map(drop)
+    healer.ledger.incidents().change_incident(id, &HistoryWindow::nothing(), now, decide).await.map(drop)
 }

@@ -111,7 +111,7 @@ pub async fn work(healer: Healer) {
         let is_scan = now >= next_scan;
         let only = (!is_scan).then_some(&heard);
         let claims =
-            healer.ledger.incidents().claim_in_turn(limit as u32, &except, only, LEASE, healer.now());
+            healer.ledger.incidents().claim_incidents(limit as u32, &except, only, LEASE, healer.now());
         let Claims { claimed, next } = claims.await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot claim incidents; trying again");
             Claims::default()

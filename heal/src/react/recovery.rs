@@ -168,7 +168,7 @@ pub(super) async fn notice(
         let next = (change.incident.clone(), change.handling.clone());
         (Some(change), Some(next))
     };
-    let none = HistoryWindow::default();
+    let none = HistoryWindow::nothing();
     Ok(healer.ledger.incidents().change_incident(incident.id, &none, now, decide).await?.flatten())
 }
 

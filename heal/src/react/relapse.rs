@@ -52,7 +52,7 @@ pub async fn link(
         change.entries.push(not_helped(earlier, fix));
         (Some(change), Some((incident, handling)))
     };
-    let none = HistoryWindow::default();
+    let none = HistoryWindow::nothing();
     Ok(healer.ledger.incidents().change_incident(incident.id, &none, now, store).await?.flatten())
 }
 

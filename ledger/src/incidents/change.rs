@@ -57,8 +57,7 @@ impl Incidents<'_> {
         let Some((state, basis)) = self.read_state(&mut *tx, id, since, now).await? else { return Ok(None) };
         let (change, outcome) = decide(state);
         let Some(change) = change else { return Ok(Some(outcome)) };
-        // The healings of a rule in other clusters can still change. Nothing else can.
-        let basis = Basis { attempts: None, ..basis };
+        let basis = Basis { cluster: None, ..basis };
         let wakes = Box::pin(self.store(&mut tx, basis, since, &change, now)).await?;
         let wakes = wakes.ok_or(sqlx::Error::RowNotFound).map_err(db_error)?;
         tx.commit().await.map_err(db_error)?;

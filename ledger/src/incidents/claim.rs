@@ -64,18 +64,6 @@ impl Incidents<'_> {
         query.execute(&self.pool).await.map(drop).map_err(sql("wake incidents"))
     }
 
-    /// Like [`Self::claim_in_turn`], for a caller that needs only the claimed incidents.
-    pub async fn claim_incidents(
-        self,
-        limit: u32,
-        except: &[IncidentId],
-        heard: Option<&Wakeups>,
-        lease: SignedDuration,
-        now: Timestamp,
-    ) -> Result<Vec<(Incident, Handling)>> {
-        Ok(self.claim_in_turn(limit, except, heard, lease, now).await?.claimed)
-    }
-
     /// Claims open incidents that are due or whose request has changed. The claim lasts for
     /// `lease`. Skips the incidents in `except`, and counts them towards [`CLAIMS_PER_CLUSTER`]. If
     /// `heard` is set, considers only incidents that had a wake-up.
@@ -85,7 +73,7 @@ impl Incidents<'_> {
     /// seconds later, up to four minutes, so that a flood does not delay other namespaces.
     ///
     /// Ends incidents without a valid signature, so that they do not block others.
-    pub async fn claim_in_turn(
+    pub async fn claim_incidents(
         self,
         limit: u32,
         except: &[IncidentId],

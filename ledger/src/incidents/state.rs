@@ -83,8 +83,16 @@ pub(super) struct Basis {
     pub version: String,
     /// The revision of each rule's circuit breaker.
     pub breakers: HashMap<String, i64>,
-    /// How many healings were read. `None` if further ones cannot outdate the decision.
-    pub attempts: Option<i64>,
+    /// `None` if the decision was made under the lock of the cluster.
+    pub cluster: Option<ClusterBasis>,
+}
+
+/// What a decision has seen beyond its own target. These are the stored rows, whether signed or not.
+#[derive(Clone, Copy)]
+pub(super) struct ClusterBasis {
+    pub attempts: i64,
+    pub silences: i64,
+    pub is_storm: bool,
 }
 
 impl Incidents<'_> {
@@ -137,6 +145,11 @@ impl Incidents<'_> {
         let (breakers, are_signed): (Vec<_>, Vec<_>) =
             found.breakers.into_iter().map(|breaker| breaker.breaker(&self, &incident.group)).unzip();
         let count = found.attempts.len();
+        let cluster = Some(ClusterBasis {
+            attempts: count as i64,
+            silences: found.silences.len() as i64,
+            is_storm: found.storm.as_ref().is_some_and(|storm| storm.unverified().is_active),
+        });
         let attempts: Vec<_> =
             found.attempts.into_iter().filter_map(|row| AttemptRow::open(row, &self)).collect();
         let state = HealingState {
@@ -151,7 +164,9 @@ impl Incidents<'_> {
             nodes_down: found.nodes_down.into_iter().filter_map(|alert| alert.alert(&self)).collect(),
             recovery: Recovery(found.recovered_at.map(timestamp)),
         };
-        let (version, attempts) = (found.version, Some(count as i64));
-        Ok(Some((state, Basis { row, incident, handling, version, breakers: revisions, attempts })))
+        Ok(Some((
+            state,
+            Basis { row, incident, handling, version: found.version, breakers: revisions, cluster },
+        )))
     }
 }

@@ -151,7 +151,7 @@ async fn write_incident(
                  request = $9, request_state = $10, due_at = $11, severity = $12, began_at = $13, taken_by = $14
              where id = $1 and xmin::text = $2
                and (select case when $15::text is null then true
-                           else lock_limits($16, $17, $15, $18, $19, $20, $3, $21) end)
+                           else lock_limits($16, $17, $15, $18, $19, $20, $3, $21, $38, $39) end)
              returning id, cluster, group_key
          ), redrawn as (
              update card set version = version + 1 where incident = (select id from changed)
@@ -194,7 +194,7 @@ async fn write_incident(
         last_revision,
         &since.rules,
         utc(since.start(now)),
-        basis.attempts.filter(|_| counts_others),
+        basis.cluster.filter(|_| counts_others).map(|seen| seen.attempts),
         breaker.map(|breaker| breaker.doc.0.as_str()),
         change.breaker.as_ref().and_then(|breaker| breaker.blocked).map(utc),
         breaker.map(|breaker| breaker.revision),
@@ -210,7 +210,9 @@ async fn write_incident(
         &entries.kinds,
         &entries.actors,
         &entries.requests as _,
-        &entries.bodies
+        &entries.bodies,
+        basis.cluster.map(|seen| seen.silences),
+        basis.cluster.map(|seen| seen.is_storm)
     );
     Ok(query.fetch_optional(connection).await.map_err(sql("write an incident"))?.is_some())
 }
@@ -241,7 +243,7 @@ impl Incidents<'_> {
         let db_error = sql("store a silence");
         let cluster = silences.first().and_then(|silence| silence.matcher.cluster.as_deref());
         let mut tx = self.begin().await.map_err(db_error)?;
-        // A decision that has not seen the silence either holds this lock, or finds its incident changed.
+        // The start of a healing counts the silences under this lock, so it cannot miss this one.
         let query =
             sqlx::query("select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce($1, '')))")
                 .bind(cluster);

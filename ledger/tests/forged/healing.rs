@@ -86,7 +86,7 @@ async fn a_forged_incident_is_never_handled_and_blocks_no_other() {
     .await;
     let forged = IncidentId("00000000-0000-7000-8000-000000000001".parse().unwrap());
     let claimed =
-        ledger.incidents().claim_incidents(9, &[], None, SignedDuration::ZERO, at(1)).await.unwrap();
+        ledger.incidents().claim_incidents(9, &[], None, SignedDuration::ZERO, at(1)).await.unwrap().claimed;
     assert_eq!(claimed.iter().map(|(incident, _)| incident.id).collect::<Vec<_>>(), [honest.id]);
     assert_eq!(ledger.incidents().incident(forged).await.unwrap(), None);
     assert_eq!(decide(&ledger, forged, None).await, None);

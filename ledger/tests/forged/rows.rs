@@ -98,8 +98,12 @@ async fn forged_healings_cannot_stop_healing_in_a_cluster() {
         ),
     )
     .await;
-    let claims =
-        ledger.incidents().claim_incidents(9, &[], None, SignedDuration::from_secs(9), at(1)).await.unwrap();
+    let claims = ledger
+        .incidents()
+        .claim_incidents(9, &[], None, SignedDuration::from_secs(9), at(1))
+        .await
+        .unwrap()
+        .claimed;
     assert_eq!(claims.len(), 1, "a forged time cannot postpone the incident");
     let since = HistoryWindow { attempts: Some(at(-60)), ..HistoryWindow::default() };
     let state = ledger

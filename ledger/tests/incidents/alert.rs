@@ -71,7 +71,7 @@ async fn after_quiet_times_a_burst_is_claimed_at_once_and_its_critical_incident_
         let claim =
             ledger.incidents().claim_incidents(limit, &[], None, SignedDuration::from_secs(15), at(31));
         let claimed = tokio::time::timeout(Duration::from_secs(20), claim).await.expect("an answer in time");
-        claimed.unwrap().into_iter().map(|(incident, _)| incident.id).collect::<Vec<_>>()
+        claimed.unwrap().claimed.into_iter().map(|(incident, _)| incident.id).collect::<Vec<_>>()
     };
     assert_eq!(claim(1).await, [critical.id]);
     for _ in 0..10 {

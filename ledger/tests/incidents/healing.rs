@@ -205,7 +205,7 @@ async fn an_incident_is_claimed_after_a_wake_about_its_request() {
             ledger.incidents().claim_incidents(9, except, heard, SignedDuration::from_secs(1), at(0)).await;
         let again = "update incident set due_at = '2055-01-16', request_state = 'awaiting'";
         raw_sql(again).execute(&sql).await.expect("it waits again");
-        claimed.expect("claims").len()
+        claimed.expect("claims").claimed.len()
     };
     let of_request = Wakeups { requests: vec![request.id], ..Wakeups::default() };
     let of_incident = Wakeups { incidents: vec![id], ..Wakeups::default() };
@@ -260,12 +260,12 @@ async fn the_incidents_of_one_cluster_cannot_take_all_claims() {
     let claim = async |busy: &[IncidentId]| {
         let claimed =
             ledger.incidents().claim_incidents(99, busy, None, SignedDuration::from_secs(9), at(1)).await;
-        claimed.expect("claims").into_iter().map(|(incident, _)| incident.id).collect::<Vec<_>>()
+        claimed.expect("claims").claimed.into_iter().map(|(incident, _)| incident.id).collect::<Vec<_>>()
     };
     let busy = claim(&[]).await;
     assert_eq!(busy.len(), CLAIMS_PER_CLUSTER);
     let waiting =
-        ledger.incidents().claim_in_turn(99, &busy, None, SignedDuration::ZERO, at(1)).await.unwrap();
+        ledger.incidents().claim_incidents(99, &busy, None, SignedDuration::ZERO, at(1)).await.unwrap();
     assert_eq!((waiting.claimed.len(), waiting.next.len()), (0, CLAIMS_PER_CLUSTER));
     assert_eq!(claim(&busy[1..]).await.len(), 1);
     let query = sqlx::query("update incident set cluster = 'slow' where id = any ($1)");
@@ -346,4 +346,36 @@ async fn a_change_is_decided_again_if_its_incident_was_woken_meanwhile() {
     let (changed, ()) =
         tokio::join!(ledger.incidents().change_incident(incident.id, &window, at(0), decide), commit);
     assert_eq!((changed.unwrap(), decisions.len()), (Some(()), 1));
+}
+
+#[tokio::test]
+async fn a_start_is_decided_again_if_a_storm_or_a_silence_has_begun_meanwhile() {
+    let storm = "insert into storm (cluster, doc, is_active, signature) values ('prod', '{}', true, 'x')";
+    let silence =
+        "insert into silence (id, doc, until, signature) values (gen_random_uuid(), '{}', '2999-01-01', 'x')";
+    for (name, begin) in [("healing_late_storm", storm), ("healing_late_stop", silence)] {
+        let (ledger, sql) = fresh_with_sql(name).await;
+        let group = serde_json::from_value(json!({"node": {"cluster": "prod", "node": "n1"}})).unwrap();
+        let incident = Incident { group, ..opened("web").0 };
+        let changes = BatchChanges { incidents: vec![incident_update(&incident)], ..BatchChanges::default() };
+        ledger.incidents().apply_event_batch(&BatchKeys::default(), at(0), |_| changes).await.unwrap();
+        let mut other = sql.begin().await.unwrap();
+        let lock = "select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext('prod'))";
+        raw_sql(lock).execute(&mut *other).await.unwrap();
+        raw_sql(begin).execute(&mut *other).await.unwrap();
+        let (decided, mut decisions) = tokio::sync::mpsc::unbounded_channel();
+        let decide = |state: ledger::HealingState| {
+            decided.send(()).unwrap();
+            let breaker = Some(state.breaker("r"));
+            (Some(HealingChange { breaker, ..HealingChange::new(state.incident, state.handling, at(9)) }), ())
+        };
+        let commit = async {
+            decisions.recv().await;
+            other.commit().await.unwrap();
+        };
+        let window = HistoryWindow::default();
+        let (changed, ()) =
+            tokio::join!(ledger.incidents().change_incident(incident.id, &window, at(0), decide), commit);
+        assert_eq!((changed.unwrap(), decisions.len()), (Some(()), 1), "{name}");
+    }
 }

@@ -47,5 +47,5 @@ async fn a_critical_incident_overtakes_a_critical_flood_in_another_namespace() {
     }
     let claimed =
         ledger.incidents().claim_incidents(1, &[], None, SignedDuration::from_secs(15), at(31)).await;
-    assert_eq!(claimed.unwrap()[0].0.id, unrelated.id);
+    assert_eq!(claimed.unwrap().claimed[0].0.id, unrelated.id);
 }
