@@ -63,7 +63,9 @@ pub(super) async fn find_cause(
             return Err(Unreadable);
         }
     };
-    healer.evidence.offer(incident.id, report.log.as_ref());
+    if let Some(log) = &report.log {
+        healer.evidence.offer(incident.id, log);
+    }
     Box::pin(acquit_release(&cluster, &healer.ledger, event, &mut report)).await.map_err(|_| Unreadable)?;
     let cause = report.findings.into_iter().find_map(|finding| Cause::of(finding, &subject));
     // A callee that Petrel could not read would leave the blame to a harmless release. A failing

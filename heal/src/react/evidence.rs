@@ -39,12 +39,11 @@ const NEW_CHARTS: [SignedDuration; 2] = [SignedDuration::from_mins(2), SignedDur
 pub struct EvidenceQueue(Arc<Mutex<BTreeMap<IncidentId, Option<PodEvidence>>>>);
 
 impl EvidenceQueue {
-    /// Keeps the end of a log if the incident waits. `None` means that the workload has no log.
-    pub(crate) fn offer(&self, id: IncidentId, log: Option<&Log>) {
+    /// Keeps the end of a log if the incident waits.
+    pub(crate) fn offer(&self, id: IncidentId, log: &Log) {
         if let Some(known) = self.lock().get_mut(&id).filter(|known| known.is_none()) {
-            *known = Some(log.map_or_else(PodEvidence::default, |log| {
-                PodEvidence::of_log(&log.source.pod, log.text.lines().map(|line| split_time(line).1))
-            }));
+            let lines = log.text.lines().map(|line| split_time(line).1);
+            *known = Some(PodEvidence::of_log(&log.source.pod, lines));
         }
     }
 

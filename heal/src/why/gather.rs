@@ -10,7 +10,7 @@ use super::{Question, ReadRight, scope_of_pod};
 use cluster::views::Workload;
 use cluster::{ClusterError, Missing, is_dns_label};
 use connect::metric::Prometheus;
-use diagnosis::{ChangeKind, Fault, Log, ObjectRef, Scope, Snapshot, diagnose};
+use diagnosis::{ChangeKind, Fault, Log, LogSource, ObjectRef, Scope, Snapshot, diagnose};
 use futures::future::join_all;
 use jiff::Timestamp;
 use model::{Kind, Kinds, WORKLOADS, kinds};
@@ -55,6 +55,8 @@ pub struct Gathering<'a> {
     empty_services: BTreeMap<String, Arc<Vec<ObjectRef>>>,
     /// The first log of the workload in question.
     log: Option<Log>,
+    /// The logs that lack their newest lines, because the lines are too long.
+    cut_logs: BTreeSet<LogSource>,
     lacks_pod: bool,
     has_pending_pod: bool,
     has_pod_without_node: bool,
@@ -85,6 +87,7 @@ impl<'a> Gathering<'a> {
             called: BTreeSet::new(),
             empty_services: BTreeMap::new(),
             log: None,
+            cut_logs: BTreeSet::new(),
             lacks_pod: false,
             has_pending_pod: false,
             has_pod_without_node: false,
@@ -174,7 +177,7 @@ impl<'a> Gathering<'a> {
         self.round(reads).await;
         self.follow().await;
         self.read_logs().await;
-        self.log = self.snapshot.logs.first().cloned();
+        self.log = self.snapshot.logs.first().filter(|log| !self.cut_logs.contains(&log.source)).cloned();
         self.is_evident = self.shows(is_own);
         if !self.is_evident {
             self.source.until = Instant::now() + self.question.limits.time;
@@ -432,7 +435,11 @@ impl<'a> Gathering<'a> {
         let source = &self.source;
         for log in join_all(Vec::from_iter(allowed.into_iter().map(|one| Box::pin(source.log(one))))).await {
             match log {
-                Ok(log) => self.snapshot.logs.extend(log),
+                Ok(Some((log, is_whole))) => {
+                    self.cut_logs.extend((!is_whole).then(|| log.source.clone()));
+                    self.snapshot.logs.push(log);
+                }
+                Ok(None) => {}
                 Err(error) => _ = self.unread.insert(Unread::new("logs", obstacle(&error))),
             }
         }

@@ -18,7 +18,7 @@ pub struct Report {
     /// The namespaces that the answer can name, and those whose logs it can quote.
     pub namespaces: BTreeSet<String>,
     pub logs_of: BTreeSet<String>,
-    /// The most useful log of the workload in question, without secrets.
+    /// The most useful log of the workload in question, without secrets, if Petrel has read its end.
     pub log: Option<Log>,
 }
 

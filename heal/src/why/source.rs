@@ -176,16 +176,17 @@ impl Source<'_> {
         }
     }
 
-    /// Returns `None` if the container has no log. Takes at most half of the time that is left,
-    /// because a node that is down does not answer.
-    pub async fn log(&self, source: LogSource) -> Result<Option<Log>, ClusterError> {
+    /// Returns `None` if the container has no log, and otherwise also whether the log has its newest
+    /// lines. Takes at most half of the time that is left, because a node that is down does not answer.
+    pub async fn log(&self, source: LogSource) -> Result<Option<(Log, bool)>, ClusterError> {
         let LogSource { namespace, pod, container, previous } = &source;
         let call = self.cluster.timed_logs(namespace, pod, container, *previous, LOG_LINES, LOG_BYTES);
         match self.in_time(self.half_time(), call).await {
             // The cut can leave a part of a secret, which no pattern would recognise.
             Ok(text) => {
+                let is_whole = text.len() < LOG_BYTES as usize;
                 let text = hide_secrets(text.rsplit_once('\n').map_or(text.as_str(), |(whole, _)| whole));
-                Ok(Some(Log { source: source.clone(), text }))
+                Ok(Some((Log { source: source.clone(), text }, is_whole)))
             }
             Err(ClusterError::Invalid { .. } | ClusterError::NotFound { .. }) => Ok(None),
             Err(error) => Err(error),
