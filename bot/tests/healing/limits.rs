@@ -257,3 +257,18 @@ async fn the_restart_of_a_workload_that_may_only_report_on_a_queue_needs_approva
         assert_eq!((incident.healings.len(), is_doubted), (1, needs_approval), "{name}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_counts_as_recent_for_a_few_seconds_after_its_end() {
+    let (mut sim, _shop) = in_shop("healing_recent_run", super::RESTART_RULE).await;
+    report_in_shop(&sim, "firing").await;
+    sim.reconcile().await;
+    let (incident, ledger) = (sim.open_incident().await, sim.app.ledger.clone());
+    let has_recent_run = async || ledger.incidents().context(&incident).await.unwrap().has_recent_run;
+    assert!(!has_recent_run().await, "the run has not started");
+    sim.now = ledger.now();
+    succeed(&sim).await;
+    assert!(has_recent_run().await);
+    ledger.clock().advance(Duration::from_mins(1));
+    assert!(!has_recent_run().await);
+}

@@ -8,7 +8,7 @@ use crate::why::{Limits, Obstacle, Question, ReadRight, Sharing, Unread, ask};
 use actions::health::latest_watch;
 use diagnosis::{Alert, AlertSign, ObjectRef, Scope};
 use jiff::Timestamp;
-use ledger::Ledger;
+use ledger::{IncidentContext, Ledger};
 use model::event::Event;
 use model::incident::{Cause, Group, Handling, Incident};
 use model::{Health, Target};
@@ -26,6 +26,7 @@ pub(super) struct Unreadable;
 pub(super) async fn find_cause(
     healer: &Healer,
     (incident, handling): (&Incident, &Handling),
+    context: &IncidentContext,
     event: &Event,
     now: Timestamp,
 ) -> Result<Option<Cause>, Unreadable> {
@@ -39,7 +40,8 @@ pub(super) async fn find_cause(
     let began = Instant::now();
     let (asked, ledger, scope) = (cluster.clone(), healer.ledger.clone(), Scope::Workload(subject.clone()));
     let alert = Some(alert_about(&ledger, &subject, event).await);
-    let after = due_since(incident, handling, event, now);
+    // A read from the time of a run can show the fault that this run has repaired.
+    let after = if context.has_recent_run { now } else { due_since(incident, handling, event, now) };
     let sharing = Some(Sharing { reads: healer.shared_reads.clone(), after });
     let limits = Limits { time: healer.cause_timeout, ..Limits::INCIDENT };
     // A task of its own has a whole stack, and a panic in one kind of fault stops no healing.

@@ -22,7 +22,7 @@ pub use neighbours::acquit_release;
 
 use crate::Healer;
 use jiff::{SignedDuration, Timestamp};
-use ledger::Result;
+use ledger::{IncidentContext, Result};
 use model::IncidentId;
 use model::incident::{Cause, Diagnosis, Group, Handling, Incident};
 
@@ -76,29 +76,29 @@ pub async fn diagnose(
     if !is_due(incident, handling, now) {
         return Ok(None);
     }
-    let others = healer.ledger.incidents().context(incident).await?.others;
-    match Box::pin(look(healer, incident, handling, &others, now)).await? {
+    let context = healer.ledger.incidents().context(incident).await?;
+    match Box::pin(look(healer, incident, handling, &context, now)).await? {
         Some(look) => Box::pin(look.store(healer, incident.id)).await,
         None => Ok(None),
     }
 }
 
-/// Looks for the cause if that is due. `others` are the other open incidents of the same object.
+/// Looks for the cause if that is due.
 pub async fn look(
     healer: &Healer,
     incident: &Incident,
     handling: &Handling,
-    others: &[Incident],
+    context: &IncidentContext,
     now: Timestamp,
 ) -> Result<Option<Look>> {
     // During a later outage of the same object, Petrel would find the cause of that one.
     let is_later_outage = |other: &Incident| other.is_outage() && other.times.began > incident.times.began;
-    if !is_due(incident, handling, now) || others.iter().any(is_later_outage) {
+    if !is_due(incident, handling, now) || context.others.iter().any(is_later_outage) {
         return Ok(None);
     }
     let event = handling.leading_event();
     let found = match event {
-        Some(event) => Box::pin(find::find_cause(healer, (incident, handling), event, now)).await,
+        Some(event) => Box::pin(find::find_cause(healer, (incident, handling), context, event, now)).await,
         None => Ok(None),
     };
     let is_unread = found.is_err();

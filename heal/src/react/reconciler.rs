@@ -304,7 +304,7 @@ async fn try_rules(
         return Ok((Some(next), None));
     }
     let mut site = Site::of(&context);
-    let mut look = Box::pin(crate::cause::look(healer, incident, handling, &context.others, now)).await?;
+    let mut look = Box::pin(crate::cause::look(healer, incident, handling, &context, now)).await?;
     let may_be_relapse = look.is_some() && context.has_history;
     // The decision stores the cause, unless that links the incident to others.
     let stored = match look.take_if(|look| !look.is_own(handling)) {
