@@ -34,9 +34,11 @@ const PODS: &str = "select count(*) from known_object where kind = 'Pod' and nam
 const WATCHED: &str = "select count(*) from watched_cluster";
 const MAP_VERSIONS: &str =
     "select count(*) from object_version where kind = 'ConfigMap' and name = 'settings'";
-/// A look that the cluster has not answered does not count.
+/// Only a look that has found the fault counts.
 const LOOKED_AT: &str = "select count(distinct group_key) from incident where namespace like 'storm-%'
-    and (handling -> 'diagnosis')::text not like '%is_unread%'";
+    and json_typeof(handling -> 'diagnosis' -> 'cause') = 'object'";
+const WITH_EVIDENCE: &str = "select count(distinct group_key) from incident where namespace like 'storm-%'
+    and json_typeof(handling -> 'seen') = 'object'";
 const UNRELATED: &str = "select count(*) from request where name = 'unrelated'";
 /// A request also changes its target, which for `restore` is no workload.
 const PROPOSED: &str = "select coalesce(sum(cardinality(changes) - (action = 'restore')::int), 0)::bigint
@@ -76,21 +78,21 @@ async fn crashes(storm: &Storm) -> Result<()> {
     // A new ConfigMap is no edit, and so no cause.
     storm.configure("crash").await?;
     storm.until(MAP_VERSIONS, NAMESPACES).await?.context("the ConfigMaps are not in the inventory")?;
-    let (before, calls, cpu) = (memory()?, storm.env.cluster.calls().await?, figure::cpu_time(pid)?);
+    let (before, first_call, cpu) = (memory()?, storm.env.cluster.calls().await?, figure::cpu_time(pid)?);
     let (began, machine) = (Instant::now(), Machine::begin());
     let own_calls = storm.replace_pods().await?;
     let alerted = Instant::now();
     storm.send(storm.flood("warning")).await?;
     let looked = storm.until(LOOKED_AT, storm.size).await?;
-    let (calls, cpu) = (storm.env.cluster.calls().await? - calls - own_calls, figure::cpu_time(pid)? - cpu);
+    let (calls, cpu) = (storm.env.cluster.calls().await? - first_call - own_calls, figure::cpu_time(pid)? - cpu);
     let each = |total: f64| total / storm.size as f64;
     row(
         &format!("{} workloads crash: first fault until all are looked at", storm.size),
         seconds(began, looked),
-        "",
+        "<= 5 s",
     );
-    row("  from the last fault and its alerts", seconds(alerted, looked), "<= 5 s");
-    row("  API calls per workload", format!("{:.2}", each(calls as f64)), "<= 2");
+    row("  of that, to replace all pods", seconds(began, Some(alerted)), "");
+    row("  API calls per workload until then", format!("{:.2}", each(calls as f64)), "<= 2");
     row("  Petrel's CPU time per workload", format!("{:.1} ms", each(cpu.as_secs_f64() * 1000.0)), "");
     machine.end().row();
     let (ended, mut after) = (Instant::now(), memory()?);
@@ -108,6 +110,9 @@ async fn crashes(storm: &Storm) -> Result<()> {
         row(&format!("  resident memory: {when}"), format!("{all:.0} MB"), &target);
         row("    without the pages of files", format!("{own:.0} MB"), "");
     }
+    let calls = storm.env.cluster.calls().await? - first_call - own_calls;
+    row("  API calls per workload by now, with evidence and later looks", format!("{:.2}", each(calls as f64)), "");
+    row("  workloads with evidence by now", storm.count(WITH_EVIDENCE).await?.to_string(), "");
     Ok(())
 }
 
