@@ -382,7 +382,7 @@ async fn have_crashed(env: &Environment, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_crashing_workloads_get_their_cause_and_evidence_for_at_most_two_calls_each() {
+async fn many_crashing_workloads_get_a_look_and_evidence_for_at_most_two_calls_each() {
     let env = without_workers("shared_calls", "[heal]\n").await;
     let names = Vec::from_iter((0..80).map(|number| format!("app-{number}")));
     release(&env, &names, "shop/app:crash").await;
@@ -400,10 +400,11 @@ async fn many_crashing_workloads_get_their_cause_and_evidence_for_at_most_two_ca
     eventually("the evidence", async || open_incidents(&env).await.iter().all(has_evidence)).await;
     let calls = env.faults().calls() - before;
     assert!(calls <= 2 * names.len() as u64, "{calls} calls");
-    for (_, handling) in open_incidents(&env).await {
-        let (cause, seen) = (handling.cause().unwrap(), handling.seen.as_ref().unwrap());
-        assert!(matches!(cause.finding.fault, diagnosis::Fault::Crash { .. }), "{cause:?}");
-        let is_own = |pod: &str| pod.starts_with(&format!("{}-", cause.subject.name));
+    for (incident, handling) in open_incidents(&env).await {
+        let Group::Workload { workload, .. } = &incident.group else { panic!("{incident:?}") };
+        let (look, seen) = (handling.diagnosis.as_ref().unwrap(), handling.seen.as_ref().unwrap());
+        assert!(!look.is_unread, "{look:?}");
+        let is_own = |pod: &str| pod.starts_with(&format!("{}-", workload.name));
         assert!(seen.pod.as_deref().is_some_and(is_own) && !seen.log.is_empty(), "{seen:?}");
     }
 }

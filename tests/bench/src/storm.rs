@@ -34,9 +34,9 @@ const PODS: &str = "select count(*) from known_object where kind = 'Pod' and nam
 const WATCHED: &str = "select count(*) from watched_cluster";
 const MAP_VERSIONS: &str =
     "select count(*) from object_version where kind = 'ConfigMap' and name = 'settings'";
-/// Only a look that has found the fault counts.
+/// A look that the cluster has not answered does not count.
 const LOOKED_AT: &str = "select count(distinct group_key) from incident where namespace like 'storm-%'
-    and json_typeof(handling -> 'diagnosis' -> 'cause') = 'object'";
+    and (handling -> 'diagnosis')::text not like '%is_unread%'";
 const WITH_EVIDENCE: &str = "select count(distinct group_key) from incident where namespace like 'storm-%'
     and json_typeof(handling -> 'seen') = 'object'";
 const UNRELATED: &str = "select count(*) from request where name = 'unrelated'";
@@ -84,7 +84,8 @@ async fn crashes(storm: &Storm) -> Result<()> {
     let alerted = Instant::now();
     storm.send(storm.flood("warning")).await?;
     let looked = storm.until(LOOKED_AT, storm.size).await?;
-    let (calls, cpu) = (storm.env.cluster.calls().await? - first_call - own_calls, figure::cpu_time(pid)? - cpu);
+    let (calls, cpu) =
+        (storm.env.cluster.calls().await? - first_call - own_calls, figure::cpu_time(pid)? - cpu);
     let each = |total: f64| total / storm.size as f64;
     row(
         &format!("{} workloads crash: first fault until all are looked at", storm.size),
@@ -111,7 +112,11 @@ async fn crashes(storm: &Storm) -> Result<()> {
         row("    without the pages of files", format!("{own:.0} MB"), "");
     }
     let calls = storm.env.cluster.calls().await? - first_call - own_calls;
-    row("  API calls per workload by now, with evidence and later looks", format!("{:.2}", each(calls as f64)), "");
+    row(
+        "  API calls per workload by now, with evidence and later looks",
+        format!("{:.2}", each(calls as f64)),
+        "",
+    );
     row("  workloads with evidence by now", storm.count(WITH_EVIDENCE).await?.to_string(), "");
     Ok(())
 }
