@@ -6,7 +6,6 @@ use crate::nodes::{MAX_UNATTRIBUTED, deleted_nodes};
 use actions::nodes::{Layout, SPARE_PREFIX};
 use connect::metric::declared_amounts;
 use forecast::capacity::scaling::MinuteLoad;
-use futures::future::try_join_all;
 use jiff::Timestamp;
 use model::Resources;
 use std::collections::{BTreeMap, HashMap};
@@ -14,8 +13,6 @@ use std::time::Duration;
 
 /// The minutes of one query. More would exceed the default limit of samples in a large cluster.
 const PIECE_MINUTES: u64 = 24 * 60;
-/// Leaves half of the client's turns to other queries.
-const PIECES_AT_ONCE: usize = 4;
 
 /// Label matchers for the nodes of a pool.
 #[derive(Debug, PartialEq)]
@@ -99,16 +96,12 @@ pub(super) async fn read(
     let (matchers, labels) = (NodeMatchers::of(layout, deleted, pool), prometheus.labels());
     let (mut left, mut values) = (length.as_secs() / 60, Vec::<f64>::new());
     while left > 0 {
-        let mut pieces = Vec::new();
-        while left > 0 && pieces.len() < PIECES_AT_ONCE {
-            let minutes = left.min(PIECE_MINUTES);
-            left -= minutes;
-            let (query, until) = (matchers.query(&labels, node, minutes), end - Duration::from_mins(left));
-            pieces.push(async move { source.minutes_of(&query, until, Duration::from_mins(minutes)).await });
-        }
-        for piece in try_join_all(pieces).await? {
-            values.extend(piece.values().iter().copied());
-        }
+        let minutes = left.min(PIECE_MINUTES);
+        left -= minutes;
+        let query = matchers.query(&labels, node, minutes);
+        let piece = source.minutes_of(&query, end - Duration::from_mins(left), Duration::from_mins(minutes));
+        let piece = Box::pin(piece).await?;
+        values.extend(piece.values().iter().copied());
     }
     Ok(MinuteLoad::new(60 * (end.as_second().div_euclid(60) - values.len() as i64), values))
 }

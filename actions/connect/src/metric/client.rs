@@ -6,12 +6,10 @@ use super::config::PrometheusConfig;
 use super::error::{MetricError, Result};
 use super::range::Range;
 use super::signal::ObjectiveSignal;
-use futures::future::try_join_all;
 use http::{HeaderName, HeaderValue, header::AUTHORIZATION};
 use jiff::Timestamp;
 use prometheus_http_query::{Client, response::Data};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::{collections::BTreeMap, error::Error, time::Duration};
 use text::error::error_chain;
@@ -87,7 +85,8 @@ impl Prometheus {
 
     /// Returns the values of all matching series at one time.
     pub async fn instant(&self, query: &str, at: Timestamp) -> Result<Measurement<Vec<Sample>>> {
-        let (data, warnings) = self.ask(query, QueryTime::At(at), &AtomicUsize::new(0)).await?;
+        let mut room = ANSWER_LIMIT;
+        let (data, warnings) = self.ask(query, QueryTime::At(at), &mut room).await?;
         Ok(Measurement { data: answer::samples(data).map_err(|why| self.unreadable(why))?, warnings })
     }
 
@@ -97,14 +96,12 @@ impl Prometheus {
         Ok(Measurement { data: answer::reading(&measured.data, query)?, warnings: measured.warnings })
     }
 
-    /// Returns the values of all matching series over time. Long ranges need several requests, which run at once.
+    /// Returns the values of all matching series over time. Long ranges need several requests.
     pub async fn range(&self, query: &str, range: Range) -> Result<Measurement<Vec<TimeSeries>>> {
-        let (received, mut pieces) = (AtomicUsize::new(0), Vec::new());
+        let (mut lines, mut warnings, mut room) = (BTreeMap::new(), Vec::new(), ANSWER_LIMIT);
         for (start, end) in range.pieces() {
-            pieces.push(self.ask(query, QueryTime::Through { start, end, step: range.step() }, &received));
-        }
-        let (mut lines, mut warnings) = (BTreeMap::new(), Vec::new());
-        for (data, more) in try_join_all(pieces).await? {
+            let piece = QueryTime::Through { start, end, step: range.step() };
+            let (data, more) = self.ask(query, piece, &mut room).await?;
             answer::gather(&mut lines, data).map_err(|why| self.unreadable(why))?;
             warnings
                 .extend(more.into_iter().filter(|warning| !warnings.contains(warning)).collect::<Vec<_>>());
@@ -122,7 +119,7 @@ impl Prometheus {
         Ok(Measurement { data: data.pop().map(|line| line.points).unwrap_or_default(), warnings })
     }
 
-    /// Sends one request, and adds the size of its response to `received`, the bytes of the whole result.
+    /// Sends one request, and subtracts the size of its response from `room`, the remaining limit.
     #[tracing::instrument(
         level = "debug", name = "query Prometheus", skip_all,
         fields(otel.kind = "client", k8s.cluster.name = self.cluster())
@@ -131,7 +128,7 @@ impl Prometheus {
         &self,
         query: &str,
         moment: QueryTime,
-        received: &AtomicUsize,
+        room: &mut usize,
     ) -> Result<(Data, Vec<MissingData>)> {
         let asked = QueryOrigin { cluster: self.cluster(), query, seconds: self.0.config.timeout_s };
         let asking = async {
@@ -141,7 +138,7 @@ impl Prometheus {
             let header = self.authorization().await?;
             let response = self.send(client, header.clone(), query, moment).await?;
             let status = response.status().as_u16();
-            let body = self.body(response, query, received).await?;
+            let body = self.body(response, query, room).await?;
             asked.read(status, &body, header.as_ref())
         };
         let late = |_| MetricError::Timeout { cluster: self.cluster().to_string(), seconds: asked.seconds };
@@ -180,23 +177,16 @@ impl Prometheus {
         sent.map_err(|error| self.unreachable(error.source().and_then(Error::source).unwrap_or(&error)))
     }
 
-    async fn body(
-        &self,
-        mut response: reqwest::Response,
-        query: &str,
-        received: &AtomicUsize,
-    ) -> Result<Vec<u8>> {
+    async fn body(&self, mut response: reqwest::Response, query: &str, room: &mut usize) -> Result<Vec<u8>> {
         let mut body = Vec::new();
         while let Some(piece) =
             response.chunk().await.map_err(|error| self.unreachable(&error.without_url()))?
         {
-            if received.fetch_add(piece.len(), Ordering::Relaxed) + piece.len() > ANSWER_LIMIT {
-                return Err(MetricError::TooLarge {
-                    cluster: self.cluster().to_string(),
-                    limit_mib: ANSWER_LIMIT >> 20,
-                    query: query.to_string(),
-                });
-            }
+            *room = room.checked_sub(piece.len()).ok_or_else(|| MetricError::TooLarge {
+                cluster: self.cluster().to_string(),
+                limit_mib: ANSWER_LIMIT >> 20,
+                query: query.to_string(),
+            })?;
             body.extend_from_slice(&piece);
         }
         Ok(body)
