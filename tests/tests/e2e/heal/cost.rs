@@ -10,12 +10,12 @@ use tests::proxy::Transaction;
 
 const ROUNDS: usize = 5;
 
-/// Leaves out the evidence, which does not delay the proposal.
+/// Leaves out the evidence and the card, which do not delay the proposal.
 fn is_about_the_alert(transaction: &Transaction) -> bool {
     match transaction.label() {
         Some(label) => {
             ["event.", "incident.", "request.submit"].iter().any(|family| label.starts_with(family))
-                && label != "incident.seen"
+                && !["incident.seen", "incident.helped"].contains(&label.as_str())
         }
         None => transaction.statements.iter().any(|statement| statement.contains("event_waiting")),
     }
