@@ -20,6 +20,8 @@ const PROBLEM_STEPS: usize = 20;
 const RECENT_STEPS: usize = 5;
 /// Fewer failed requests than this share explain no alert.
 const FEW_ERRORS: f64 = 0.01;
+/// A latency that has grown by less than this factor explains no alert.
+const SLOWER: f64 = 1.2;
 const CLAIM_FULL: &str = r#"100 * max(1 - kubelet_volume_stats_available_bytes{$labels namespace="$namespace",persistentvolumeclaim="$name"} / kubelet_volume_stats_capacity_bytes{$labels namespace="$namespace",persistentvolumeclaim="$name"})"#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,10 +61,20 @@ fn choose(alert: &str, harm: Option<Harm>, steps: &[Step], lacks_pods: bool) -> 
         _ if lacks_pods => Plotted::ReadyPods,
         _ if signals.load().is_some() => Plotted::Requests,
         (Some(Harm::Worse | Harm::BudgetBurn), _) if has_errors => Plotted::Errors,
-        (Some(Harm::Worse | Harm::Latency), _) if is_timed => Plotted::Latency,
+        (Some(Harm::Latency), _) if is_timed => Plotted::Latency,
+        (Some(Harm::Worse), _) if has_slowed(steps) => Plotted::Latency,
         (Some(_), _) => return None,
         (None, _) => Plotted::Cpu,
     })
+}
+
+/// Whether one of the recent steps is clearly slower than the steps before it.
+fn has_slowed(steps: &[Step]) -> bool {
+    let mean = |steps: &[Step]| {
+        steps.iter().map(|step| step.seconds).sum::<f64>() / steps.iter().map(|step| step.timed).sum::<f64>()
+    };
+    let mut recent = steps.len().saturating_sub(RECENT_STEPS)..steps.len();
+    recent.any(|at| mean(&steps[at..=at]) > SLOWER * mean(&steps[..at]))
 }
 
 /// Returns the chart for an event about a workload or a volume claim. `harm` is that of its incident.
@@ -162,6 +174,7 @@ mod tests {
             ("FailingRequests", Step { failed: 35.0, ..calm }, Some(Plotted::Errors)),
             ("WorseAfterChange", Step { failed: 35.0, ..calm }, Some(Plotted::Errors)),
             ("WorseAfterChange", Step { seconds: 90.0, ..calm }, Some(Plotted::Latency)),
+            ("WorseAfterChange", calm, None),
             ("FailingRequests", calm, None),
             ("CrashLoopBackOff", calm, None),
         ] {
