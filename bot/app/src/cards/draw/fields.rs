@@ -47,7 +47,8 @@ fn plain_value(value: &Value) -> String {
 pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     let (request, run) = (&view.request, view.run.as_ref());
     let (ask, plan, blast) = (&request.ask, &request.plan, &request.plan.blast);
-    let impact = blast.words();
+    // A standing plan makes most of its changes later.
+    let impact = blast.words() + if plan.flow.standing.is_empty() { "" } else { " at first" };
     let undo = if plan.undo.is_empty() {
         ", cannot be undone"
     } else if plan.has_permanent_effect() {
