@@ -132,6 +132,46 @@ fn explains_less(found: &Cause, known: &Cause, began: Timestamp) -> bool {
         || found.finding.unsure && !known.finding.unsure
 }
 
+/// What Petrel knows about the cause when a rule is about to make a request.
+pub enum Recheck {
+    Looked,
+    /// A new look has found that the incident is a symptom.
+    Symptom,
+    /// The look has failed, although the cluster answers now.
+    Unread,
+    /// The cluster does not answer, so a later look can still come before the request.
+    Unavailable(String),
+}
+
+/// Checks that the last look has not failed. Repeats a failed one if `may_look`.
+pub async fn recheck(
+    healer: &Healer,
+    incident: &Incident,
+    handling: &Handling,
+    may_look: bool,
+    now: Timestamp,
+) -> Result<Recheck> {
+    if !handling.is_cause_unread() {
+        return Ok(Recheck::Looked);
+    }
+    if let Some(cluster) = incident.group.cluster().and_then(|name| healer.clusters.get(name).ok())
+        && let Err(error) = Box::pin(cluster.probe()).await
+        && error.is_unavailable()
+    {
+        return Ok(Recheck::Unavailable(error.to_string()));
+    }
+    if !may_look {
+        return Ok(Recheck::Unread);
+    }
+    let mut outdated = handling.clone();
+    outdated.outdate_cause();
+    Ok(match Box::pin(diagnose(healer, incident, &outdated, now)).await? {
+        Some((own, handling)) if handling.is_symptom(&own.group) => Recheck::Symptom,
+        Some((_, handling)) if !handling.is_cause_unread() => Recheck::Looked,
+        _ => Recheck::Unread,
+    })
+}
+
 /// Repeats a look that has failed, if that is due. Returns true if the incident is then a symptom.
 pub async fn turns_out_a_symptom(healer: &Healer, id: IncidentId, now: Timestamp) -> Result<bool> {
     let stored = healer.ledger.incidents().incident(id).await?;

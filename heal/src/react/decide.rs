@@ -32,9 +32,6 @@ const UNKNOWN_HISTORY: &str = "Petrel found the workload only after the incident
 const MAY_BE_REPORTER: &str =
     "this workload may only report the problem of another system, as an exporter does";
 
-/// Why a fix needs approval if the look for the cause has failed.
-const UNKNOWN_CAUSE: &str = "Petrel could not look for the cause, so this fix may only treat a symptom";
-
 /// When to check an incident again if no rule can act now. Its conditions may have changed by then.
 const RETRY: SignedDuration = SignedDuration::from_secs(60);
 /// When to check again whether a request or an analysis still holds back the rules.
@@ -265,7 +262,6 @@ impl Decider<'_> {
                     reasons.push(UNKNOWN_HISTORY.into());
                 }
                 reasons.extend(may_hit_reporter(event, &handling, proposal).then(|| MAY_BE_REPORTER.into()));
-                reasons.extend(handling.is_cause_unread().then(|| UNKNOWN_CAUSE.into()));
                 let unknown = event.subject.unknown_cluster.as_ref();
                 reasons.extend(unknown.map(|label| format!("the label {label} names no known cluster")));
                 let approval_reason = (!reasons.is_empty()).then(|| reasons.join("; "));

@@ -224,7 +224,7 @@ pub async fn reconcile(
                     None => Box::pin(standing_of_rule(healer, &incident, &handling, execution, now)).await?,
                 };
                 if let Some(standing) = standing
-                    && Box::pin(step::run(healer, &incident, execution, standing, now)).await?
+                    && Box::pin(step::run(healer, (&incident, &handling), execution, standing, now)).await?
                         == NextMove::Wait
                 {
                     return Ok(());

@@ -7,13 +7,14 @@ use super::audit::{actor, matched_name};
 use super::outcome::{NextMove, REQUEST_POLL, RETRY_FOR, StepEvent, pause, record};
 use super::request::{StepRequest, build_step_request, rollback_approval_reason};
 use super::{candidates, computed, shared, site};
+use crate::cause::{self, Recheck};
 use crate::healer::Healer;
 use crate::incident::Reason;
 use actions::catalogue::PlanError;
 use engine::gate::{Rejection, SubmitOutcome};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{DecisionOutcome, RequestOrigin, RequestView, Result, WaitingIncident};
-use model::incident::{HealingAttempt, Incident, ProposedStep, RuleExecution, Silence, StepEnd, Storm, Task};
+use model::incident::{Handling, HealingAttempt, Incident, ProposedStep, RuleExecution, Silence, StepEnd, Storm, Task};
 use model::{
     Ask, CATCH_UP_TIME, Decision, IncidentId, QuestionKind, Recovery, Request, RequestId, RequestState, Run,
     RunFailure, StepRecord, StepState, Target, kinds, outcome::without_console, pack,
@@ -24,6 +25,8 @@ use serde_json::{Map, Value};
 /// request is waiting, usually for a busy target.
 const USUAL_CLAIM_DELAY: SignedDuration = SignedDuration::from_secs(5);
 const IN_MAINTENANCE: &str = "a maintenance has begun";
+/// Why a fix needs approval if the look for the cause has failed.
+const UNKNOWN_CAUSE: &str = "Petrel could not look for the cause, so this fix may only treat a symptom";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
@@ -37,7 +40,7 @@ pub enum Standing {
 /// Runs the current step.
 pub async fn run(
     healer: &Healer,
-    incident: &Incident,
+    (incident, handling): (&Incident, &Handling),
     execution: &RuleExecution,
     standing: Standing,
     now: Timestamp,
@@ -60,7 +63,7 @@ pub async fn run(
                     let abandoned = StepEvent::Abandoned { note: Some(why), about: None };
                     record(healer, incident, execution, abandoned, now).await
                 }
-                None => on_heap(|| submit(healer, incident, execution, request, standing, now)).await,
+                None => on_heap(|| submit(healer, (incident, handling), execution, request, standing, now)).await,
             }
         }
         Task::Tell => record(healer, incident, execution, StepEvent::Notify, now).await,
@@ -117,7 +120,7 @@ fn why_not_submit(incident: &Incident, execution: &RuleExecution) -> Option<Stri
 /// After a crash, Petrel submits the same request again, and the gate recognises it.
 async fn submit(
     healer: &Healer,
-    incident: &Incident,
+    (incident, handling): (&Incident, &Handling),
     execution: &RuleExecution,
     request: RequestId,
     standing: Standing,
@@ -147,6 +150,13 @@ async fn submit(
         }
     };
     let about = Some((asked.action.to_string(), asked.target.clone()));
+    let may_look = !is_new && !execution.acted;
+    let unknown_cause = match on_heap(|| cause::recheck(healer, incident, handling, may_look, now)).await? {
+        Recheck::Looked => None,
+        Recheck::Unread => Some(UNKNOWN_CAUSE.to_string()),
+        Recheck::Symptom => return ended(StepEnd::NotDone, Reason::Symptom.to_string(), about).await,
+        Recheck::Unavailable(why) => return retry(healer, incident, execution, why, about, now).await,
+    };
     // Check for a storm and for flapping again, because they may have begun after the rule started.
     let alert = if is_new { None } else { healer.ledger.incidents().alert(execution.fingerprint).await? };
     let flapping = || alert.filter(|alert| alert.flapping).map(|_| Reason::Flapping.to_string());
@@ -173,7 +183,8 @@ async fn submit(
             .or_else(|| execution.approval_reason.clone())
             .or_else(stormy)
             .or_else(flapping)
-            .or(outage),
+            .or(outage)
+            .or(unknown_cause),
         ..Ask::new(format!("incident:{id}:{request}"), actor, asked.action, asked.target)
     };
     let rooms = healer.rooms.of(incident.group.cluster());
@@ -364,7 +375,7 @@ async fn follow(
         }
         RequestState::Awaiting
             if !execution.acted
-                && on_heap(|| crate::cause::turns_out_a_symptom(healer, incident.id, now)).await? =>
+                && on_heap(|| cause::turns_out_a_symptom(healer, incident.id, now)).await? =>
         {
             return Box::pin(withdraw(healer, request, &Reason::Symptom.to_string(), now)).await;
         }
