@@ -101,8 +101,13 @@ impl Source<'_> {
         {
             return Ok(batch);
         }
-        if let Some(objects) = self.selected_from_list(read).await {
-            return Ok(Arc::new(Batch::of(read.kind(), read.namespace(), Found::all(objects))));
+        // Pods and revisions must be as new as their workload, so only confirmed lists share them.
+        if matches!(read, Read::Selected { .. }) {
+            let found = match self.selected_from_list(read).await {
+                Some(objects) => Found::all(objects),
+                None => Box::pin(self.ask(read)).await?,
+            };
+            return Ok(Arc::new(Batch::of(read.kind(), read.namespace(), found)));
         }
         let ask = async { self.ask(read).await.map(|found| Batch::of(read.kind(), read.namespace(), found)) };
         self.in_time(self.until, self.share.get(Key::Asked(read.clone()), Box::pin(ask))).await
