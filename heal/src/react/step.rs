@@ -14,7 +14,9 @@ use actions::catalogue::PlanError;
 use engine::gate::{Rejection, SubmitOutcome};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{DecisionOutcome, RequestOrigin, RequestView, Result, WaitingIncident};
-use model::incident::{Handling, HealingAttempt, Incident, ProposedStep, RuleExecution, Silence, StepEnd, Storm, Task};
+use model::incident::{
+    Handling, HealingAttempt, Incident, ProposedStep, RuleExecution, Silence, StepEnd, Storm, Task,
+};
 use model::{
     Ask, CATCH_UP_TIME, Decision, IncidentId, QuestionKind, Recovery, Request, RequestId, RequestState, Run,
     RunFailure, StepRecord, StepState, Target, kinds, outcome::without_console, pack,
@@ -63,7 +65,9 @@ pub async fn run(
                     let abandoned = StepEvent::Abandoned { note: Some(why), about: None };
                     record(healer, incident, execution, abandoned, now).await
                 }
-                None => on_heap(|| submit(healer, (incident, handling), execution, request, standing, now)).await,
+                None => {
+                    on_heap(|| submit(healer, (incident, handling), execution, request, standing, now)).await
+                }
             }
         }
         Task::Tell => record(healer, incident, execution, StepEvent::Notify, now).await,

@@ -34,9 +34,11 @@ const PODS: &str = "select count(*) from known_object where kind = 'Pod' and nam
 const WATCHED: &str = "select count(*) from watched_cluster";
 const MAP_VERSIONS: &str =
     "select count(*) from object_version where kind = 'ConfigMap' and name = 'settings'";
-/// A look that the cluster has not answered does not count.
-const LOOKED_AT: &str = "select count(distinct group_key) from incident where namespace like 'storm-%'
-    and (handling -> 'diagnosis')::text not like '%is_unread%'";
+/// The workloads whose last look has succeeded, and those whose last look has failed.
+const LOOKS: &str = "select count(distinct group_key) filter (where not failed),
+        count(distinct group_key) filter (where failed)
+    from (select group_key, (handling -> 'diagnosis')::text like '%is_unread%' as failed
+        from incident where namespace like 'storm-%' offset 0) looks";
 const WITH_EVIDENCE: &str = "select count(distinct group_key) from incident where namespace like 'storm-%'
     and json_typeof(handling -> 'seen') = 'object'";
 const UNRELATED: &str = "select count(*) from request where name = 'unrelated'";
@@ -83,7 +85,7 @@ async fn crashes(storm: &Storm) -> Result<()> {
     let own_calls = storm.replace_pods().await?;
     let alerted = Instant::now();
     storm.send(storm.flood("warning")).await?;
-    let looked = storm.until(LOOKED_AT, storm.size).await?;
+    let (looked, failed) = storm.until_looked_at().await?;
     let (calls, cpu) =
         (storm.env.cluster.calls().await? - first_call - own_calls, figure::cpu_time(pid)? - cpu);
     let each = |total: f64| total / storm.size as f64;
@@ -93,6 +95,7 @@ async fn crashes(storm: &Storm) -> Result<()> {
         "<= 5 s",
     );
     row("  of that, to replace all pods", seconds(began, Some(alerted)), "");
+    row("  failed looks, most at one time", failed.to_string(), "0");
     row("  API calls per workload until then", format!("{:.2}", each(calls as f64)), "<= 2");
     row("  Petrel's CPU time per workload", format!("{:.1} ms", each(cpu.as_secs_f64() * 1000.0)), "");
     machine.end().row();
@@ -261,6 +264,20 @@ impl Storm {
     async fn count(&self, query: &'static str) -> Result<usize> {
         let count: i64 = sqlx::query_scalar(query).fetch_one(&self.pool).await?;
         Ok(usize::try_from(count)?)
+    }
+
+    /// Returns when all workloads had a look that succeeded, and the most failed looks at one time.
+    async fn until_looked_at(&self) -> Result<(Option<Instant>, i64)> {
+        let (began, mut most_failed) = (Instant::now(), 0);
+        while began.elapsed() < PATIENCE {
+            let (looked, failed): (i64, i64) = sqlx::query_as(LOOKS).fetch_one(&self.pool).await?;
+            most_failed = failed.max(most_failed);
+            if usize::try_from(looked)? >= self.size {
+                return Ok((Some(Instant::now()), most_failed));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok((None, most_failed))
     }
 
     /// Returns when a count has reached `wanted`, or `None` if that takes too long.

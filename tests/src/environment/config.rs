@@ -12,6 +12,9 @@ pub struct ReplicaConfig {
     pub kubeconfig: PathBuf,
     /// With short leases, a replica quickly takes over the work of a killed one.
     pub has_short_leases: bool,
+    /// Gives the look for a cause more time, because one that fails on a busy machine would make a
+    /// fix wait for approval. Benchmarks keep the default.
+    pub has_long_looks: bool,
     /// Connections of each replica to the database.
     pub connections: u32,
     pub extra_sections: String,
@@ -33,7 +36,7 @@ impl ReplicaConfig {
 
     fn text(&self, concurrency: usize, people: &str) -> String {
         let ReplicaConfig { database_url, connections, extra_sections, chat_sections, .. } = self;
-        let extra_sections = with_heal_settings(extra_sections);
+        let extra_sections = with_heal_settings(extra_sections, self.has_long_looks);
         let kubeconfig = self.kubeconfig.display();
         let lease = if self.has_short_leases { r#"lease = "2s""# } else { "" };
         // A real control plane answers slowly while other tests use the CPU.
@@ -81,12 +84,12 @@ stable_for = "0s"
 }
 
 /// Switches the shipped healing rules off, unless the sections say `pack = true`. Their proposals
-/// would add requests to every test that breaks a workload. Gives the look for a cause more time,
-/// because one that fails on a busy machine would make a fix wait for approval.
-fn with_heal_settings(sections: &str) -> String {
+/// would add requests to every test that breaks a workload.
+fn with_heal_settings(sections: &str, has_long_looks: bool) -> String {
+    let timeout = if has_long_looks { "cause_timeout_s = 10\n" } else { "" };
     let pack = if sections.contains("pack = true") { "" } else { "pack = false\n" };
     let (before, after) = sections.split_once("[heal]\n").unwrap_or((sections, ""));
-    format!("{before}\n[heal]\ncause_timeout_s = 10\n{pack}{after}")
+    format!("{before}\n[heal]\n{timeout}{pack}{after}")
 }
 
 /// Returns the sections that let a person use the API and the console.

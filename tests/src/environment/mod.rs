@@ -129,6 +129,7 @@ impl Environment {
             database_url: if uses_proxy { proxy.url.clone() } else { url.clone() },
             kubeconfig: cluster.kubeconfig.clone(),
             has_short_leases: options.short_leases,
+            has_long_looks: !options.large_cluster,
             connections: if uses_proxy { FEW_CONNECTIONS } else { MANY_CONNECTIONS },
             extra_sections: options.extra_config,
             chat_sections: chats.config(folder.path(), &options.room_settings)?,
