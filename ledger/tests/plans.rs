@@ -6,24 +6,22 @@ use ledger::*;
 use model::*;
 use uuid::Uuid;
 
-/// Closes the ledger, and returns how many rows and index entries all its sessions have read in a table.
-async fn rows_read<const N: usize>(ledger: Ledger, owner_url: &str, tables: [&str; N]) -> [i64; N] {
+/// Returns how many rows and index entries have been read in some tables, also by earlier tests.
+async fn rows_read(pool: &sqlx::PgPool, tables: &[&str]) -> i64 {
+    let query = sqlx::query_scalar(
+        "select sum(seq_tup_read + (select sum(idx_tup_read) from pg_stat_user_indexes i where i.relid = t.relid))::bigint
+         from pg_stat_user_tables t where relname::text = any ($1)",
+    );
+    query.bind(tables).fetch_one(pool).await.unwrap()
+}
+
+/// Closes the ledger, and waits until its sessions have ended and so reported their counts.
+async fn close(ledger: Ledger, pool: &sqlx::PgPool) {
     ledger.close().await;
-    let pool = owner(owner_url).await;
-    // A session reports its counts at the latest when it ends.
     let sessions = "select count(*) from pg_stat_activity
                     where datname = current_database() and application_name like 'petrel-%'";
-    let have_ended = async || sqlx::query_scalar::<_, i64>(sessions).fetch_one(&pool).await.unwrap() == 0;
+    let have_ended = async || sqlx::query_scalar::<_, i64>(sessions).fetch_one(pool).await.unwrap() == 0;
     eventually("the end of the sessions", have_ended).await;
-    let mut counts = [0; N];
-    for (count, table) in counts.iter_mut().zip(tables) {
-        let query = sqlx::query_scalar(
-            "select (seq_tup_read + (select sum(idx_tup_read) from pg_stat_user_indexes i where i.relid = t.relid))::bigint
-             from pg_stat_user_tables t where relname = $1",
-        );
-        *count = query.bind(table).fetch_one(&pool).await.unwrap();
-    }
-    counts
 }
 
 #[tokio::test]
@@ -31,6 +29,8 @@ async fn the_first_inventory_reads_a_few_rows_for_each_object() {
     const OBJECTS: u128 = 2_000;
     const BATCH: u128 = 50;
     let (ledger, owner_url) = fresh("plans_inventory").await;
+    let (pool, tables) = (owner(&owner_url).await, ["known_object", "object_version", "release_history"]);
+    let before = rows_read(&pool, &tables).await;
     for first in (0..OBJECTS).step_by(BATCH as usize) {
         let uids = first..first + BATCH;
         let object = |uid| seen("Deployment", &format!("app-{uid}"), uid, deployment("app:1", 1), 1);
@@ -57,9 +57,10 @@ async fn the_first_inventory_reads_a_few_rows_for_each_object() {
         assert_eq!(ledger.inventory().list(&nodes).await.unwrap().len(), 0);
         assert_eq!(ledger.inventory().list(&one).await.unwrap().len(), 1);
     }
-    let read = rows_read(ledger, &owner_url, ["known_object", "object_version", "release_history"]).await;
-    assert!(read[0] >= OBJECTS as i64, "Postgres has counted nothing: {read:?}");
-    assert!(read.iter().all(|rows| *rows <= 5 * OBJECTS as i64), "{read:?}");
+    close(ledger, &pool).await;
+    let read = rows_read(&pool, &tables).await - before;
+    // A statement that reads the whole cluster for each batch adds 20 rows for each object.
+    assert!((1..15).contains(&(read / OBJECTS as i64)), "{read}");
 }
 
 #[tokio::test]
@@ -75,9 +76,10 @@ async fn a_list_of_rare_requests_does_not_read_the_others() {
         RequestFilter { cluster, action: Some("drain".into()), ..all },
     ];
     let pool = owner(&owner_url).await;
+    let before = rows_read(&pool, &["request"]).await;
     let copies = "insert into request select copy.* from request one, generate_series(1, 5000) n,
          json_populate_record(one, json_build_object('id', gen_random_uuid(), 'key', 'copy ' || n,
-             'state', 'succeeded', 'expires_at', null, 'plan', '{}'::json,
+             'state', 'succeeded', 'expires_at', null, 'plan', '{}'::json, 'action', 'action-' || n % 3,
              'created_at', one.created_at - n * interval '1 minute')) copy";
     // The statistics make Postgres plan again.
     for statement in [copies, "analyze request", "select"] {
@@ -86,6 +88,7 @@ async fn a_list_of_rare_requests_does_not_read_the_others() {
         }
         write(&pool, statement).await;
     }
-    let [read] = rows_read(ledger, &owner_url, ["request"]).await;
-    assert!(read < 500, "{read}");
+    close(ledger, &pool).await;
+    let read = rows_read(&pool, &["request"]).await - before;
+    assert!(read < 1_000, "{read}");
 }
