@@ -47,7 +47,9 @@ await card(bob, "Roll back").locator("canvas").waitFor();
 await save(card(bob, "Roll back"), "incident");
 
 await bob.setViewportSize(DESKTOP);
-await bob.goto(BASE);
+// The first visits start the checks of the clusters.
+do await bob.goto(BASE);
+while (await bob.getByText(/Checking|still loading/).count());
 await save(bob, "home");
 
 /** Starts the demo, which ends with the variable that holds it. */
@@ -92,7 +94,7 @@ function card(page, title) {
   return page.locator("article.card", { has: page.getByRole("heading", { name: title }) }).first();
 }
 
-/** Saves a page or an element with 128 colours, which makes it about a third as large. */
+/** Saves a page or an element with 128 colours, which makes it less than half as large. */
 async function save(part, name) {
   const input = await part.screenshot({ animations: "disabled" });
   execFileSync("pngquant", ["--force", "--nofs", "--strip", "--output", `${folder}/${name}.png`, "128", "-"], { input });
