@@ -74,6 +74,13 @@ pub async fn start(workloads: u32) -> Result<(Practice, NamedTempFile)> {
     let file = NamedTempFile::new()?;
     let (mut metrics, recent) = (BufWriter::new(file.reopen()?), Timestamp::now().as_second() - RECENT);
     practice.write_history(recent - LoadSummary::COVERS..recent, 120, &[], &mut metrics)?;
+    let page = standins::http::client().get(format!("{}/practice/metrics", practice.url())).send().await?;
+    // The generated history lacks the metrics of operators.
+    for line in page.text().await?.lines().filter(|line| line.starts_with("kafka_")) {
+        for at in (recent..recent + RECENT + 2 * AHEAD).step_by(60) {
+            writeln!(metrics, "{line} {at}")?;
+        }
+    }
 
     for number in 1..=workloads.div_ceil(WORKLOADS_PER_NODE) {
         let mut node = simulator::node(FIRST_NODES + number);

@@ -20,7 +20,7 @@ const RENAMED: [(&str, &str); 26] = [
     (" --previous", ""),
     (" --image shop/checkout:1.42", ""),
     ("deploy/checkout 12 14", "configmap/checkout"),
-    ("deploy/checkout 14", "configmap/checkout"),
+    ("deploy/checkout 14", "configmap/checkout 1"),
     ("resume deploy/checkout -n shop", "resume deploy/frozen -n data"),
     ("pod/checkout-6d5f9c7b8-x2x4k -n shop", "pod/db-1 -n data"),
     ("data-db-0 --size 100Gi -n shop", "data-db-0 --size 100Gi -n data"),

@@ -30,6 +30,12 @@ action = ["apply", "set-image"]
 when = '"sre" in actor.groups'
 decide = "allow"
 
+[[rule]]
+name = "people on call can use break-glass"
+action = "break-glass"
+when = '"oncall" in actor.groups'
+decide = "allow"
+
 [[rule]]"#;
 
 pub struct Installation {

@@ -119,7 +119,10 @@ impl Prober<'_> {
         let probe = |path: &str| {
             let Installation { request, incident, .. } = self.installation;
             let id = if path.contains("/incidents/") { incident } else { request };
-            let filled = path.replace("{id}", id).replace("{cluster}", CLUSTER);
+            let mut filled = path.replace("{id}", id).replace("{cluster}", CLUSTER);
+            if path.ends_with("/forecast") {
+                filled += &format!("?cluster={CLUSTER}&namespace=shop&workload=deploy/checkout");
+            }
             (format!("GET {path}"), Probe::Get(filled))
         };
         Ok(paths.chain(["/api/openapi.json"]).map(probe).collect())
