@@ -255,21 +255,24 @@ async fn idle_and_one_request() -> Result<()> {
     // The first request opens connections, and asks the cluster for its kinds.
     pause(COUNTED).await?;
     sleep(Duration::from_secs(2)).await;
-    let (began, mut asks) = (Instant::now(), JoinSet::new());
-    let send_all = async {
-        let mut tick = interval(Duration::from_secs(1) / COUNTED_RATE);
+    let pause_all = async {
+        let (mut tick, mut asks) = (interval(Duration::from_secs(1) / COUNTED_RATE), JoinSet::new());
         for n in 0..COUNTED {
             tick.tick().await;
             asks.spawn(pause(n));
         }
+        asks.join_all().await.into_iter().collect::<Result<()>>()?;
+        all_succeed(&env, COUNTED + 1).await
+    };
+    let (began, mut paused) = (Instant::now(), None);
+    let with_watcher = async {
+        paused = Some(pause_all.await);
         // The watcher stores the changes of a cluster once a second.
         sleep(Duration::from_secs(2)).await;
     };
-    let all = env.proxy.record(send_all).await;
+    let all = env.proxy.record(with_watcher).await;
     let idle_periods = began.elapsed().div_duration_f64(IDLE_FOR);
-    ensure!(unfinished(&env).await? == 0, "can this machine handle {COUNTED_RATE} requests per second?");
-    asks.join_all().await.into_iter().collect::<Result<()>>()?;
-    all_succeed(&env, COUNTED + 1).await?;
+    paused.context("a result")??;
     // The searches for cards and notices find nothing to write.
     let is_search =
         |one: &Transaction| matches!(one.label().as_deref(), Some("outbox.claim" | "notice.claim"));
