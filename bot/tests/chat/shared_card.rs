@@ -71,8 +71,9 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
     assert!(on_phone.text.as_deref().unwrap().starts_with("Problem: Sick at "), "{on_phone:?}");
     assert_eq!(labels(&on_phone), ["Approve", "Deny", "Details"]);
     assert_eq!(labels(on_phone.incident.as_deref().unwrap()), ["Show incident"]);
-    let below = on_phone.fields[on_phone.key_field_count()..].iter().map(|field| field.label.as_str());
-    assert_eq!(Vec::from_iter(below), ["Why", "Requested by"]);
+    let above = on_phone.fields[..on_phone.key_field_count()].iter().map(|field| field.label.as_str());
+    assert_eq!(Vec::from_iter(above.filter(|label| *label != "Warning")), ["Impact"]);
+    assert!(on_phone.fields.iter().any(|field| field.label == "Requested by"), "{on_phone:?}");
     let rest = labels(&app::cards::incident::unfolded(&env.app, id, now).await.unwrap().unwrap());
     assert!(["Take over", "Show logs"].iter().all(|label| rest.iter().any(|one| one == label)), "{rest:?}");
 

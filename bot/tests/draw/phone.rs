@@ -2,7 +2,7 @@
 
 use super::incident::incident_with_fix;
 use super::{at, awaiting, card, labels, now, started, verifying, view, with_question, with_run};
-use app::cards::{Card, draw};
+use app::cards::{Card, CardField, draw};
 use app::commands::grammar::{Grammar, overview};
 use app::commands::inventory::capacity as overview_of_fleet;
 use app::fleet::{Cents, FleetRow};
@@ -64,6 +64,24 @@ fn requests_incidents_and_help_take_at_most_two_screens() {
     ] {
         assert_fits(&card, 2);
     }
+}
+
+#[test]
+fn a_fix_with_a_cause_a_warning_a_budget_and_signals_has_its_buttons_on_the_first_screen() {
+    let mut fix = card(&view(awaiting()));
+    let problem = "Problem: checkout is worse since its last change: errors 0.04 % → 35 %.\n\
+                   Likely cause: checkout fails 35 % of its requests. Release 3 with the image \
+                   registry.example/shop/checkout:1.43 came 9 s before the alert.";
+    fix.begin_with_cause(problem.into(), Vec::new());
+    let at = fix.key_field_count();
+    let more = [
+        CardField::key("Error budget", "checkout availability: 62 % left, burning 350 times as fast as allowed"),
+        CardField::key("Afterwards", "Petrel watches errors, latency and restarts, and undoes a worse change"),
+        CardField::key("Can approve", "bob, cat, dan"),
+    ];
+    fix.fields.splice(at..at, more);
+    fix.incident = Some(Box::new(incident_with_fix(started(), None)));
+    assert_fits(&fix, 3);
 }
 
 #[test]

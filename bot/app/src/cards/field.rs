@@ -29,6 +29,8 @@ pub struct FieldAttributes {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FieldRole {
+    /// What a request changes, and its risk.
+    Impact,
     Warning,
     /// The console shows a planned time with its time zone, because `--at` uses the policy's zone,
     /// which may differ from the reader's.
@@ -65,6 +67,14 @@ impl CardField {
 
     pub fn has_role(&self, role: FieldRole) -> bool {
         self.attributes.role == Some(role)
+    }
+
+    /// Whether the field stands above the buttons of a fix. The problem and its cause already take half of
+    /// a phone's screen, so only the impact and reasons to hesitate do.
+    pub fn precedes_buttons_of_fix(&self) -> bool {
+        let FieldAttributes { part, is_key, role } = &self.attributes;
+        let is_urgent = matches!(role, Some(FieldRole::Impact | FieldRole::Warning | FieldRole::PlannedTime));
+        *is_key && (is_urgent || part.is_some())
     }
 
     pub(super) fn is_in(&self, part: GuardedPart) -> bool {

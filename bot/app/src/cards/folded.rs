@@ -1,7 +1,7 @@
 //! The card of an incident for a phone. Chats cannot fold a part of a message, so the rest is behind
 //! the button "Details".
 
-use super::{Button, ButtonAction, Card, FieldRole};
+use super::{Button, ButtonAction, Card};
 use crate::access::guard::GuardedPart;
 
 const MAX_BUTTONS: usize = 4;
@@ -48,7 +48,7 @@ fn fix_with(mut fix: Card, mut incident: Card) -> Card {
     fix.fields.retain(|field| field.attributes.is_key);
     // Only key fields stand above the buttons.
     for field in &mut fix.fields {
-        field.attributes.is_key = !field.has_role(FieldRole::Origin);
+        field.attributes.is_key = field.precedes_buttons_of_fix();
     }
     fix.fields.sort_by_key(|field| !field.attributes.is_key);
     if fix.asks_for_approval() {

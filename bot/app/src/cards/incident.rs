@@ -2,7 +2,7 @@
 
 use super::button::{Button, ButtonAction, ButtonStyle};
 use super::card::Card;
-use super::field::GuardedField;
+use super::field::{FieldRole, GuardedField};
 use super::visible::without_backticks;
 use super::{cause, draw, objective, picture, request};
 use crate::access::{Guard, GuardedPart, guard, permission};
@@ -255,6 +255,10 @@ fn with_attached_incident(incident: Card, mut request: Card) -> Card {
     request.begin_with_cause(format!("Problem: {}.{cause}", without_backticks(&incident.title)), needs);
     let mut incident = incident.without(GuardedPart::Fix).without(GuardedPart::Cause);
     incident.fields.retain(|field| !request.fields.contains(field));
+    // Recent changes stand for the cause only if Petrel knows none.
+    for field in incident.fields.iter_mut().filter(|_| !cause.is_empty()) {
+        field.attributes.role.take_if(|role| *role == FieldRole::LikelyCause);
+    }
     Card { incident: Some(Box::new(incident)), ..request }
 }
 

@@ -64,7 +64,7 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     let because = if is_release { " (a different version can break the workload)" } else { "" };
     let warning = |text: String| CardField::key("Warning", Shown::own(text)).with_role(FieldRole::Warning);
     let summary = format!("{affects}{impact}, {} risk{because}{undo}", plan.risk);
-    let mut all = vec![CardField::key("Impact", Shown::own(summary))];
+    let mut all = vec![CardField::key("Impact", Shown::own(summary)).with_role(FieldRole::Impact)];
     if request.state == RequestState::Awaiting && ask.healing_rule.is_some() {
         all.extend(ask.approval_reason.iter().map(|why| warning(format!("Check before you approve: {why}"))));
     }

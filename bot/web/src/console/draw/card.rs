@@ -94,10 +94,10 @@ fn body(card: &Card, form_fields: &ButtonFields, notice: Option<&Card>, size: Bo
     html! {
         (paragraphs_of(card))
         (fields(&layout.visible_fields))
-        @if size == BodySize::Full { (evidence(card)) }
+        @if size == BodySize::Full && !layout.has_buttons_first { (evidence(card)) }
         @if let Some(field) = card.log_field() { (fields(std::slice::from_ref(field))) }
         @if let Some(listing) = layout.code_above_buttons { (code(listing.language, &listing.text)) }
-        @if !card.steps.is_empty() { (steps(&card.steps)) }
+        @if !card.steps.is_empty() && !layout.has_buttons_first { (steps(&card.steps)) }
         @if !card.buttons.is_empty() {
             div.buttons role="group" aria-label={ "actions for: " (visible::line(&card.title)) } {
                 @for offered in &card.buttons { (button(offered, card, form_fields, notice)) }
@@ -105,6 +105,11 @@ fn body(card: &Card, form_fields: &ButtonFields, notice: Option<&Card>, size: Bo
         }
         @if card.subject.is_some() {
             div.notices data-notices role="status" { @if let Some(notice) = notice { (click_answer(notice, form_fields)) } }
+        }
+        @if layout.has_buttons_first {
+            (fields(&layout.later_fields))
+            @if size == BodySize::Full { (evidence(card)) }
+            @if !card.steps.is_empty() { (steps(&card.steps)) }
         }
         @if layout.has_fold {
             details.fold data-keep="more" {
@@ -343,6 +348,26 @@ mod tests {
         let time = CardField::new("At", "2026-12-27 02:00:00 UTC");
         let drawn = fields(&[time.clone().with_role(FieldRole::PlannedTime), time]).into_string();
         assert!(drawn.contains("<dd data-planned><time ") && drawn.contains("<dd><time "), "{drawn}");
+    }
+
+    #[test]
+    fn only_the_impact_and_warnings_of_a_fix_come_before_its_buttons_on_every_page() {
+        let fix = Card {
+            incident: Some(Box::new(Card::titled(Tone::Bad, "Sick"))),
+            status: Some("Needs 1 approval".into()),
+            fields: vec![
+                CardField::new("Namespace", "shop"),
+                CardField::key("Impact", "1 pod").with_role(FieldRole::Impact),
+                CardField::key("Can approve", "bob"),
+            ],
+            buttons: vec![Button::command("send", "Send", "help".into())],
+            ..Card::titled(Tone::Waiting, "Roll back")
+        };
+        for page in [CardPage::Room, CardPage::Incident, CardPage::Request] {
+            let drawn = card(&fix, &form_fields_on(page), None).into_string();
+            let places = ["<dt>Impact", "actions for", "<dt>Namespace", "<dt>Can approve"];
+            assert!(places.map(|text| drawn.find(text).unwrap()).is_sorted(), "{drawn}");
+        }
     }
 
     #[test]

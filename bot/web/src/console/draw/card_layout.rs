@@ -18,6 +18,9 @@ pub(super) enum BodySize {
 pub(super) struct BodyLayout<'a> {
     pub visible_fields: Vec<CardField>,
     pub folded_fields: Vec<CardField>,
+    /// Whether the card asks for a decision. Its steps, its picture and `later_fields` then follow the buttons.
+    pub has_buttons_first: bool,
+    pub later_fields: Vec<CardField>,
     /// A block of code that is not a diff, such as a log.
     pub code_above_buttons: Option<&'a Code>,
     /// A diff can be long, so it is below the buttons. It is inside the fold if there is one.
@@ -36,7 +39,18 @@ impl<'a> BodyLayout<'a> {
             BodySize::Full if card.picture.is_some() && card.status.is_none() => FIELDS_ABOVE_PICTURE,
             BodySize::Full => own_fields.len(),
         };
-        let folded_fields = own_fields.split_off(visible_count.min(own_fields.len()));
+        let has_buttons_first = card.incident.is_some() || card.asks_for_approval();
+        let is_fix = card.incident.is_some() || own_fields.iter().any(|one| one.has_role(FieldRole::Origin));
+        let can_wait = |field: &mut CardField| match is_fix {
+            true => !field.precedes_buttons_of_fix(),
+            false => !field.attributes.is_key,
+        };
+        let rest: Vec<CardField> = match has_buttons_first {
+            true => own_fields.extract_if(.., can_wait).collect(),
+            false => own_fields.split_off(visible_count.min(own_fields.len())),
+        };
+        let (later_fields, folded_fields) =
+            if has_buttons_first && size == BodySize::Full { (rest, Vec::new()) } else { (Vec::new(), rest) };
         let mut visible_fields = match card.incident.as_deref() {
             Some(incident) if size == BodySize::Short => problem_and_cause(card, incident),
             _ => Vec::new(),
@@ -50,6 +64,8 @@ impl<'a> BodyLayout<'a> {
         BodyLayout {
             visible_fields,
             folded_fields,
+            has_buttons_first,
+            later_fields,
             code_above_buttons: card.code.as_ref().filter(|code| code.language != CodeLanguage::Diff),
             diff,
             has_fold,
