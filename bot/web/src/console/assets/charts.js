@@ -18,6 +18,7 @@
   const time = (seconds, parts) => new Date(seconds * 1000).toLocaleString([], parts);
   const tick = (seconds) => {
     const at = new Date(seconds * 1000);
+    if (at.getSeconds()) return ""; // It would repeat its minute.
     return time(seconds, at.getHours() || at.getMinutes() ? CLOCK : DAY);
   };
 
@@ -86,7 +87,7 @@
         ...lines.map((line) => ({
           label: line.label,
           stroke: () => colour(COLOURS[line.role]),
-          width: isBound(line) ? 0.5 : 2,
+          width: isBound(line) ? 0.5 : times.length > figure.clientWidth ? 1 : 2,
           dash: line.role === "capacity" ? [6, 4] : undefined,
           points: { show: false },
           value: (_, value) => amount(value, isBytes),
