@@ -75,8 +75,14 @@ fn a_fix_with_a_cause_a_warning_a_budget_and_signals_has_its_buttons_on_the_firs
     fix.begin_with_cause(problem.into(), Vec::new());
     let at = fix.key_field_count();
     let more = [
-        CardField::key("Error budget", "checkout availability: 62 % left, burning 350 times as fast as allowed"),
-        CardField::key("Afterwards", "Petrel watches errors, latency and restarts, and undoes a worse change"),
+        CardField::key(
+            "Error budget",
+            "checkout availability: 62 % left, burning 350 times as fast as allowed",
+        ),
+        CardField::key(
+            "Afterwards",
+            "Petrel watches errors, latency and restarts, and undoes a worse change",
+        ),
         CardField::key("Can approve", "bob, cat, dan"),
     ];
     fix.fields.splice(at..at, more);

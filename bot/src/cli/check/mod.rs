@@ -171,8 +171,8 @@ fn healing(config: &Config, rules: &RulesHandle, report: &mut CheckReport) {
             let rules = rules.current();
             let shipped = rules.all().iter().filter(|rule| rule.is_shipped()).count();
             let (folder, count, version) = (folder.display(), rules.all().len() - shipped, rules.version());
-            report
-                .ok("rules", &format!("{folder}, {count} rules, version {version}; {shipped} shipped rules"));
+            let own = app::cards::draw::count(count as u64, "rule");
+            report.ok("rules", &format!("{folder}, {own}, version {version}; {shipped} shipped rules"));
         }
         (Some(_), Err(error)) => {
             let fix = "see docs/heal/RULES.md. A running Petrel keeps the old rules until you fix the errors";

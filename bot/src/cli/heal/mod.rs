@@ -105,12 +105,13 @@ impl CheckArgs {
         for (warning, file) in &rules.warnings {
             print(&format!("{}\n", warning.render(&file.name, &file.source, false)))?;
         }
+        let count = |number: usize, noun: &str| app::cards::draw::count(number as u64, noun);
         print(&format!(
-            "{} rules, {} runbooks and {} objectives in {} files, version {}\n",
-            rules.all().len(),
-            rules.runbooks.len(),
-            rules.objectives.len(),
-            files.len(),
+            "{}, {} and {} in {}, version {}\n",
+            count(rules.all().len(), "rule"),
+            count(rules.runbooks.len(), "runbook"),
+            count(rules.objectives.len(), "objective"),
+            count(files.len(), "file"),
             rules.version()
         ))?;
         Ok(ExitCode::SUCCESS)
