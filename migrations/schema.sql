@@ -345,14 +345,16 @@ begin
     raise exception 'the code for % was used', old.person using errcode = 'integrity_constraint_violation';
 end $$;
 
-CREATE FUNCTION lock_limits(of_cluster text, of_group text, of_rule text, breaker_revision bigint, rules text[], since timestamptz, moment timestamptz, attempts bigint) RETURNS boolean
+CREATE FUNCTION lock_limits(of_cluster text, of_group text, of_rule text, breaker_revision bigint, rules text[], since timestamptz, moment timestamptz, attempts bigint, silences bigint, is_storm boolean) RETURNS boolean
     LANGUAGE plpgsql
     SET search_path TO 'public', 'pg_temp'
     AS $$
 begin
     perform pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce(of_cluster, '')));
     return (select revision from breaker where rule = of_rule and group_key = of_group) is not distinct from breaker_revision
-        and (attempts is null or attempts = (select count(*) from counted_attempts(of_cluster, rules, since, moment)));
+        and (attempts is null or attempts = (select count(*) from counted_attempts(of_cluster, rules, since, moment)))
+        and (silences is null or silences = (select count(*) from silence where until > moment))
+        and (is_storm is null or is_storm = exists (select from storm where cluster = of_cluster and is_active));
 end $$;
 
 CREATE FUNCTION next_runs(at timestamptz, most integer, keys text[], is_full boolean) RETURNS TABLE(request request, run run)
@@ -2036,6 +2038,8 @@ CREATE INDEX room_message_room ON room_message USING btree (room, id);
 CREATE INDEX run_at ON run USING btree (target) WHERE (ended_at IS NULL);
 
 CREATE INDEX run_due ON run USING btree (due_at) WHERE (due_at IS NOT NULL);
+
+CREATE INDEX run_ended ON run USING btree (ended_at) WHERE (ended_at IS NOT NULL);
 
 CREATE INDEX run_free ON run USING btree (urgent DESC, queued_at) WHERE ((ended_at IS NULL) AND (lease_until IS NULL) AND (waits_for IS NULL));
 
