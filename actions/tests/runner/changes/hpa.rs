@@ -218,7 +218,8 @@ async fn a_new_autoscaler_says_how_many_of_the_running_pods_it_removes() {
     scaled["spec"]["replicas"] = json!(60);
     env.practice.apply(scaled);
     let plan = env.planned("hpa propose deploy/checkout --load qps", |_| {}).await.plan;
-    assert_eq!(plan.blast.facts[0].1, "60 pods regardless of load");
+    let before = ("Before".to_string(), "60 pods regardless of load".to_string());
+    assert!(plan.blast.facts.contains(&before), "{:?}", plan.blast);
     assert!(plan.blast.note_lines().iter().any(|note| note.contains("of the 60 pods")), "{:?}", plan.blast);
 }
 
