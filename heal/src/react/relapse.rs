@@ -43,10 +43,13 @@ pub async fn link(
     let Some((earlier, _)) = all.iter().find(is_same_story) else { return Ok(None) };
     let is_its_end = |fix: &&Healing| earlier.end == Some(End::Healed { request: fix.request });
     let Some(fix) = earlier.healings.iter().find(is_its_end) else { return Ok(None) };
+    // The caller may not have stored the cause yet, and a relapse must not exist without it.
+    let diagnosis = &handling.diagnosis;
     let store = |HealingState { incident, mut handling, .. }| {
         if incident.end.is_some() || handling.execution.is_some() || handling.relapse.is_some() {
             return (None, None);
         }
+        handling.diagnosis.clone_from(diagnosis);
         handling.relapse = Some(Relapse { incident: earlier.id, rule: fix.rule.clone() });
         let mut change = HealingChange::new(incident.clone(), handling.clone(), now + LEASE);
         change.entries.push(not_helped(earlier, fix));
