@@ -34,19 +34,23 @@ pub async fn is_missing(app: &App, who: &Principal, target: &Target, now: Timest
     if !WORKLOADS.contains(kind) || !app.may_get(who, cluster, kind, namespace.as_deref(), name, now).await {
         return false;
     }
-    let any = || InventoryFilter {
+    // Ask this first, because the first inventory of a cluster arrives in parts.
+    let watched = app.ledger.inventory().watched_clusters().await.unwrap_or_default();
+    let resource = Kind::named(kind).map_or("", Kind::plural);
+    if !watched.iter().any(|one| one.cluster == *cluster && one.missing.iter().all(|gap| gap != resource)) {
+        return false;
+    }
+    let named = InventoryFilter {
         clusters: vec![cluster.clone()],
         kinds: vec![kind.clone()],
+        namespace: namespace.clone(),
+        name: Some(name.clone()),
+        // Treat a deleted workload as existing, because `restore` can create it again.
+        gone_since: Some(Timestamp::UNIX_EPOCH),
         limit: 1,
         ..InventoryFilter::default()
     };
-    // Treat a deleted workload as existing, because `restore` can create it again.
-    let gone_since = Some(Timestamp::UNIX_EPOCH);
-    let named =
-        InventoryFilter { namespace: namespace.clone(), name: Some(name.clone()), gone_since, ..any() };
-    // If the inventory has no object of this kind, Petrel may not have read the cluster yet.
     app.objects_for(who, named, now).await.is_ok_and(|found| found.is_empty())
-        && app.objects_for(who, any(), now).await.is_ok_and(|found| !found.is_empty())
 }
 
 /// Returns a context without a default cluster or namespace.
