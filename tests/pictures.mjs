@@ -36,15 +36,16 @@ await plan.getByText("Diff and details").click();
 await plan.locator("canvas").waitFor();
 await save(plan, "plan");
 
-await send('set-image deploy/cart cart=registry.shop.example/cart:errors -n shop -c staging --why "a new cache"');
-await bob.goto(`${BASE}/requests/${await card(ann, "cart").getAttribute("data-request")}`);
-await card(bob, "cart").getByText("was undone").waitFor();
-await save(card(bob, "cart"), "verdict");
-
 const proposal = card(ann, "Roll back");
 await bob.goto(`${BASE}/incidents/${await proposal.locator("article").getAttribute("data-request")}`);
 await card(bob, "Roll back").locator("canvas").waitFor();
 await save(card(bob, "Roll back"), "incident");
+
+// This comes late, so that the chart has samples from before the change.
+await send('set-image deploy/cart cart=registry.shop.example/cart:errors -n shop -c staging --why "a new cache"');
+await bob.goto(`${BASE}/requests/${await card(ann, "cart").getAttribute("data-request")}`);
+await card(bob, "cart").getByText("was undone").waitFor();
+await save(card(bob, "cart"), "verdict");
 
 await bob.setViewportSize(DESKTOP);
 // The first visits start the checks of the clusters.
