@@ -6,6 +6,7 @@ use axum::http::{StatusCode, Uri};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use standins::{http, wait};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -22,9 +23,14 @@ pub struct Monitoring {
     /// The address for Petrel, which answers 503 while `is_down` is set.
     pub url: String,
     pub is_down: Arc<AtomicBool>,
-    /// When each of Petrel's queries began and ended.
-    looks: Arc<Mutex<Vec<Range<Instant>>>>,
+    looks: Arc<Mutex<Vec<Look>>>,
     prometheus: Prometheus,
+}
+
+/// One of Petrel's queries.
+struct Look {
+    expression: String,
+    lasted: Range<Instant>,
 }
 
 impl Monitoring {
@@ -51,8 +57,11 @@ impl Monitoring {
             let began = Instant::now();
             let answer =
                 client.get(format!("{behind}{uri}")).send().await.ok().filter(|_| !down.load(Relaxed));
-            if !uri.query().is_some_and(|query| query.contains(SURVEY)) {
-                noted.lock().expect("the looks").push(began..Instant::now());
+            let parameters = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+            let expression: String =
+                parameters.filter_map(|(name, value)| (name == "query").then_some(value)).collect();
+            if !expression.contains(SURVEY) {
+                noted.lock().expect("the looks").push(Look { expression, lasted: began..Instant::now() });
             }
             let answer = answer.ok_or(StatusCode::SERVICE_UNAVAILABLE)?;
             let (status, json) = (answer.status(), [("content-type", "application/json")]);
@@ -64,12 +73,14 @@ impl Monitoring {
         Monitoring { url, is_down, looks, prometheus }
     }
 
-    /// Returns the number of queries since the last call, and the most that ran at once.
-    /// Surveys do not count.
+    /// Returns the number of different queries since the last call, and the most that ran at once.
+    /// Surveys do not count. Neither do repetitions, because Petrel asks again for as long as a busy
+    /// Prometheus lacks recent samples.
     pub fn take_queries(&self) -> (usize, usize) {
         let all = std::mem::take(&mut *self.looks.lock().expect("the looks"));
-        let beside = |one: &Range<Instant>| all.iter().filter(|other| other.contains(&one.start)).count();
-        (all.len(), all.iter().map(beside).max().unwrap_or(0))
+        let beside = |one: &Look| all.iter().filter(|other| other.lasted.contains(&one.lasted.start)).count();
+        let different = BTreeSet::from_iter(all.iter().map(|one| &one.expression));
+        (different.len(), all.iter().map(beside).max().unwrap_or(0))
     }
 
     /// Waits until a query has a result.

@@ -149,7 +149,8 @@ async fn many_releases_at_once_send_prometheus_a_few_queries_at_a_time() {
         assert!(matches!(verdict.health, Health::NotWorse(_)), "{name}: {verdict:?}");
     }
     let (queries, at_once) = shop.monitoring.take_queries();
-    assert!(queries <= 25 * names.len() && at_once <= 12, "{queries} queries, {at_once} at once");
+    assert!((names.len()..=18 * names.len()).contains(&queries), "{queries} different queries");
+    assert!(at_once <= 12, "{at_once} queries at once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
