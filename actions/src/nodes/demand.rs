@@ -15,7 +15,8 @@ pub(super) const MAX_PODS: usize = 200_000;
 const LARGE: f64 = 1.0 / 3.0;
 /// The nodes that the scheduler needs depend on the order of the pods, most of all if they are few.
 /// So a proposal must be enough in up to this many orders, with this many pods in all of them.
-const MAX_ORDERS: usize = 16;
+/// The real order is one more, and is the worst of all with a chance of about one in this number.
+const MAX_ORDERS: usize = 64;
 const PODS_OF_ALL_ORDERS: usize = 4_000;
 
 pub(super) fn count(pods: impl IntoIterator<Item = usize>) -> Demand {
