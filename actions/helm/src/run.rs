@@ -1,13 +1,11 @@
 //! Runs the program `helm`. Its errors can contain secrets, so callers must use [`sanitize_error`].
 
-use super::chart::{
-    LARGEST_MANIFESTS, MANIFESTS, VALUES, approved, archive, check_places, check_sizes, manifests,
-    only_values, reader, schema, too_large, unambiguous_json,
-};
+use super::chart::{VALUES, approved, archive, check_places, check_sizes, only_values, reader, schema};
 use super::fetch::HelmChart;
 use super::lookup::Lookups;
+use super::normalize::normalized;
 use super::proxy::{ApiProxy, ProxyRules};
-use super::release::{REPLACES, Release};
+use super::release::Release;
 use cluster::memory::container_limit;
 use cluster::{Cluster, without_objects};
 use http::{Method, StatusCode};
@@ -155,26 +153,6 @@ pub async fn render(
     Ok(RenderedChart { chart: stored, hidden_reads: Some(hidden_reads), release })
 }
 
-/// Rewrites the manifests of a release so that every parser reads them in the same way. Otherwise
-/// malicious YAML could show Petrel different objects than `helm`.
-pub async fn normalized(cluster: &Cluster, mut release: Release) -> Result<Release, HelmError> {
-    // Add the default deletion policy, like Helm when it runs a hook.
-    for hook in release.hooks.iter_mut().filter(|hook| hook.delete_policies.is_empty()) {
-        hook.delete_policies.push(REPLACES.into());
-    }
-    let hooks = release.hooks.iter_mut().map(|hook| &mut hook.manifest);
-    let texts: Vec<&mut String> =
-        [&mut release.manifest, &mut release.definitions].into_iter().chain(hooks).collect();
-    if texts.iter().map(|text| text.len()).sum::<usize>() > LARGEST_MANIFESTS {
-        return Err(too_large().into());
-    }
-    // Leave room for the escapes of line breaks and quotes.
-    let values = unambiguous_json(&json!({ "texts": texts }), 2 * LARGEST_MANIFESTS).ok_or_else(too_large)?;
-    let printed = convert(cluster, MANIFESTS, &[], &values).await?;
-    texts.into_iter().zip(manifests(&printed)?).for_each(|(text, read)| *text = read);
-    Ok(release)
-}
-
 /// Returns the values of a request as `helm` reads them. Another parser could read other values.
 pub(super) async fn given_values(
     cluster: &Cluster,
@@ -188,7 +166,7 @@ pub(super) async fn given_values(
 }
 
 /// Renders a template that prints JSON, and returns the JSON. `values` is YAML.
-async fn convert(
+pub(super) async fn convert(
     cluster: &Cluster,
     template: &str,
     options: &[String],
@@ -365,7 +343,6 @@ async fn read(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster::Clusters;
 
     #[test]
     fn a_chart_cannot_suggest_a_command() {
@@ -384,13 +361,5 @@ mod tests {
     fn helm_gets_less_memory_than_its_container_has() {
         let limits = [512 << 20, 1000, 4 << 30, u64::MAX];
         assert_eq!(limits.map(|container| memory_limit(container) >> 20), [384, 192, 1024, 1024]);
-    }
-
-    #[tokio::test]
-    async fn a_release_that_nobody_can_read_is_refused() {
-        let clusters = Clusters::new(vec![toml::from_str("name = 'prod'").unwrap()]);
-        let release = Release { manifest: "x".repeat(LARGEST_MANIFESTS + 1), ..Release::default() };
-        let refused = normalized(&clusters.get("prod").unwrap(), release).await.unwrap_err();
-        assert_eq!(refused.to_string(), "the release has more than 8 MB of manifests");
     }
 }

@@ -204,7 +204,7 @@ async fn read_revision(
     let limits = context.cluster.shared_limit::<helm::HelmLimits>();
     let _permit = limits.render_permit(context.person).await.ok_or_else(busy_error)?;
     let secrets = Secrets::of([&content.config]);
-    let normalized = helm::normalized(context.cluster, content).await;
+    let normalized = helm::normalized_revision(context.cluster, content).await;
     normalized.map_err(|error| match error {
         // The runner retries this error, so a short overload does not fail an approved request.
         HelmError::TimedOut(_) => {
