@@ -102,13 +102,26 @@ impl Prometheus {
         let restarts = containers("restarts_total", "");
         let restarts = restarts.map(|all| Counters::Plain(all).growth("max by (pod,container)")).join(" or ");
         let killed = containers("last_terminated_reason", r#"reason="OOMKilled","#).join(" or ");
-        let unit = convention.map_or(1.0, Convention::unit);
-        let add_seconds = |step: &mut Step, _: &TimeSeries, value: f64| step.seconds += value * unit;
-        let mut queries: Vec<(String, Add<'_>)> = vec![
+        let queries: Vec<(String, Add<'_>)> = vec![
             (of_pods(format!("max by (pod) ({restarts})")), &add_restarts),
             (of_pods(format!("({restarts}) and on (pod,container) ({killed}) == 1")), &add_oom_kills),
             (of_pods(format!("max by (pod) ({} * 0 + 1)", SCRAPED.select(RESTARTS, "", reach))), &add_pods),
         ];
+        self.request_steps(workload, convention, reach, range, queries).await
+    }
+
+    /// Like [`Prometheus::steps`], with only the requests and what the `others` add.
+    pub(super) async fn request_steps(
+        &self,
+        workload: &ObjectRef,
+        convention: Option<&Convention>,
+        reach: Reach<'_>,
+        range: Range,
+        others: Vec<(String, Add<'_>)>,
+    ) -> Result<BTreeMap<String, Vec<Step>>, MetricError> {
+        let unit = convention.map_or(1.0, Convention::unit);
+        let add_seconds = |step: &mut Step, _: &TimeSeries, value: f64| step.seconds += value * unit;
+        let mut queries: Vec<(String, Add<'_>)> = others;
         if let Some(convention) = convention {
             let count = |counters: &[Counters]| {
                 let series = Vec::from_iter(counters.iter().map(|one| one.growth(""))).join(" or ");

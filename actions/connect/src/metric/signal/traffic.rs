@@ -90,7 +90,8 @@ impl Prometheus {
         let Some(convention) = self.convention(workload, now).await? else { return Ok(None) };
         let length = age.unsigned_abs() + STEP * (NORMAL_STEPS + STEPS_BEFORE_ALERT) as u32;
         let range = Range::before(now, length, STEP);
-        let mut steps = self.steps(workload, Some(&convention), Reach::Workload, range).await?;
+        let mut steps =
+            self.request_steps(workload, Some(&convention), Reach::Workload, range, Vec::new()).await?;
         Ok(steps.remove(&workload.name).map(|mut normal| {
             let recent = normal.split_off(normal.len().saturating_sub(RECENT_STEPS));
             normal.truncate(NORMAL_STEPS);
