@@ -4,7 +4,7 @@
 use crate::load::{LoadError, LoadSource};
 use crate::nodes::{MAX_UNATTRIBUTED, deleted_nodes};
 use actions::nodes::{Layout, SPARE_PREFIX};
-use connect::metric::declared_amounts;
+use connect::metric::declared_where;
 use forecast::capacity::scaling::MinuteLoad;
 use jiff::Timestamp;
 use model::Resources;
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 /// The minutes of one query. More would exceed the default limit of samples in a large cluster.
-const PIECE_MINUTES: u64 = 24 * 60;
+const PIECE_MINUTES: u64 = 16 * 60;
 
 /// Label matchers for the nodes of a pool.
 #[derive(Debug, PartialEq)]
@@ -61,17 +61,18 @@ impl NodeMatchers {
         let left_out = format!(
             r#"kube_pod_status_phase{{{labels}phase=~"Succeeded|Failed"}} == 1 or kube_pod_owner{{{labels}owner_kind=~"DaemonSet|Node"}}"#
         );
-        let [cpu, memory] = ["cpu", "memory"].map(|resource| {
-            let all = declared_amounts("requests", resource, &pods);
-            let pending = declared_amounts("requests", resource, &format!(r#"{pods}node="","#));
-            format!(
-                "sum by (resource) (max by (namespace, pod, container, resource) (({all}) and on (node) {own_nodes} \
-                 or ({pending}) and on (namespace, container) {siblings}) unless on (namespace, pod) ({left_out}))"
-            )
+        // Both resources share one pass, because `left_out` reads every pod of the cluster.
+        let [placed, pending] = [own.as_str(), r#"node="""#]
+            .map(|node| declared_where("requests", &format!(r#"resource=~"cpu|memory",{node}"#), &pods));
+        let sums = format!(
+            "sum by (resource) (max by (namespace, pod, container, resource) (({placed}) and on (node) {own_nodes} \
+             or ({pending}) and on (namespace, container) {siblings}) unless on (namespace, pod) ({left_out}))"
+        );
+        let [cpu, memory] = [("cpu", 1.0), ("memory", node.cores / node.bytes)].map(|(name, cores)| {
+            format!(r#"label_replace(vector({cores:e}), "resource", "{name}", "", "")"#)
         });
         // A pool without pods has no series, but its load is known while the cluster has some.
-        let load =
-            format!("max({cpu} or {memory} * {:e}) or 0 * count({all_nodes})", node.cores / node.bytes);
+        let load = format!("max({sums} * on (resource) ({cpu} or {memory})) or 0 * count({all_nodes})");
         match &self.unknown {
             Some(unknown) => {
                 format!(

@@ -33,7 +33,12 @@ pub fn pod_group(workload: &ObjectRef) -> String {
 /// Returns a query for the `requests` or `limits` of containers and native sidecars. The series of
 /// other init containers stay after these have ended. `matchers` is empty, or ends with a comma.
 pub fn declared_amounts(bound: &str, resource: &str, matchers: &str) -> String {
-    let selector = format!(r#"{{{matchers}resource="{resource}"}}"#);
+    declared_where(bound, &format!(r#"resource="{resource}""#), matchers)
+}
+
+/// Like [`declared_amounts`]. `own` matches the labels that only the amounts have: resource and node.
+pub fn declared_where(bound: &str, own: &str, matchers: &str) -> String {
+    let selector = format!("{{{matchers}{own}}}");
     format!(
         "kube_pod_container_resource_{bound}{selector} or kube_pod_init_container_resource_{bound}{selector} \
          and on (namespace, pod, container) kube_pod_init_container_info{{{matchers}restart_policy=\"Always\"}}"

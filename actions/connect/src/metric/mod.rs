@@ -29,7 +29,7 @@ pub use config::{PrometheusConfig, QueryConfig};
 pub use error::MetricError;
 pub use history::check_age;
 pub use history::{MetricHistory, NoForecast, resolution, steps_over};
-pub use load::{declared_amounts, pod_group};
+pub use load::{declared_amounts, declared_where, pod_group};
 pub use look::PrometheusHealth;
 pub use range::{Range, SETTLED};
 pub use signal::{FoundSignals, ObjectiveSignal, SignalLook, Traffic, WatchTimes};
