@@ -46,7 +46,7 @@ impl Transaction {
 
     /// Returns true if a statement can write, whether or not it has found a row.
     pub fn may_write(&self) -> bool {
-        let words = ["insert into", "update", "delete from", "pg_notify", "seal_entries"];
+        let words = ["insert into", "update", "delete from", "pg_notify", "seal_entries", "admit("];
         let writes = |statement: &str| {
             let statement = statement.replace("updated_at", "");
             words.iter().any(|word| statement.contains(word))

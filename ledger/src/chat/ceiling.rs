@@ -1,10 +1,9 @@
 //! The ceiling for new messages about incidents. A room gets a few each minute, and one summary
 //! stands for the rest. All replicas count in the table `admission`, under a lock of the room.
 
-use crate::database::connection::DbConnection;
 use crate::database::time::utc;
 use crate::{Chat, Delivery, Result, Wake, sql};
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use model::{Actor, CardId, IncidentId, RoomId};
 use uuid::Uuid;
 
@@ -35,49 +34,23 @@ impl Chat<'_> {
         incident: IncidentId,
         is_critical: bool,
     ) -> Result<Admission> {
-        let (failed, card, room) = (sql("admit a message to a room"), delivery.card.0, &delivery.room.0);
-        let query = sqlx::query!(
-            "select is_posted, is_critical from admission where card = $1 and room = $2",
-            card,
-            room
-        );
-        match query.fetch_optional(&self.pool).await.map_err(failed)? {
-            Some(earlier) if earlier.is_posted => return Ok(Admission::Posted),
-            Some(earlier) if earlier.is_critical || !is_critical => return Ok(Admission::Folded),
-            Some(_) | None => {}
-        }
-        let mut tx = self.begin().await.map_err(failed)?;
-        let query = sqlx::query!("select pg_advisory_xact_lock(hashtext('petrel.room'), hashtext($1))", room);
-        query.execute(&mut *tx).await.map_err(failed)?;
         let now = self.now();
         let query = sqlx::query_scalar!(
-            r#"select count(*) as "count!" from admission a join card c on c.id = a.card
-               where room = $1 and is_posted and at > $2 and coalesce(starts_with(c.key, $3), false) = $4"#,
-            room,
+            r#"/* ceiling.admit */ select admit($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12) as "is_posted!""#,
+            delivery.card.0,
+            delivery.room.0,
+            incident.0,
+            is_critical,
+            utc(now),
+            if is_critical { CEILING } else { CEILING - RESERVED },
             utc(now - WINDOW),
             Delivery::NEWS,
-            delivery.is_news()
+            delivery.is_news(),
+            utc(now - SUMMARY_GAP),
+            CardId::new().0,
+            delivery.only_for.as_ref().map(Actor::as_str)
         );
-        let posted = query.fetch_one(&mut *tx).await.map_err(failed)?;
-        let is_posted = posted < if is_critical { CEILING } else { CEILING - RESERVED };
-        let summary = if is_posted { None } else { Some(current_summary(&mut tx, delivery, now).await?) };
-        let query = sqlx::query_scalar!(
-            "/* ceiling.admit */ insert into admission as a (card, room, incident, at, is_critical, is_posted, summary)
-             values ($1, $2, $3, $4, $5, $6, $7)
-             on conflict (card, room) do update
-             set at = excluded.at, is_critical = excluded.is_critical, is_posted = a.is_posted or excluded.is_posted,
-                 summary = coalesce(excluded.summary, a.summary)
-             returning is_posted",
-            card,
-            room,
-            incident.0,
-            utc(now),
-            is_critical,
-            is_posted,
-            summary
-        );
-        let is_posted = query.fetch_one(&mut *tx).await.map_err(failed)?;
-        tx.commit().await.map_err(failed)?;
+        let is_posted = query.fetch_one(&self.pool).await.map_err(sql("admit a message to a room"))?;
         Ok(if is_posted { Admission::Posted } else { Admission::Folded })
     }
 
@@ -137,24 +110,4 @@ impl Chat<'_> {
         let id = query.fetch_optional(&self.pool).await.map_err(sql("find the incident of a message"))?;
         Ok(id.map(IncidentId))
     }
-}
-
-/// Returns the summary that takes the folded messages of a room now. Creates it if there is none.
-async fn current_summary(tx: &mut DbConnection, delivery: &Delivery, now: Timestamp) -> Result<Uuid> {
-    let query = sqlx::query_scalar!(
-        r#"/* ceiling.summary */ with recent as (
-               select summary as id from admission
-               where room = $1 and not is_posted and at > $2 and summary is not null order by at desc limit 1
-           ), made as (
-               insert into card (id, is_summary) select $3, true where not exists (select from recent) returning id
-           ), queued as (
-               insert into delivery (card, room, only_for, wanted) select id, $1, $4, 1 from made
-           )
-           select id as "id!" from recent union all select id from made"#,
-        delivery.room.0,
-        utc(now - SUMMARY_GAP),
-        CardId::new().0,
-        delivery.only_for.as_ref().map(Actor::as_str)
-    );
-    query.fetch_one(tx).await.map_err(sql("find the summary of a room"))
 }
