@@ -52,7 +52,7 @@ fn read_case(folder: &Path) -> Result<(Snapshot, Value)> {
     snapshot.mark_present_kinds_listed();
     // A case has all objects of its namespace, also if there are none of a kind.
     KINDS.iter().for_each(|(_, kind)| snapshot.mark_listed(kind, namespace));
-    let workloads = snapshot.workloads();
+    let workloads = diagnosis::Reach::of(&snapshot).workloads;
     let resolve = |name: &str| match name.split_once('/')? {
         ("node", node) => Some(ObjectRef::node(node)),
         (_, name) => workloads.iter().find(|one| one.name == name).cloned(),

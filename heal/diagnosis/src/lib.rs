@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `snapshot` | the input: objects, logs, signals and known changes |
 //! | `scene` | sorts a snapshot by workload: its pods, revisions, events and callees |
+//! | `reach` | what a question is about, and what is still to be read |
 //! | `faults` | one file for each kind of fault |
 //! | `conclude`, `blame` | tell causes from symptoms, along the calls between workloads |
 //! | `fault`, `finding` | the result, as data |
@@ -16,6 +17,7 @@ mod faults;
 mod finding;
 mod object;
 mod parse;
+mod reach;
 mod scene;
 mod snapshot;
 #[cfg(test)]
@@ -25,6 +27,7 @@ mod words;
 pub use fault::*;
 pub use finding::{Change, ChangeKind, Evidence, Finding, Fix, Measure, Source};
 pub use object::ObjectRef;
+pub use reach::Reach;
 pub use scene::named_services;
 pub use snapshot::{Alert, AlertSign, KINDS, Log, LogSource, Parsed, Scope, Series, Signals, Snapshot};
 pub use words::{Explanation, Line};

@@ -14,9 +14,6 @@ pub(super) struct Batch {
     pub is_empty: bool,
     /// False if there can be more objects.
     pub is_complete: bool,
-    pub has_pending_pod: bool,
-    pub has_pod_without_node: bool,
-    pub has_unbound_claim: bool,
 }
 
 impl Batch {
@@ -24,13 +21,7 @@ impl Batch {
         let Found { objects, is_complete } = found;
         let mut batch = Batch { is_empty: objects.is_empty(), is_complete, ..Batch::default() };
         for mut object in objects {
-            let is_pending = object["status"]["phase"] == "Pending";
             match (kind, Kind::of_workload("", kind)) {
-                ("Pod", _) => {
-                    batch.has_pending_pod |= is_pending;
-                    batch.has_pod_without_node |= is_pending && object["spec"]["nodeName"].is_null();
-                }
-                ("PersistentVolumeClaim", _) => batch.has_unbound_claim |= is_pending,
                 ("Event", _) => {
                     object["message"] = redact(object["message"].as_str().unwrap_or_default()).into()
                 }

@@ -1,6 +1,7 @@
 //! Decides what to read. Each round reads concurrently, and adds what the last one has made necessary.
 
 use super::batch::Batch;
+use super::examined::Examined;
 use super::report::{Obstacle, Report, Unread};
 use super::shared::Share;
 use super::signals::Meter;
@@ -10,7 +11,7 @@ use super::{Question, ReadRight, scope_of_pod};
 use cluster::views::Workload;
 use cluster::{ClusterError, Missing, is_dns_label};
 use connect::metric::Prometheus;
-use diagnosis::{ChangeKind, Fault, Log, LogSource, ObjectRef, Scope, Snapshot, diagnose};
+use diagnosis::{ChangeKind, Fault, Log, LogSource, ObjectRef, Scope, Snapshot};
 use futures::future::join_all;
 use jiff::Timestamp;
 use model::{Kind, Kinds, WORKLOADS, kinds};
@@ -41,7 +42,7 @@ const OF_NAMESPACE: Kinds = kinds![
 pub struct Gathering<'a> {
     question: Question<'a>,
     source: Source<'a>,
-    snapshot: Snapshot,
+    snapshot: Examined,
     done: BTreeSet<Read>,
     unread: BTreeSet<Unread>,
     workloads: BTreeMap<ObjectRef, Arc<Workload>>,
@@ -78,7 +79,7 @@ impl<'a> Gathering<'a> {
                 until: Instant::now() + question.limits.time,
             },
             question,
-            snapshot,
+            snapshot: snapshot.into(),
             done: BTreeSet::new(),
             unread: BTreeSet::new(),
             workloads: BTreeMap::new(),
@@ -154,7 +155,7 @@ impl<'a> Gathering<'a> {
             && owner != object
         {
             (found, object) = (self.require(&owner).await?, owner);
-            self.snapshot.scope = Scope::Workload(object.clone());
+            self.snapshot.edit().scope = Scope::Workload(object.clone());
         }
         self.add_found(Read::Object(object.clone()), Found::all(vec![found]));
         if object.namespace.is_empty() {
@@ -170,6 +171,7 @@ impl<'a> Gathering<'a> {
         if let Some(history) = self.history() {
             let nodes = history.pods(namespace).await.unwrap_or_default().left_nodes(&object);
             self.snapshot
+                .edit()
                 .left_nodes
                 .extend(nodes.into_iter().take(MAX_NODES).map(|node| (object.clone(), node)));
         }
@@ -192,7 +194,7 @@ impl<'a> Gathering<'a> {
 
     /// Whether the likeliest finding so far is sure, and has such a fault.
     fn shows(&self, is_such: fn(&Fault) -> bool) -> bool {
-        diagnose(&self.snapshot).first().is_some_and(|first| !first.unsure && is_such(&first.fault))
+        self.snapshot.findings().first().is_some_and(|first| !first.unsure && is_such(&first.fault))
     }
 
     async fn require(&mut self, object: &ObjectRef) -> Result<Value, ClusterError> {
@@ -220,12 +222,12 @@ impl<'a> Gathering<'a> {
         let meter = Meter { prometheus, began: self.began(), now, until: Instant::now() + limits.time };
         // A slow Prometheus must leave time for the callees that it has named.
         self.source.until = meter.until + limits.time / 2;
-        let subjects = self.snapshot.subjects();
+        let subjects = self.snapshot.reach().subjects.clone();
         let is_callee = |one: &ObjectRef| !subjects.contains(one);
         for _ in 0..MAX_ROUNDS {
             let signals = &self.snapshot.signals;
             let serves_badly = signals.values().any(|one| one.risen().is_some());
-            let mut next = self.snapshot.workloads();
+            let mut next = self.snapshot.reach().workloads.clone();
             next.retain(|one| !signals.contains_key(one) && (serves_badly || !is_callee(one)));
             let room = limits.measured - signals.len();
             self.unread.extend((next.len() > room).then(|| Unread::new("metrics", Obstacle::TooMany)));
@@ -242,7 +244,7 @@ impl<'a> Gathering<'a> {
                     self.unread.insert(Unread::new("metrics", Obstacle::NoHistory));
                 }
                 calls.extend(measured.callees.into_iter().map(|callee| (workload.clone(), callee)));
-                self.snapshot.signals.insert(workload, measured.signals);
+                self.snapshot.edit().signals.insert(workload, measured.signals);
             }
             calls.iter().for_each(|(_, (namespace, _))| self.enter(namespace));
             self.follow().await;
@@ -251,7 +253,7 @@ impl<'a> Gathering<'a> {
                 let named =
                     self.workloads.iter().filter(|(id, _)| id.namespace == namespace && id.name == name);
                 let callee = named.max_by_key(|(_, workload)| workload.replicas()).map(|(id, _)| id.clone());
-                self.snapshot.calls.extend(callee.map(|callee| (caller, callee)));
+                self.snapshot.edit().calls.extend(callee.map(|callee| (caller, callee)));
             }
             self.follow().await;
         }
@@ -265,8 +267,13 @@ impl<'a> Gathering<'a> {
     async fn follow(&mut self) {
         for _ in 0..MAX_ROUNDS {
             let mut reads = Vec::new();
-            let (services, others): (Vec<_>, Vec<_>) =
-                self.snapshot.objects_to_read().into_iter().partition(|object| object.kind == Kind::Service);
+            let (services, others): (Vec<_>, Vec<_>) = self
+                .snapshot
+                .reach()
+                .objects_to_read
+                .iter()
+                .cloned()
+                .partition(|object| object.kind == Kind::Service);
             let can_matter = |object: &ObjectRef| match object.kind.as_str() {
                 "ServiceAccount" => self.lacks_pod,
                 "PersistentVolumeClaim" => self.has_pending_pod,
@@ -303,7 +310,7 @@ impl<'a> Gathering<'a> {
                 reads.push(Read::Object(service));
             }
         }
-        let relevant = self.snapshot.workloads();
+        let relevant = self.snapshot.reach().workloads.clone();
         for namespace in self.namespaces.clone() {
             self.read_changes(&namespace).await;
             reads.extend(
@@ -398,19 +405,19 @@ impl<'a> Gathering<'a> {
     }
 
     fn add(&mut self, read: Read, batch: &Batch) {
-        self.has_pending_pod |= batch.has_pending_pod;
-        self.has_pod_without_node |= batch.has_pod_without_node;
-        self.has_unbound_claim |= batch.has_unbound_claim;
+        self.has_pending_pod |= batch.objects.has_pending_pod();
+        self.has_pod_without_node |= batch.objects.has_pod_without_node();
+        self.has_unbound_claim |= batch.objects.has_unbound_claim();
         // An outline must not replace the whole object.
         for (id, workload) in batch.workloads.iter().filter(|(id, _)| !self.snapshot.contains(id)) {
             self.lacks_pod |= !matches!(read, Read::Outlines { .. }) && lacks_pods(workload);
             self.workloads.insert(id.clone(), workload.clone());
         }
-        self.snapshot.include(&batch.objects);
+        self.snapshot.edit().include(&batch.objects);
         match &read {
-            Read::Object(object) if batch.is_empty => self.snapshot.mark_absent(object.clone()),
+            Read::Object(object) if batch.is_empty => self.snapshot.edit().mark_absent(object.clone()),
             Read::All { kind, namespace } | Read::Outlines { kind, namespace } if batch.is_complete => {
-                self.snapshot.mark_listed(kind, namespace);
+                self.snapshot.edit().mark_listed(kind, namespace);
             }
             _ if !batch.is_complete && read.kind() != "Node" => {
                 _ = self.unread.insert(read.unread(Obstacle::TooMany));
@@ -421,7 +428,7 @@ impl<'a> Gathering<'a> {
     }
 
     async fn read_logs(&mut self) {
-        let mut wanted = self.snapshot.logs_to_read();
+        let mut wanted = self.snapshot.reach().logs_to_read.clone();
         wanted.retain(|source| self.snapshot.logs.iter().all(|log| log.source != *source));
         let (mut allowed, refused): (Vec<_>, Vec<_>) = wanted
             .into_iter()
@@ -437,7 +444,7 @@ impl<'a> Gathering<'a> {
             match log {
                 Ok(Some((log, is_whole))) => {
                     self.cut_logs.extend((!is_whole).then(|| log.source.clone()));
-                    self.snapshot.logs.push(log);
+                    self.snapshot.edit().logs.push(log);
                 }
                 Ok(None) => {}
                 Err(error) => _ = self.unread.insert(Unread::new("logs", obstacle(&error))),
@@ -454,8 +461,8 @@ impl<'a> Gathering<'a> {
                 Ok(changes) => {
                     for (change, selector) in changes {
                         let deleted = selector.map(|selector| (change.object.clone(), selector));
-                        self.snapshot.deleted_services.extend(deleted);
-                        self.snapshot.changes.push(change);
+                        self.snapshot.edit().deleted_services.extend(deleted);
+                        self.snapshot.edit().changes.push(change);
                     }
                 }
                 Err(_) => _ = self.unread.insert(Unread::new("recent changes", Obstacle::NoAnswer)),

@@ -8,6 +8,7 @@
 //! | `shared` | lets the looks of a storm use each other's reads |
 //! | `list` | serves many workloads of a namespace with one call |
 //! | `batch` | parses the answer to a read once |
+//! | `examined` | keeps what follows from a snapshot until that changes |
 //! | `edits` | tells an edit from a new label or annotation |
 //! | `signals` | reads requests and throttling from Prometheus |
 //! | `report` | the findings, and what Petrel could not read |
@@ -15,6 +16,7 @@
 
 mod batch;
 pub(crate) mod edits;
+mod examined;
 mod gather;
 mod list;
 mod report;
@@ -24,6 +26,7 @@ pub(crate) mod signals;
 mod source;
 mod stored;
 
+pub use examined::Examined;
 pub use gather::Gathering;
 pub use report::{Obstacle, Report, Unread};
 pub use rollback::choose_rollbacks;

@@ -1,6 +1,7 @@
 //! The answer to a question.
 
-use diagnosis::{Evidence, Finding, Fix, Log, ObjectRef, Scope, Snapshot, diagnose};
+use super::Examined;
+use diagnosis::{Evidence, Finding, Fix, Log, ObjectRef, Scope};
 use jiff::Timestamp;
 use model::Kind;
 use serde::Serialize;
@@ -48,14 +49,14 @@ impl Unread {
 }
 
 impl Report {
-    pub fn of(snapshot: &Snapshot, unread: BTreeSet<Unread>) -> Report {
-        let mut findings = diagnose(snapshot);
+    pub fn of(snapshot: &Examined, unread: BTreeSet<Unread>) -> Report {
+        let mut findings = snapshot.findings().to_vec();
         for evidence in findings.iter_mut().flat_map(|finding| &mut finding.evidence) {
             if let Evidence::Quote { text, .. } = evidence {
                 *text = redact(text);
             }
         }
-        let workloads = snapshot.workloads();
+        let workloads = snapshot.reach().workloads.clone();
         let named = findings.iter().flat_map(|one| one.affected.iter().chain([&one.object]));
         let namespaces = named.chain(&workloads).map(|object| object.namespace.clone());
         Report {

@@ -158,7 +158,7 @@ impl Dump {
         let missing = missing.chain(self.logs.is_empty().then_some("logs")).chain(["metrics"]);
         let unread = missing.map(|what| Unread::new(what, Obstacle::NotInFile)).collect();
         snapshot.logs = self.logs;
-        Ok(Report::of(&snapshot, unread))
+        Ok(Report::of(&snapshot.into(), unread))
     }
 
     /// Fails if the input lacks the scope, because that must not look like health.

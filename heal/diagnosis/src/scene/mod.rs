@@ -165,7 +165,9 @@ impl<'a> Scene<'a> {
     /// One pod stands for its workload: a failing one if there is any.
     pub fn logs_to_read(&self) -> Vec<LogSource> {
         let relevant = self.relevant();
-        let callers = self.in_scope().flat_map(|one| self.callers(one));
+        let subjects = BTreeSet::from_iter(self.in_scope().map(|one| one.position));
+        let callers =
+            self.workloads.iter().filter(|one| one.has_pods() && !one.callees.is_disjoint(&subjects));
         let mut sources = Vec::new();
         for workload in relevant.into_iter().chain(callers) {
             let started = workload.pods.iter().filter(|pod| pod.runs().any(|run| run.has_run()));

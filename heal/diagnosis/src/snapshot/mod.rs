@@ -8,7 +8,6 @@ pub(crate) use objects::{Controller, Event, Objects};
 pub(crate) use signals::quantile;
 pub use signals::{Series, Signals};
 
-use crate::scene::Scene;
 use crate::{Change, ObjectRef};
 use jiff::Timestamp;
 use kind::Kind;
@@ -172,27 +171,6 @@ impl Snapshot {
 
     pub fn contains(&self, object: &ObjectRef) -> bool {
         self.objects.names.contains(object)
-    }
-
-    /// Returns the workloads of the scope.
-    pub fn subjects(&self) -> Vec<ObjectRef> {
-        Scene::new(self).in_scope().map(|workload| workload.id.clone()).collect()
-    }
-
-    /// Returns the workloads of the scope and those that they call, directly or not, nearest first.
-    pub fn workloads(&self) -> Vec<ObjectRef> {
-        Scene::new(self).relevant().into_iter().map(|workload| workload.id.clone()).collect()
-    }
-
-    /// Returns what [`Snapshot::workloads`] refer to, and what is neither present nor absent: ConfigMaps,
-    /// claims, service accounts, nodes, and Services, also of other namespaces.
-    pub fn objects_to_read(&self) -> BTreeSet<ObjectRef> {
-        Scene::new(self).objects_to_read()
-    }
-
-    /// Returns the logs that can help, the most useful first. Call it after adding the objects.
-    pub fn logs_to_read(&self) -> Vec<LogSource> {
-        Scene::new(self).logs_to_read()
     }
 
     pub(crate) fn is_listed(&self, kind: &str, namespace: &str) -> bool {

@@ -1,5 +1,6 @@
 //! Reads Kubernetes objects into types. An object that does not parse keeps only its name.
 
+use crate::scene::PodExt;
 use crate::{Evidence, ObjectRef, Source};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
@@ -29,6 +30,19 @@ impl Parsed {
     /// See [`crate::Snapshot::add_as`].
     pub fn add_as(&mut self, kind: &str, object: &Value) {
         self.0.add(kind, object);
+    }
+
+    pub fn has_pending_pod(&self) -> bool {
+        self.0.pods.values().any(|pod| pod.phase() == "Pending")
+    }
+
+    pub fn has_pod_without_node(&self) -> bool {
+        self.0.pods.values().any(|pod| pod.phase() == "Pending" && pod.node().is_none())
+    }
+
+    pub fn has_unbound_claim(&self) -> bool {
+        let mut states = self.0.claims.values().filter_map(|claim| claim.status.as_ref());
+        states.any(|status| status.phase.as_deref() == Some("Pending"))
     }
 }
 

@@ -178,13 +178,13 @@ fn a_snapshot_says_what_to_read_next() {
         .remove("ConfigMap/settings")
         .remove("Service/db")
         .about("web");
-    assert_eq!(shop.snapshot().objects_to_read().len(), 0, "both are known to be absent");
+    assert_eq!(crate::Reach::of(&shop.snapshot()).objects_to_read.len(), 0, "both are known to be absent");
     shop.unlisted = vec!["ConfigMap", "Service"];
-    let snapshot = shop.snapshot();
+    let reach = crate::Reach::of(&shop.snapshot());
     assert_eq!(
-        Vec::from_iter(snapshot.objects_to_read().iter().map(ToString::to_string)),
+        Vec::from_iter(reach.objects_to_read.iter().map(ToString::to_string)),
         ["ConfigMap settings", "Service db"]
     );
-    let logs = Vec::from_iter(snapshot.logs_to_read().into_iter().map(|one| (one.pod, one.previous)));
+    let logs = Vec::from_iter(reach.logs_to_read.into_iter().map(|one| (one.pod, one.previous)));
     assert_eq!(logs, [("api-1-a".into(), false), ("api-1-a".into(), true), ("web-1-a".into(), false)]);
 }
